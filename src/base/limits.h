@@ -28,6 +28,10 @@
 /* Maximum decompressed size of a batch, to reject decompression bombs. */
 #define BATCH_DECOMPRESSED_BYTES_MAX (64 * MIB)
 
+/* Bytes that a shard's thread decompresses in one step to validate produced batches, which takes a
+ * few milliseconds at most. Other batches wait for the next step or go to the job pool. */
+#define VALIDATE_STEP_BYTES_MAX ((size_t)(2 * MIB))
+
 /* Maximum segment size, because positions in Kafka's index are signed 32-bit. */
 #define SEGMENT_BYTES_MAX (2 * GIB - 1)
 

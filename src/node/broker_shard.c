@@ -15,6 +15,7 @@
 #include "node/reassignment.h"
 #include "node/replica_manager.h"
 #include "node/service/group_host.h"
+#include "node/service/validator.h"
 
 #define GRACE_NEVER_NS (UINT64_MAX / 4)
 
@@ -262,6 +263,7 @@ void broker_step(struct broker_shard *broker)
     groups_wake(broker);
     hosted_fire_timers(broker);
     poll_active_partitions(broker);
+    validator_step(broker);
     broker->needs_poll = broker->manager && manager_step(broker->manager);
     leadership_step(broker);
     reassignment_step(broker);

@@ -13,6 +13,7 @@
 #include "node/broker_shard.h"
 #include "partition/log/reader.h"
 #include "partition/replica/replica.h"
+#include "record/validate.h"
 #include "wire/messages.h"
 
 struct balance;
@@ -40,6 +41,8 @@ struct request {
         struct {
             struct wire_produce args;
             struct bytes batch; /* Points into the frame. */
+            struct batch_validation validation;
+            bool is_validated; /* The batch's records are valid. */
             /* The append's result, set after validation. RAISE_TOKEN and LOG_TRIM requests use it
              * too. */
             struct replica_response response;
@@ -113,7 +116,7 @@ struct hosted_partition {
     /* Committed LOG_TRIMs waiting for the log start offset to advance. */
     struct request_queue awaiting_trim;
     struct request_queue fetching; /* Fetches waiting for records. */
-    uint32_t pending_reads;        /* Segment reads in progress. */
+    uint32_t pending_reads;        /* Segment reads and validation jobs in progress. */
     struct groups *groups;         /* NULL unless this is a partition of `__offsets`. */
 
     /* The epoch and leader last reported to shard 0. */
@@ -167,6 +170,17 @@ struct peer {
     bool is_silent; /* The peer's heartbeat timeout has expired. */
 };
 
+/* The state of record validation on a shard; see service/validator.h. */
+struct validator {
+    size_t step_cost; /* Decompression work done on the shard's thread in this step. */
+    bool has_waiting; /* A batch did not fit into this step. */
+    struct hosted_partition *hosted; /* The partition of the running job; NULL if none runs. */
+    struct request *request;
+    struct io_job job;
+    enum pyr_err err;
+    struct pyr_error error;
+};
+
 struct broker_shard {
     const struct broker_node *node;
     struct broker_env env;
@@ -194,6 +208,7 @@ struct broker_shard {
     /* Number of pending client requests in all queues; at most REQUESTS_MAX. */
     uint32_t request_count;
     struct request *free_requests;
+    struct validator validator;
 
     uint64_t heartbeat_ns;       /* When the next heartbeat is due. */
     uint64_t heartbeat_progress; /* The shard's progress counter at the last heartbeat. */

@@ -204,6 +204,52 @@ enum pyr_err record_iter_end(const struct record_iter *record_iter, struct pyr_e
     return PYR_OK;
 }
 
+/* This runs for every produced record. Inlining the iterator keeps its state in registers and drops
+ * the unused parts of the view. */
+__attribute__((flatten)) enum pyr_err records_check_produced(const struct batch_header *header,
+                                                             struct bytes records,
+                                                             bool require_keys,
+                                                             struct pyr_error *reterr)
+{
+    struct record_iter walk;
+    struct record_view view;
+    int64_t max_timestamp = -1;
+
+    record_iter_init(&walk, header, records);
+    walk.base_offset = 0; /* The leader has not assigned offsets yet. */
+    for (int32_t index = 0; record_iter_next(&walk, &view); index++) {
+        if (view.offset_delta != index) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "record %" PRId32 " has offset delta %" PRId32
+                           ", but offset deltas must count up from 0",
+                           index, view.offset_delta);
+        }
+        if (require_keys && record_is_null(view.key)) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "record %" PRId32 " has no key, but a compacted topic requires one",
+                           index);
+        }
+        max_timestamp = view.timestamp > max_timestamp ? view.timestamp : max_timestamp;
+    }
+    if (walk.state == RECORD_ITER_FAILED && walk.next == walk.end) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the header declares %" PRId32 " records, but there are only %" PRId32,
+                       walk.record_count, walk.records_seen);
+    }
+    if (walk.state == RECORD_ITER_FAILED) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "record %" PRId32 " (the header declares %" PRId32 "), at byte %td: %s",
+                       walk.records_seen, walk.record_count, walk.next - walk.first, walk.reason);
+    }
+    if (max_timestamp != header->max_timestamp) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the header declares max timestamp %" PRId64
+                       ", but the highest timestamp of a record is %" PRId64,
+                       header->max_timestamp, max_timestamp);
+    }
+    return PYR_OK;
+}
+
 bool record_header_next(struct bytes *headers, struct record_header *ret_header)
 {
     ASSERT(headers->data);

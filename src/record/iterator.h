@@ -96,6 +96,13 @@ bool record_iter_next(struct record_iter *record_iter, struct record_view *ret_v
 MUST_CHECK enum pyr_err record_iter_end(const struct record_iter *record_iter,
                                         struct pyr_error *reterr);
 
+/** Decode all the uncompressed @records of a producer's batch. Check that their offsets have no
+ * gaps, that the max timestamp in @header is true, and, if @require_keys, that each has a key. */
+MUST_CHECK enum pyr_err records_check_produced(const struct batch_header *header,
+                                               struct bytes records,
+                                               bool require_keys,
+                                               struct pyr_error *reterr);
+
 /** Return whether the key or value @field is null, which is not the same as empty. */
 static inline bool record_is_null(struct bytes field)
 {

@@ -9,7 +9,8 @@ record_sources = files(
   'control.c',
   'public_record.c',
   'partitioner.c',
-  'iterator.c')
+  'iterator.c',
+  'validate.c')
 record_dependencies = [base_dep, dep_lz4, dep_zlib]
 
 # The zstd decoder needs zstd's static API to run in caller-provided memory. Without it, zstd is disabled.

@@ -207,16 +207,26 @@ def field_bytes(data):
     return varint(-1) if data is None else varint(len(data)) + data
 
 
-def batch_of(values, producer=(-1, -1, -1), timestamp_ms=None):
-    """Encode a batch. Each of @values is a value or a (key, value) pair. @producer is (id, epoch, sequence)."""
-    now = int(time.time() * 1000) if timestamp_ms is None else timestamp_ms
-    records = b""
+def seal(records, count, timestamp_ms, producer=(-1, -1, -1), attributes=0):
+    """Put a batch header in front of the encoded @records, which are not checked."""
+    checked = struct.pack(">hiqqqhii", attributes, count - 1, timestamp_ms, timestamp_ms, *producer, count) + records
+    return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
+
+
+def encode_records(values):
+    """Encode the records of a batch. Each of @values is a value or a (key, value) pair."""
+    records = bytearray()
     for index, value in enumerate(values):
         key, value = value if isinstance(value, tuple) else (None, value)
         record = b"\0" + varint(0) + varint(index) + field_bytes(key) + field_bytes(value) + varint(0)
         records += varint(len(record)) + record
-    checked = struct.pack(">hiqqqhii", 0, len(values) - 1, now, now, *producer, len(values)) + records
-    return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
+    return bytes(records)
+
+
+def batch_of(values, producer=(-1, -1, -1), timestamp_ms=None):
+    """Encode a batch of @values, as in encode_records. @producer is (id, epoch, sequence)."""
+    now = int(time.time() * 1000) if timestamp_ms is None else timestamp_ms
+    return seal(encode_records(values), len(values), now, producer)
 
 
 def get_varint(reader):

@@ -2,16 +2,15 @@
 /*
  * Handles PRODUCE, RAISE_TOKEN and LOG_TRIM.
  *
- * A request waits first for cache space and then for its commit. Both queues are FIFO, so a
- * producer's pipelined batches keep their order. A request that times out in the first queue was
- * not appended. One that times out in the second gets PYR_ERR_TIMEOUT and may still commit; an
- * idempotent producer can safely resend it.
+ * A request waits first for validation and cache space, and then for its commit. Both queues are
+ * FIFO, so a producer's pipelined batches keep their order. A request that times out in the first
+ * queue was not appended. One that times out in the second gets PYR_ERR_TIMEOUT and may still
+ * commit; an idempotent producer can safely resend it.
  */
 #include <inttypes.h>
 #include <string.h>
 
-#include "node/internal.h"
-#include "record/batch.h"
+#include "node/service/validator.h"
 
 enum { ACKS_NONE = 0, ACKS_LEADER = 1, ACKS_ALL = 2 };
 
@@ -166,23 +165,6 @@ void produce_abandon(struct hosted_partition *hosted)
 
 /* -- Appends -- */
 
-/* Check that the payload is exactly one valid batch. */
-static enum pyr_err batch_check(const struct request *request, struct pyr_error *reterr)
-{
-    struct bytes batch = request->as.produce.batch;
-    struct batch_header header;
-    enum pyr_err err = batch_header_read(batch, &header, reterr);
-    if (err == PYR_OK && header.bytes != batch.count) {
-        err = err_set(reterr, PYR_ERR_INVALID,
-                      "%zu extra bytes after the batch: send one batch per request",
-                      batch.count - header.bytes);
-    }
-    if (err == PYR_OK) {
-        err = batch_verify(batch, &header, reterr);
-    }
-    return err == PYR_ERR_OUT_OF_RANGE ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
-}
-
 /* Append the batch of @request. On PYR_ERR_BUSY, retry later. */
 static enum pyr_err produce_append(struct hosted_partition *hosted,
                                    struct request *request,
@@ -190,8 +172,11 @@ static enum pyr_err produce_append(struct hosted_partition *hosted,
 {
     struct bytes batch = request->as.produce.batch;
     const struct wire_produce *args = &request->as.produce.args;
-    struct bytes_mut buffer;
-    enum pyr_err err = replica_reserve(hosted->replica, batch.count, &buffer, reterr);
+    struct bytes_mut buffer = {0};
+    enum pyr_err err = validator_check(hosted->broker, request, reterr);
+    if (err == PYR_OK) {
+        err = replica_reserve(hosted->replica, batch.count, &buffer, reterr);
+    }
     if (err != PYR_OK) {
         return err;
     }
@@ -246,12 +231,12 @@ static enum pyr_err append_request(struct hosted_partition *hosted,
     }
 }
 
-/* Append queued requests until the cache is full. */
+/* Append queued requests until the cache is full or a batch has to wait for validation. */
 static void append_queued(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
     struct request_queue *queue = &hosted->awaiting_space;
-    while (queue->first) {
+    while (queue->first && broker->validator.hosted != hosted) {
         struct request *request = queue->first;
         struct pyr_error error;
         enum pyr_err err = append_request(hosted, request, &error);
@@ -302,7 +287,8 @@ void produce_start(struct hosted_partition *hosted, struct request *request)
                       args->acks);
     }
     if (err == PYR_OK) {
-        err = batch_check(request, &error);
+        err = batch_validate_header(request->as.produce.batch, &request->as.produce.validation,
+                                    &error);
     }
     if (err != PYR_OK) {
         request_fail(broker, request, &error, (struct node_id){0});

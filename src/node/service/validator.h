@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Decides when, and on which thread, the records of a PRODUCE request are validated.
+ *
+ * An uncompressed batch is validated at once, in less time than it took to receive it. A compressed
+ * batch can be a thousand times more work than its size suggests, so a shard spends at most
+ * VALIDATE_STEP_BYTES_MAX on decompression in each step. The oldest batch that does not fit is
+ * validated on the job pool. A shard runs one such job at a time, which bounds the memory.
+ *
+ * Only the first request in a partition's queue is validated, so appends keep their order.
+ */
+#ifndef SERVICE_VALIDATOR_H
+#define SERVICE_VALIDATOR_H
+
+#include "node/internal.h"
+
+/** Validate the records of @request, the first in its partition's queue, unless that is already
+ * done. On PYR_ERR_BUSY, call again in the next step. */
+MUST_CHECK enum pyr_err validator_check(struct broker_shard *broker,
+                                        struct request *request,
+                                        struct pyr_error *reterr);
+
+/** Renew the budget for the next step, and start a job if a batch is waiting for one. */
+void validator_step(struct broker_shard *broker);
+
+#endif /* SERVICE_VALIDATOR_H */

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "record/validate.h"
+
+#include "base/limits.h"
+#include "record/compress.h"
+#include "record/iterator.h"
+
+/* Gzip and zstd build Huffman tables for each block. Input that consists of tiny blocks therefore
+ * takes a long time and produces little output, and so each input byte counts this many times. */
+enum { HUFFMAN_INPUT_COST = 16 };
+
+static size_t workspace_bytes(enum batch_codec codec)
+{
+    return (size_t)align_up(compress_decode_workspace_bytes(codec), COMPRESS_WORKSPACE_ALIGNMENT);
+}
+
+/* The checksum has matched, so malformed contents are the producer's fault and a retry is
+ * useless. */
+static enum pyr_err blame_producer(enum pyr_err err, struct pyr_error *reterr)
+{
+    if (err != PYR_OK) {
+        err_wrap(reterr, "invalid batch");
+    }
+    return err == PYR_ERR_CORRUPT ? err_recode(reterr, PYR_ERR_INVALID) : err;
+}
+
+static enum pyr_err read_header(struct bytes batch,
+                                struct batch_header *header,
+                                struct pyr_error *reterr)
+{
+    enum pyr_err err = batch_header_read(batch, header, reterr);
+    if (err != PYR_OK) {
+        return err == PYR_ERR_OUT_OF_RANGE ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
+    }
+    if (header->bytes != batch.count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "%zu extra bytes after the batch: send one batch per request",
+                       batch.count - header->bytes);
+    }
+    err = batch_verify(batch, header, reterr);
+    if (err == PYR_OK) {
+        err = batch_check_produced(header, reterr);
+    }
+    if (err == PYR_OK && batch_is_transactional(header)) {
+        err = err_set(reterr, PYR_ERR_UNSUPPORTED,
+                      "the batch has the transactional flag, but transactions are not supported");
+    }
+    if (err == PYR_OK && batch_has_append_time(header)) {
+        err = err_set(reterr, PYR_ERR_INVALID, "a producer must not set the LogAppendTime flag");
+    }
+    return err;
+}
+
+enum pyr_err batch_validate_header(struct bytes batch,
+                                   struct batch_validation *ret_validation,
+                                   struct pyr_error *reterr)
+{
+    struct batch_validation validation = {.require_keys = false};
+    enum pyr_err err = read_header(batch, &validation.header, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    validation.records = batch_records(batch, &validation.header);
+    enum batch_codec codec = batch_codec(&validation.header);
+    if (codec != BATCH_CODEC_NONE) {
+        size_t decoded_bytes = 0;
+        err = compress_decoded_bytes_max(codec, validation.records, &decoded_bytes, reterr);
+        if (err != PYR_OK) {
+            return blame_producer(err, reterr);
+        }
+        bool is_huffman = codec == BATCH_CODEC_GZIP || codec == BATCH_CODEC_ZSTD;
+        validation.scratch_bytes = workspace_bytes(codec) + decoded_bytes;
+        validation.cost =
+            decoded_bytes + (validation.records.count * (is_huffman ? HUFFMAN_INPUT_COST : 1));
+    }
+    *ret_validation = validation;
+    return PYR_OK;
+}
+
+enum pyr_err batch_validate_records(const struct batch_validation *validation,
+                                    uint8_t *scratch,
+                                    struct pyr_error *reterr)
+{
+    enum batch_codec codec = batch_codec(&validation->header);
+    struct bytes records = validation->records;
+    enum pyr_err err = PYR_OK;
+    if (codec != BATCH_CODEC_NONE) {
+        struct bytes_mut workspace = {scratch, workspace_bytes(codec)};
+        struct bytes_mut out = {scratch + workspace.count,
+                                validation->scratch_bytes - workspace.count};
+        records.data = out.data;
+        err = compress_decode(codec, validation->records, workspace, out, &records.count, reterr);
+    }
+    if (err == PYR_OK) {
+        err =
+            records_check_produced(&validation->header, records, validation->require_keys, reterr);
+    }
+    return blame_producer(err, reterr);
+}

@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Validation of a batch that a producer has sent, with the rules of Kafka's LogValidator.
+ *
+ * A valid checksum only shows that the batch arrived as the producer built it. If a node appended a
+ * batch with malformed records, every consumer would stop at that offset. The node therefore
+ * decodes each record first, with the same decompressors and the same iterator as the consumers.
+ *
+ * There are two steps, because a few bytes can decompress to BATCH_DECOMPRESSED_BYTES_MAX. The
+ * first takes time in proportion to the size of the batch, and reports the memory and the work that
+ * the second needs. The caller can then decide on which thread to run the second.
+ *
+ * Invariants:
+ *   REC-10  If a batch passes both validation steps, a reader in the same build can decompress it
+ *          and decode all its records, their offsets have no gaps, and its max timestamp is true.
+ */
+#ifndef RECORD_VALIDATE_H
+#define RECORD_VALIDATE_H
+
+#include "record/batch.h"
+
+/* A batch whose header is valid and whose records have yet to be validated. */
+struct batch_validation {
+    struct batch_header header;
+    struct bytes records; /* Possibly compressed. */
+    size_t scratch_bytes; /* The memory needed for decompression; 0 if there is none. */
+    /* An upper bound of the time that decompression takes, in the time that one byte of output
+     * takes; 0 if the batch is not compressed. */
+    size_t cost;
+    bool require_keys; /* The caller sets this to reject records without a key. */
+};
+
+/**
+ * Check that @batch is exactly one batch, with a valid checksum and a header that a producer may
+ * send. @ret_validation points into @batch.
+ *
+ * Errors:
+ *   PYR_ERR_CORRUPT      The batch is truncated, or its checksum does not match.
+ *   PYR_ERR_INVALID      The producer built a malformed batch.
+ *   PYR_ERR_TOO_LARGE    The batch or its declared decompressed size exceeds the limit.
+ *   PYR_ERR_UNSUPPORTED  The batch is transactional, or this build cannot decompress it.
+ */
+MUST_CHECK enum pyr_err batch_validate_header(struct bytes batch,
+                                              struct batch_validation *ret_validation,
+                                              struct pyr_error *reterr);
+
+/**
+ * Decompress the records of @validation, if needed, and check each of them.
+ *
+ * @scratch must hold @validation->scratch_bytes, aligned to COMPRESS_WORKSPACE_ALIGNMENT. Returns
+ * PYR_ERR_INVALID with a message that identifies the first bad record, or PYR_ERR_TOO_LARGE.
+ */
+MUST_CHECK enum pyr_err batch_validate_records(const struct batch_validation *validation,
+                                               uint8_t *scratch,
+                                               struct pyr_error *reterr);
+
+#endif /* RECORD_VALIDATE_H */
