@@ -3,7 +3,8 @@
  * Tests compaction of a replicated log: the leader copies live records to the end of the log, and
  * all replicas delete the old prefix. Results are compared with a table of each key's newest value.
  *
- * Covers partition/replica/copy_forward.c and segment/live_records.c.
+ * Covers partition/replica/copy_forward.c, segment/live_records.c and
+ * partition/replica/compaction_limit.c (CMP-4).
  */
 #include "base/endian.h"
 #include "base/prng.h"

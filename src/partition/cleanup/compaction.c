@@ -25,6 +25,7 @@
 #include "base/mutant.h"
 #include "partition/cleanup/internal.h"
 #include "partition/replica/copy_forward.h"
+#include "partition/replica/replica.h"
 #include "segment/compact.h"
 
 static bool compaction_is_worth_it(const struct partition *partition)
@@ -135,6 +136,12 @@ static void compaction_start(struct partition *partition)
     ASSERT(!partition->compact);
 
     int64_t limit = compaction_limit(partition);
+    if (partition->is_replicated) {
+        limit = replica_compaction_limit(partition->replica, limit);
+        if (segment_log_segment_of(partition->segments, limit) <= partition->cleaned_to) {
+            return;
+        }
+    }
     bool is_again = keyless_is_worth_it(partition, limit);
     const struct segment_compact_options options = {
         .offset_clean = is_again ? 0 : partition->cleaned_to,
@@ -184,7 +191,12 @@ static bool compaction_plan(struct partition *partition, struct work *work)
     if (!partition->compact || partition->is_deleting || partition->works[WORK_COMPACT]) {
         return false;
     }
-    switch (segment_compact_next(partition->compact)) {
+    enum segment_compact_step step = segment_compact_next(partition->compact);
+    if (partition->is_compaction_paused && step != SEGMENT_COMPACT_DONE) {
+        compaction_end(partition, false);
+        return false;
+    }
+    switch (step) {
     case SEGMENT_COMPACT_RUN:
         work->kind = WORK_COMPACT;
         work->partition = partition;

@@ -37,6 +37,7 @@ struct follower_stream {
     struct consensus_message next;
     uint64_t throttled_until_ns; /* The follower is throttled until this time; 0 if it is not. */
     struct throttle_debt debt;
+    uint64_t heard_ns; /* When the last message from the follower arrived, or 0. */
 };
 
 /* The externally visible status of a replica. */
@@ -124,6 +125,10 @@ struct replica {
     uint64_t start_retry_ns; /* When to retry advancing the log start, or UINT64_MAX. */
     /* Leader: since when advancing the log start has waited for the slowest voter, or 0. */
     uint64_t start_waits_ns;
+    /* Leader: since when compaction has waited for a follower, or 0; and how many such waits in a
+     * row have expired. */
+    uint64_t compaction_waits_ns;
+    uint32_t compaction_waits_expired;
 };
 
 /* -- replica.c -- */

@@ -48,6 +48,19 @@ static void note_catch_up_target(struct partition *partition,
     }
 }
 
+/* On the leader, record that the follower that sent @msg is up. */
+static void note_follower_is_up(struct replica *replica, const struct peer_msg *msg)
+{
+    const struct consensus *consensus = &replica->consensus;
+    if (consensus->role != CONSENSUS_LEADER || !replica->partition->options.is_compacted) {
+        return;
+    }
+    int32_t peer = consensus_find(consensus, &msg->envelope.from);
+    if (peer != QUORUM_NO_MEMBER && peer < consensus->peer_count) {
+        replica->streams[peer].heard_ns = io_now_mono_ns(replica->partition->shard->io);
+    }
+}
+
 enum pyr_err replica_receive(struct replica *replica,
                              const struct peer_msg *msg,
                              struct pyr_error *reterr)
@@ -103,6 +116,7 @@ enum pyr_err replica_receive(struct replica *replica,
         return err;
     }
     note_catch_up_target(replica->partition, &msg->message);
+    note_follower_is_up(replica, msg);
     replica_read_on_response(replica, msg);
     replica_dispatch(replica,
                      (struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,

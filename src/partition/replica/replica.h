@@ -477,6 +477,11 @@ const struct partition_state *replica_partition_state(const struct replica *repl
 /** Return the counters of @replica. */
 const struct replica_counts *replica_counts(const struct replica *replica);
 
+/** Return how far toward the committed offset @wanted the log of @replica may be compacted now. The
+ * caller asks only when it is about to compact. Returns 0 if @replica is NULL. If the result is
+ * below @wanted, the shard repeats its maintenance check soon. */
+int64_t replica_compaction_limit(struct replica *replica, int64_t wanted);
+
 /** Report that @offset of @partition is unreadable. If the log has a replica, it repairs the range
  * from its peers. */
 void partition_report_damage(struct partition *partition, int64_t offset);
