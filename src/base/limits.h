@@ -111,6 +111,9 @@
  * producer.id.expiration.ms). */
 #define PRODUCER_EXPIRY_MS INT64_C(86400000)
 
+/* Number of producer ids that the controller gives a node at a time, as in Kafka. */
+#define PRODUCER_BLOCK_IDS 1000
+
 /* Initial and maximum number of producers tracked per log, at 512 bytes each. When the table is
  * full, the longest-idle producer is evicted. */
 #define STATE_PRODUCERS_FIRST 4

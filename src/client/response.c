@@ -6,6 +6,7 @@
  *      not leader, busy, disk full     retry with exponential backoff
  *      log not found                   retry for a few seconds: it may still be being created
  *      sequence gap                    retry if the earlier batch is still pending
+ *      unknown producer                retry if the batch cannot be in the log already
  *      timeout or lost connection      outcome unknown: retry if idempotent, else fail
  *      anything else                   fail
  */
@@ -18,7 +19,8 @@ struct status {
     enum pyr_err err;
     struct bytes message;
     struct node_id leader;
-    bool has_no_metadata; /* The node has no metadata yet, so it is not the controller. */
+    bool has_no_metadata;    /* The node has no metadata yet, so it is not the controller. */
+    int64_t resume_position; /* If not 0, the log does not know the producer of the batch. */
 };
 
 static struct status response_status(const struct wire_message *response)
@@ -76,6 +78,24 @@ static struct status response_status(const struct wire_message *response)
 #undef STATUS
 }
 
+/* Put @position into the PRODUCE request of @call. Changing the frame in place is safe because
+ * every attempt has been answered, so no connection is still sending it. */
+static bool set_resume_position(struct client_call *call, int64_t position)
+{
+    struct transport_buffer *frame = call->frame;
+    struct wire_message message;
+    size_t bytes = 0;
+    ASSERT(!call->is_outcome_unknown);
+
+    if (wire_decode((struct bytes){frame->data, frame->count}, &(struct wire_arena){0}, &message,
+                    NULL) != PYR_OK) {
+        return false;
+    }
+    message.as.produce.resume_position = position;
+    const struct bytes_mut head = {frame->data, wire_head_bytes(&message)};
+    return wire_encode(&message, head, &bytes, NULL) == PYR_OK;
+}
+
 /* Return whether to retry @call, and update the routing state from the error. */
 static bool can_retry(struct client *client, struct client_call *call, const struct status *status)
 {
@@ -108,9 +128,14 @@ static bool can_retry(struct client *client, struct client_call *call, const str
         call->missing_ns = call->missing_ns ? call->missing_ns : now_ns + CLIENT_MISSING_NS;
         return now_ns < call->missing_ns;
     case PYR_ERR_CONDITION:
+        if (!stream || stream->is_broken) {
+            return false;
+        }
         /* Retry if an earlier append is still pending: resending that one fills the gap in sequence
-         * numbers. */
-        return stream && stream->first != call && !stream->is_broken;
+         * numbers. If the log has forgotten the producer, resume unless an earlier attempt may have
+         * appended the batch (PRD-5). */
+        return stream->first != call || (status->resume_position > 0 && !call->is_outcome_unknown &&
+                                         set_resume_position(call, status->resume_position));
     default:
         return false;
     }
@@ -150,6 +175,7 @@ static bool call_apply_status(struct client *client,
     /* For an idempotent request, a definite rejection proves that its earlier attempts had no
      * effect either. */
     bool is_sure = call->is_idempotent && status->err != PYR_ERR_TIMEOUT &&
+                   status->resume_position <= 0 &&
                    (status->err != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
     call->is_outcome_unknown = call->is_outcome_unknown && !is_sure;
     return true;
@@ -219,6 +245,9 @@ void calls_on_response(struct client *client,
     }
     struct status status = response_status(&response);
     status.has_no_metadata = response.kind == WIRE_METADATA_RESPONSE && status.err == PYR_ERR_BUSY;
+    if (response.kind == WIRE_PRODUCE_RESPONSE) {
+        status.resume_position = response.as.produce_response.resume_position;
+    }
     client_lock(client);
     struct client_call *call = call_find(client, response.correlation);
     bool is_current = call && call->state == CALL_SENT && call->connection == connection.value;

@@ -2,7 +2,7 @@
 /*
  * The offsets state consists of the latest record for each key, and two indexes:
  *
- *     rows      1, group, 0, topic id, partition   ->  version, offset, metadata
+ *     rows      1, group, 0, topic id, partition   ->  version, offset, leader epoch, metadata
  *               2, group                           ->  membership record (group_record.c)
  *     groups    group                              ->  row count, time of the last write
  *     idle      time of the last write, group      ->  -
@@ -28,7 +28,8 @@ enum {
     /* The key bytes after the group name: a NUL, the topic id and the partition. */
     ROW_TAIL_BYTES = 1 + TOPIC_ID_BYTES + 4,
     ROW_KEY_BYTES_MAX = 1 + GROUP_NAME_BYTES_MAX + ROW_TAIL_BYTES,
-    ROW_VALUE_BYTES_MIN = 1 + 8,
+    ROW_EPOCH_POSITION = 1 + 8,
+    ROW_VALUE_BYTES_MIN = ROW_EPOCH_POSITION + 4,
     GROUP_VALUE_BYTES = 4 + 8,
     IDLE_TIME_BYTES = 8,
 };
@@ -309,6 +310,7 @@ static void read_row(const struct kv_entry *entry, struct group_offset *ret_row)
     memcpy(ret_row->topic.value, tail, TOPIC_ID_BYTES);
     ret_row->partition = (int32_t)get_be32(tail + TOPIC_ID_BYTES);
     ret_row->offset = (int64_t)get_le64(value.data + 1);
+    ret_row->epoch = (int32_t)get_le32(value.data + ROW_EPOCH_POSITION);
     ret_row->metadata = (struct bytes){.data = value.data + ROW_VALUE_BYTES_MIN,
                                        .count = value.count - ROW_VALUE_BYTES_MIN};
 }
@@ -392,6 +394,7 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
         struct row_key key = make_key(commit->group, row);
         value[0] = ROW_VERSION;
         put_le64(value + 1, (uint64_t)row->offset);
+        put_le32(value + ROW_EPOCH_POSITION, (uint32_t)row->epoch);
         if (row->metadata.count > 0) {
             memcpy(value + ROW_VALUE_BYTES_MIN, row->metadata.data, row->metadata.count);
         }

@@ -7,7 +7,7 @@
  * fetches from the committed state. Every replica builds the same state, so a new leader can take
  * over at once.
  *
- *     orders-app | topic 9c41.. | 5   ->   offset 1042, metadata "host 7"
+ *     orders-app | topic 9c41.. | 5   ->   offset 1042, leader epoch 2049, metadata "host 7"
  *
  * An idle group expires as a whole, never partition by partition. Otherwise an active group would
  * lose its position in a partition that has had no new records for a long time. The leader appends
@@ -42,6 +42,7 @@ struct offsets;
 struct group_offset {
     struct topic_id topic;
     int32_t partition;
+    int32_t epoch;         /* Leader epoch of the record before `offset`; 0 if unknown. */
     int64_t offset;        /* The next offset to read. */
     struct bytes metadata; /* Opaque client data, at most OFFSETS_METADATA_BYTES_MAX bytes. */
 };

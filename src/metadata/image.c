@@ -94,17 +94,22 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
     case METADATA_RECORD_REQUEST:
         meta->counts.requests += step;
         break;
+    case METADATA_RECORD_PRODUCER_BLOCK: /* These records are never deleted. */
+        if (record->as.block.end > meta->producer_ids_end) {
+            meta->producer_ids_end = record->as.block.end;
+        }
+        break;
     case METADATA_RECORD_UNKNOWN:
     case METADATA_RECORD_CLUSTER:
         break;
     }
 }
 
-/* Add @record to the ring buffer of recent metadata changes. Stored request results are skipped,
- * because no reader needs them. */
+/* Add @record to the ring buffer of recent metadata changes. Request results and blocks of
+ * producer ids are skipped, because no reader needs them. */
 static void record_change(struct metadata_image *meta, const struct metadata_record *record)
 {
-    if (record->kind == METADATA_RECORD_REQUEST) {
+    if (record->kind == METADATA_RECORD_REQUEST || record->kind == METADATA_RECORD_PRODUCER_BLOCK) {
         return;
     }
     struct cluster_change change = {.kind = record->kind};

@@ -94,6 +94,14 @@ bool metadata_image_node(const struct metadata_image *meta,
                          struct node_id id,
                          struct cluster_node *ret_node);
 
+/** Find the latest block of producer ids that node @id was given. */
+bool metadata_image_producer_block(const struct metadata_image *meta,
+                                   struct node_id id,
+                                   struct cluster_producer_block *ret_block);
+
+/** Return the lowest producer id that is above all blocks. */
+int64_t metadata_image_producer_ids_end(const struct metadata_image *meta);
+
 /** Find topic @id, in any state. */
 bool metadata_image_topic(const struct metadata_image *meta,
                           const struct topic_id *id,

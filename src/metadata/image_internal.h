@@ -15,6 +15,7 @@ struct metadata_image {
     struct kv_map index;
     int64_t offset_end;
     int64_t time_ms;
+    int64_t producer_ids_end; /* Every block of producer ids ends at or below this id. */
     bool has_failed;
     struct cluster_counts counts;
     struct cluster_load loads[EPOCH_NODES]; /* Indexed by node id. */

@@ -175,6 +175,7 @@ enum pyr_err index_put(struct kv_map *index,
         return put_partition(index, &record->as.partition, reterr);
     case METADATA_RECORD_REQUEST:
         return put_row(index, request_key(&record->as.request), reterr);
+    case METADATA_RECORD_PRODUCER_BLOCK:
     case METADATA_RECORD_UNKNOWN:
     case METADATA_RECORD_CLUSTER:
     case METADATA_RECORD_NODE:
@@ -219,6 +220,7 @@ void index_delete(struct kv_map *index, const struct metadata_record *record)
     case METADATA_RECORD_REQUEST:
         delete_row(index, request_key(&record->as.request));
         break;
+    case METADATA_RECORD_PRODUCER_BLOCK:
     case METADATA_RECORD_UNKNOWN:
     case METADATA_RECORD_CLUSTER:
     case METADATA_RECORD_NODE:

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/mutant.h"
 
 /* Maximum number of partitions that one metadata batch reassigns to a node's new disk. */
 enum { DISK_REASSIGNMENTS_MAX = 2000 };
@@ -147,5 +148,29 @@ enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
     struct metadata_record record = {.kind = METADATA_RECORD_NODE, .as.node = *node};
     /* Only an operator changes this flag. */
     record.as.node.is_decommissioning = is_found && known.is_decommissioning;
+    return build_result(ctx, &record, is_known, ret_result, reterr);
+}
+
+enum pyr_err cluster_allocate_producer_ids(const struct controller_ctx *ctx,
+                                           struct node_id node,
+                                           uint64_t nonce,
+                                           int64_t wall_ms,
+                                           struct controller_result *ret_result,
+                                           struct pyr_error *reterr)
+{
+    struct cluster_producer_block known;
+    bool is_known = metadata_image_producer_block(ctx->meta, node, &known) && known.nonce == nonce;
+    int64_t first = metadata_image_producer_ids_end(ctx->meta);
+
+    /* The metadata log forgets blocks if it is restored from a backup or loses a forced election,
+     * while their producers may still be running. Keeping up with the clock skips those blocks. */
+    if (wall_ms * PRODUCER_BLOCK_IDS > first && !MUTANT(producers_from_zero)) {
+        first = wall_ms * PRODUCER_BLOCK_IDS;
+    }
+    const struct metadata_record record = {.kind = METADATA_RECORD_PRODUCER_BLOCK,
+                                           .as.block = {.node = node,
+                                                        .nonce = nonce,
+                                                        .first = first,
+                                                        .end = first + PRODUCER_BLOCK_IDS}};
     return build_result(ctx, &record, is_known, ret_result, reterr);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Controller operations for cluster bootstrap and node registration.
+ * Controller operations for cluster bootstrap, node registration and blocks of producer ids.
  *
  * The first leader of `__meta` writes the cluster's id and name, once. Each node registers its
  * identity and addresses with the controller at startup. A record is written only if something has
@@ -34,5 +34,14 @@ MUST_CHECK enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
                                               const struct cluster_node *node,
                                               struct controller_result *ret_result,
                                               struct pyr_error *reterr);
+
+/** Give @node the next block of producer ids, for its request @nonce. The result has no batch if
+ * that request already has its block. @wall_ms is the time on the wall clock. */
+MUST_CHECK enum pyr_err cluster_allocate_producer_ids(const struct controller_ctx *ctx,
+                                                      struct node_id node,
+                                                      uint64_t nonce,
+                                                      int64_t wall_ms,
+                                                      struct controller_result *ret_result,
+                                                      struct pyr_error *reterr);
 
 #endif /* METADATA_NODES_H */

@@ -53,6 +53,23 @@ bool metadata_image_node(const struct metadata_image *meta,
     return true;
 }
 
+bool metadata_image_producer_block(const struct metadata_image *meta,
+                                   struct node_id id,
+                                   struct cluster_producer_block *ret_block)
+{
+    struct metadata_record record = {.kind = METADATA_RECORD_PRODUCER_BLOCK, .as.block.node = id};
+    if (!find(meta, record, &record)) {
+        return false;
+    }
+    *ret_block = record.as.block;
+    return true;
+}
+
+int64_t metadata_image_producer_ids_end(const struct metadata_image *meta)
+{
+    return meta->producer_ids_end;
+}
+
 bool metadata_image_topic(const struct metadata_image *meta,
                           const struct topic_id *id,
                           struct cluster_topic *ret_topic)

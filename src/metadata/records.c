@@ -356,17 +356,49 @@ static bool take_request(struct reader *reader, struct cluster_request *ret_requ
            ret_request->time_ms >= 0;
 }
 
+static void put_block(struct writer *writer, const struct cluster_producer_block *block)
+{
+    put_64(writer, block->nonce);
+    put_64(writer, (uint64_t)block->first);
+    put_64(writer, (uint64_t)block->end);
+}
+
+static bool take_block(struct reader *reader, struct cluster_producer_block *ret_block)
+{
+    ret_block->nonce = take_64(reader);
+    ret_block->first = (int64_t)take_64(reader);
+    ret_block->end = (int64_t)take_64(reader);
+    return ret_block->first >= 0 && ret_block->first < ret_block->end &&
+           ret_block->end < INT64_MAX / 2;
+}
+
 /* -- Keys -- */
+
+static void put_node_key(struct writer *writer, struct node_id id)
+{
+    ASSERT(id.value >= 1);
+    ASSERT(id.value < EPOCH_NODES);
+    put_be16(writer->data + writer->count, (uint16_t)id.value);
+    writer->count += sizeof(uint16_t);
+}
+
+static bool take_node_key(struct reader *reader, struct node_id *ret_id)
+{
+    uint8_t number[sizeof(uint16_t)];
+    take_bytes(reader, number, sizeof number);
+    ret_id->value = get_be16(number);
+    return ret_id->value >= 1 && ret_id->value < EPOCH_NODES;
+}
 
 static void put_key(struct writer *writer, const struct metadata_record *record)
 {
     put_8(writer, (uint8_t)record->kind);
     switch (record->kind) {
     case METADATA_RECORD_NODE:
-        ASSERT(record->as.node.id.value >= 1);
-        ASSERT(record->as.node.id.value < EPOCH_NODES);
-        put_be16(writer->data + writer->count, (uint16_t)record->as.node.id.value);
-        writer->count += sizeof(uint16_t);
+        put_node_key(writer, record->as.node.id);
+        break;
+    case METADATA_RECORD_PRODUCER_BLOCK:
+        put_node_key(writer, record->as.block.node);
         break;
     case METADATA_RECORD_TOPIC:
         put_bytes(writer, record->as.topic.id.value, TOPIC_ID_BYTES);
@@ -392,7 +424,7 @@ static bool take_key(struct bytes key, struct metadata_record *ret_record)
 {
     struct reader reader = {.rest = key};
     uint8_t kind = take_8(&reader);
-    if (reader.is_short || kind > METADATA_RECORD_REQUEST) {
+    if (reader.is_short || kind > METADATA_RECORD_PRODUCER_BLOCK) {
         ret_record->kind = METADATA_RECORD_UNKNOWN;
         return !reader.is_short;
     }
@@ -401,10 +433,10 @@ static bool take_key(struct bytes key, struct metadata_record *ret_record)
     bool is_in_range = true;
     switch (ret_record->kind) {
     case METADATA_RECORD_NODE:
-        take_bytes(&reader, number, sizeof(uint16_t));
-        ret_record->as.node.id.value = get_be16(number);
-        is_in_range =
-            ret_record->as.node.id.value >= 1 && ret_record->as.node.id.value < EPOCH_NODES;
+        is_in_range = take_node_key(&reader, &ret_record->as.node.id);
+        break;
+    case METADATA_RECORD_PRODUCER_BLOCK:
+        is_in_range = take_node_key(&reader, &ret_record->as.block.node);
         break;
     case METADATA_RECORD_TOPIC:
         take_bytes(&reader, ret_record->as.topic.id.value, TOPIC_ID_BYTES);
@@ -492,6 +524,9 @@ void metadata_record_encode(const struct metadata_record *record,
         case METADATA_RECORD_REQUEST:
             put_request(&value, &record->as.request);
             break;
+        case METADATA_RECORD_PRODUCER_BLOCK:
+            put_block(&value, &record->as.block);
+            break;
         case METADATA_RECORD_UNKNOWN:
             break;
         }
@@ -518,6 +553,9 @@ static bool take_value(struct reader *reader, uint8_t version, struct metadata_r
         break;
     case METADATA_RECORD_REQUEST:
         is_valid = take_request(reader, &record->as.request);
+        break;
+    case METADATA_RECORD_PRODUCER_BLOCK:
+        is_valid = take_block(reader, &record->as.block);
         break;
     case METADATA_RECORD_UNKNOWN:
         break;

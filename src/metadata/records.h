@@ -12,6 +12,7 @@
  *     3     topic id (16)                  topic: name, quorums, settings, state
  *     4     topic id (16), partition (4)   partition: replicas, preferred leader first
  *     5     request id (16)                the result of a request, for idempotent retries
+ *     6     node id (2)                    the node's latest block of producer ids
  *
  * Values start with a version and are little-endian; see docs/reference/formats/metadata.md. A
  * newer version than the reader knows is rejected rather than half understood. Unknown kinds are
@@ -69,6 +70,7 @@ enum metadata_record_kind {
     METADATA_RECORD_TOPIC = 3,
     METADATA_RECORD_PARTITION = 4,
     METADATA_RECORD_REQUEST = 5,
+    METADATA_RECORD_PRODUCER_BLOCK = 6,
 };
 
 /* The cluster's identity. */
@@ -169,6 +171,14 @@ struct cluster_request {
     int64_t time_ms; /* When the request completed, by the time recorded in the metadata log. */
 };
 
+/* The producer ids from `first` up to, but excluding, `end`, which only `node` may hand out. */
+struct cluster_producer_block {
+    struct node_id node;
+    uint64_t nonce; /* Copied from the node's request. */
+    int64_t first;
+    int64_t end;
+};
+
 /* A decoded record. */
 struct metadata_record {
     enum metadata_record_kind kind;
@@ -180,6 +190,7 @@ struct metadata_record {
         struct cluster_topic topic;
         struct cluster_partition partition;
         struct cluster_request request;
+        struct cluster_producer_block block;
     } as;
 };
 

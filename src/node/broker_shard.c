@@ -208,6 +208,12 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
                                   message.as.reassignment_done.move);
         }
         break;
+    case WIRE_PRODUCER_BLOCK:
+        if (broker->manager) {
+            producer_ids_on_request(broker->manager, message.sender.node,
+                                    message.as.producer_block.nonce);
+        }
+        break;
     default: /* Ignore unknown kinds, which a newer version may send. */
         break;
     }

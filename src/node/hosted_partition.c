@@ -416,8 +416,11 @@ struct node_id hosted_leader(const struct hosted_partition *hosted)
 static bool report_leader(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    int32_t epoch = replica_consensus(hosted->replica)->promised_epoch;
     struct node_id leader = hosted_leader(hosted);
+    /* The promised epoch is the leader's epoch only while there is a leader. It also rises in
+     * elections that nobody wins, and a client must not wait for a leader of such an epoch. */
+    int32_t epoch = leader.value != 0 ? replica_consensus(hosted->replica)->promised_epoch
+                                      : hosted->reported_epoch;
     if (epoch == hosted->reported_epoch && leader.value == hosted->reported_leader) {
         return true;
     }

@@ -12,6 +12,8 @@
 
 #include "pyralog.h"
 
+#include "client/api.h"
+#include "client/consumer/group_member.h"
 #include "client/consumer/internal.h"
 #include "lib/case.h"
 #include "record/partitioner.h"
@@ -156,6 +158,67 @@ static bool is_read(const struct fixture *fixture)
 }
 
 /* -- Tests -- */
+
+/* Check that the group committed a leader epoch for the first partition, and replace it with a
+ * later one, as if the group had read from a leader whose records were lost. Return the offset. */
+static int64_t committed_epoch_raise(struct client *client)
+{
+    struct client_coordinator home;
+    CHECK_INT(client_find_coordinator(client, "billing", false, 0, &home, NULL), PYR_OK);
+    struct client_call call = {.target = CLIENT_LEADER,
+                               .partition = home.partition,
+                               .is_idempotent = true};
+    struct wire_message message = {
+        .kind = WIRE_OFFSETS_FETCH,
+        .as.offsets = {.log = home.log, .group = bytes_of_text("billing")}};
+    CHECK_INT(client_call_sync(client, &call, &message, NULL, NULL), PYR_OK);
+    CHECK_INT(call.response.as.offsets_response.offset_count, PARTITIONS);
+    struct wire_group_offset row = call.response.as.offsets_response.offsets[0];
+    client_call_release(client, &call);
+    CHECK(row.epoch > 0);
+
+    row.epoch++;
+    row.metadata = (struct bytes){0};
+    message.kind = WIRE_OFFSETS_COMMIT;
+    message.as.offsets.offsets = &row;
+    message.as.offsets.offset_count = 1;
+    CHECK_INT(client_call_sync(client, &call, &message, NULL, NULL), PYR_OK);
+    client_call_release(client, &call);
+    client_topic_close(client, home.topic);
+    return row.offset;
+}
+
+/* The committed offset is still within the log, so only its leader epoch reveals the loss. */
+TEST(group, detects_truncation_when_it_resumes)
+{
+    struct fixture fixture;
+    struct reader reader;
+    struct pyr_batch batch = {0};
+    int gap_count = 0;
+    fixture_open(&fixture, 1);
+    append(&fixture);
+    reader_open(&reader, &fixture);
+    for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
+        reader_poll(&reader, &fixture);
+    }
+    CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_OK);
+    pyr_consumer_close(reader.consumer);
+    int64_t offset = committed_epoch_raise(fixture.client->client);
+
+    reader_open(&reader, &fixture);
+    for (int count = 0; count < POLLS_MAX && !batch.is_end; count++) {
+        if (pyr_consumer_poll(reader.consumer, POLL_MS, &batch, NULL) == PYR_OK &&
+            batch.gap != PYR_GAP_NONE) {
+            CHECK_INT(batch.gap, PYR_GAP_LOST);
+            CHECK_INT(batch.partition, 0);
+            CHECK(batch.gap_first < offset);
+            gap_count++;
+        }
+    }
+    CHECK_INT(gap_count, 1);
+    pyr_consumer_close(reader.consumer);
+    fixture_close(&fixture);
+}
 
 /* When one of two members leaves cleanly, the other resumes at its offsets. No record is skipped or
  * read twice. */

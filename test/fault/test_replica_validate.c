@@ -57,7 +57,9 @@ static enum pyr_err try_append(int number,
         stamp.base_sequence = ask->sequence;
     }
     size_t bytes = builder_seal(&builder, &stamp).count;
-    const struct replica_request request = {ask->token, ask->expected_end, 0};
+    const struct replica_request request = {.token = ask->token,
+                                            .expected_end = ask->expected_end,
+                                            .is_strict = true};
     err = replica_append_if(replica, bytes, &request, ret_response, NULL);
     replica_unreserve(replica);
     return err;
@@ -370,7 +372,7 @@ TEST(replica_validate, waits_for_epoch_start_commit)
     struct bytes_mut space;
     assert_int_equal(replica_reserve(replica, 100, &space, NULL), PYR_OK);
     memset(space.data, 0, 100);
-    const struct replica_request any = {NO, NO, 0};
+    const struct replica_request any = {.token = NO, .expected_end = NO};
     CHECK(replica_append_if(replica, 100, &any, &response, NULL) != PYR_OK);
     CHECK_INT(replica_raise_token(replica, 1, &response, NULL), PYR_ERR_BUSY);
     replica_unreserve(replica);

@@ -133,7 +133,7 @@ class Producer(Client):
             if operation["correlation"] is None:
                 operation["correlation"] = self.connection.send(
                     "PRODUCE", operation["batch"], log=self.log, acks=ACKS_ALL, timeout_ms=REQUEST_TIMEOUT_MS,
-                    token=-1, expected_end=-1)
+                    token=-1, expected_end=-1, is_strict=1)
         if self.pending:
             self.take(self.connection.response())
             time.sleep(self.pause_s)

@@ -98,13 +98,15 @@ static enum pyr_err last_find(struct consume_state *consumption,
 enum pyr_err source_open(struct consume_state *consume_state,
                          struct client_partition *partition,
                          uint32_t number,
-                         int64_t offset,
+                         const struct client_assignment *share,
                          struct source *source,
                          struct pyr_error *reterr)
 {
     struct client *client = consume_state->reach.client;
+    int64_t offset = share ? share->offset : -1;
     struct client_reader_options options = {.partition = partition,
                                             .offset = offset,
+                                            .epoch = share ? share->epoch : 0,
                                             .level =
                                                 (enum client_level)consume_state->options.level};
     enum pyr_err err = PYR_OK;
@@ -224,7 +226,7 @@ static enum pyr_err sources_grow(struct consume_state *consumption, struct pyr_e
         struct source *source = &consumption->sources[number];
         *source = (struct source){.number = number};
         err = source_open(consumption, client_topic_partition(client, consumption->topic, number),
-                          number, 0, source, reterr);
+                          number, &(struct client_assignment){.offset = 0}, source, reterr);
     }
     return err;
 }
@@ -308,7 +310,7 @@ static enum pyr_err partitions_consume(struct consume_state *consumption,
         }
         struct source *source = &consumption->sources[consumption->source_count++];
         err = source_open(consumption, client_topic_partition(client, consumption->topic, number),
-                          number, -1, source, reterr);
+                          number, NULL, source, reterr);
         if (err == PYR_OK && !consumption->options.is_following) {
             err = source_drain(consumption, source, reterr);
         }

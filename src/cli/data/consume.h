@@ -10,6 +10,7 @@
 
 #include "cli/common/connect.h"
 #include "client/consumer/fetcher.h"
+#include "client/consumer/group_member.h"
 #include "server/signals.h"
 
 struct consume_options {
@@ -60,12 +61,13 @@ MUST_CHECK enum pyr_err consume_resolve_offset(struct cli_session *reach,
                                                int64_t *ret_offset,
                                                struct pyr_error *reterr);
 
-/** Start reading @partition at @offset, or at the position in the options if it is -1. Fails like
- * client_find_offset. The caller must close @source->reader. */
+/** Start reading @partition at the committed offset of @share. If @share is NULL or has none, start
+ * at the position in the options. Fails like client_find_offset.
+ * The caller must close @source->reader. */
 MUST_CHECK enum pyr_err source_open(struct consume_state *consume_state,
                                     struct client_partition *partition,
                                     uint32_t number,
-                                    int64_t offset,
+                                    const struct client_assignment *share,
                                     struct source *source,
                                     struct pyr_error *reterr);
 

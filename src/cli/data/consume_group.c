@@ -44,8 +44,10 @@ static enum pyr_err commit_offsets(struct group_consumer *consumer, struct pyr_e
         const struct source *source = &consumption->sources[index];
         int64_t offset = source->reader ? client_reader_offset(source->reader) : source->offset;
         if (offset > consumer->committed[index]) {
-            rows[count++] = (struct client_commit_offset){.assignment = &consumer->shares[index],
-                                                          .offset = offset};
+            rows[count++] = (struct client_commit_offset){
+                .assignment = &consumer->shares[index],
+                .offset = offset,
+                .epoch = client_reader_epoch_before(source->reader, offset)};
             consumer->committed[index] = offset;
         }
     }
@@ -72,7 +74,7 @@ static void on_assigned(void *ctx, const struct client_assignment *shares, uint3
         const struct client_assignment *share = &shares[index];
         struct source *source = &consumption->sources[consumption->source_count++];
         consumer->committed[index] = share->offset;
-        if (source_open(consumption, share->partition, share->number, share->offset, source,
+        if (source_open(consumption, share->partition, share->number, share, source,
                         &consumer->error) == PYR_OK) {
             consumer->error.code = PYR_OK;
         }
@@ -114,6 +116,10 @@ static bool print_available(struct group_consumer *consumer, struct pyr_error *r
         if (!source->is_done && consumption->left != 0) {
             err = source_print(consumption, source, 0, reterr);
             has_any |= err == PYR_OK;
+        }
+        if (err == PYR_ERR_OUT_OF_RANGE) {
+            err_wrap(reterr,
+                     "the group's offset is invalid; choose one with 'pyralog group reset'");
         }
         if (err != PYR_OK && err != PYR_ERR_TIMEOUT && err != PYR_ERR_NOT_FOUND) {
             return true;

@@ -126,6 +126,7 @@ enum pyr_err source_open_reader(struct pyr_consumer *consumer,
     const struct client_reader_options options = {
         .partition = client_topic_partition(client, source->topic, source->number),
         .offset = is_known ? place->offset : 0,
+        .epoch = is_known ? place->epoch : 0,
         .level = levels[consumer->options.level],
         .lane = source->number,
         .bytes_max = consumer->options.fetch_bytes,

@@ -58,8 +58,10 @@ static struct client_commit_offset *rows_make(struct pyr_consumer *consumer, uin
         source->offset_last_commit = has_failed ? -1 : source->offset_last_commit;
         if (source->assignment && source->offset_to_commit >= 0 &&
             source->offset_to_commit != source->offset_last_commit) {
-            rows[count++] =
-                (struct client_commit_offset){source->assignment, source->offset_to_commit, {0}};
+            rows[count++] = (struct client_commit_offset){
+                .assignment = source->assignment,
+                .offset = source->offset_to_commit,
+                .epoch = client_reader_epoch_before(source->reader, source->offset_to_commit)};
             source->offset_last_commit = source->offset_to_commit;
         }
     }
@@ -284,7 +286,8 @@ static enum pyr_err assignment_apply(struct pyr_consumer *consumer, struct pyr_e
         const struct client_assignment *assignment = &assignments[membership->added];
         const struct position place = {.offset = assignment->offset >= 0
                                                      ? assignment->offset
-                                                     : membership->options.start_offset};
+                                                     : membership->options.start_offset,
+                                       .epoch = assignment->epoch};
         err = source_add(consumer, assignment->topic, assignment->number, &place, reterr);
         if (err == PYR_OK) {
             consumer->sources[consumer->source_count - 1].assignment = assignment;

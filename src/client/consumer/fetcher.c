@@ -523,6 +523,12 @@ int64_t client_reader_offset(const struct client_reader *reader)
     return reader->offset;
 }
 
+int32_t client_reader_epoch_before(const struct client_reader *reader, int64_t offset)
+{
+    bool is_read = reader && offset <= reader->offset;
+    return is_read ? epoch_history_epoch_before(&reader->history, offset) : 0;
+}
+
 int64_t client_reader_start(const struct client_reader *reader)
 {
     return reader->start;
@@ -561,6 +567,10 @@ enum pyr_err client_reader_open(struct client *client,
     reader->start = -1;
     reader->diverged_at = -1;
     reader->is_fresh = true;
+    if (options->epoch > 0 && options->offset > 0) {
+        reader->log = client_partition_log(client, options->partition);
+        epoch_history_record(&reader->history, options->epoch, options->offset - 1);
+    }
     pthread_condattr_t attributes;
     (void)pthread_condattr_init(&attributes);
     (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);

@@ -31,6 +31,9 @@ struct client_reader_options {
     struct client_partition *partition;
     int64_t offset;     /* Start offset; may be inside a batch. */
     int64_t offset_end; /* Stop before this offset; 0: never stop. */
+    /* Leader epoch of the record before `offset`, or 0 if it is unknown. With it, the first fetch
+     * detects whether the log was truncated since a group committed that offset. */
+    int32_t epoch;
     enum client_level level;
     uint32_t lane;      /* See client_call.lane. */
     uint32_t bytes_max; /* Response size limit, unless one batch is larger; 0: the default. */
@@ -44,7 +47,7 @@ struct client_reader_options {
 enum client_position {
     CLIENT_POSITION_START,     /* The log start offset. */
     CLIENT_POSITION_END,       /* The leader's high watermark. */
-    CLIENT_POSITION_TIME,      /* The first batch with a record at or after a timestamp. */
+    CLIENT_POSITION_TIME,      /* The first record at or after a timestamp. */
     CLIENT_POSITION_END_LOCAL, /* The high watermark known to any replica; needs no leader. */
 };
 
@@ -127,6 +130,10 @@ MUST_CHECK enum pyr_err client_reader_resolve(struct client_reader *reader,
 /** Return the offset of the next record. While a lookup is pending, this is the previous
  * position. */
 int64_t client_reader_offset(const struct client_reader *reader);
+
+/** Return the leader epoch of the record before @offset, or 0 if @reader is NULL or has not read
+ * that record recently. */
+int32_t client_reader_epoch_before(const struct client_reader *reader, int64_t offset);
 
 /** Return the log start offset from the last response, or -1. */
 int64_t client_reader_start(const struct client_reader *reader);

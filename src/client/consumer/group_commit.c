@@ -63,6 +63,7 @@ enum pyr_err group_fetch_offsets(struct client_group *group,
     }
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
         assignments[index].offset = response->offsets[index].offset;
+        assignments[index].epoch = response->offsets[index].epoch;
     }
     client_call_release(group->client, &call);
     io_free(group->io, rows);
@@ -134,6 +135,7 @@ static struct wire_group_offset *rows_make(struct client_group *group,
     for (uint32_t index = 0; index < count && wire_rows; index++) {
         row_init(group, rows[index].assignment, &wire_rows[index]);
         wire_rows[index].offset = rows[index].offset;
+        wire_rows[index].epoch = rows[index].epoch;
         wire_rows[index].metadata = rows[index].metadata;
     }
     return wire_rows;

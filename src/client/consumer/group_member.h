@@ -47,6 +47,7 @@ struct client_assignment {
     /* The partition's handle; valid until the on_revoked callback returns. */
     struct client_partition *partition;
     int64_t offset; /* Committed offset; -1: none. */
+    int32_t epoch;  /* Leader epoch that was committed with the offset; 0: unknown. */
 };
 
 /* Zero selects the default from base/limits.h. */
@@ -107,6 +108,7 @@ struct client_commit_offset {
     const struct client_assignment *assignment;
     int64_t offset;        /* Offset of the last processed record plus one. */
     struct bytes metadata; /* Stored with the offset. */
+    int32_t epoch;         /* Leader epoch of the last processed record; 0: unknown. */
 };
 
 /* An asynchronous commit. The caller's memory must stay valid until `done`. */

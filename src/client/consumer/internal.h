@@ -16,6 +16,7 @@ struct membership;
 /* A start position: an offset or a timestamp. */
 struct position {
     int64_t offset; /* An offset, PYR_READ_FIRST or PYR_READ_END. */
+    int32_t epoch;  /* Leader epoch of the record before `offset`; 0: unknown. */
     bool is_time;   /* Use timestamp_ms instead of offset. */
     int64_t timestamp_ms;
 };

@@ -276,6 +276,7 @@ static enum pyr_err append_start(struct client_producer *producer,
                        .timeout_ms = left_ms < CLIENT_RESPONSE_MS_MAX ? (uint32_t)left_ms
                                                                       : CLIENT_RESPONSE_MS_MAX,
                        .token = producer->token,
+                       .is_strict = !options->is_plain,
                        .expected_end = append->expected_end ? *append->expected_end : WIRE_NONE}};
 
     append->producer = producer;

@@ -6,8 +6,8 @@
  * Each request or periodic task is evaluated against the metadata image. The resulting records are
  * appended only if the log has not grown meanwhile; otherwise the request is evaluated again. The
  * response and the next change wait until the records are committed and applied (DCN-1 in
- * metadata/result.h). Periodic tasks register the cluster and its nodes, advance reassignments and
- * purge deleted topics.
+ * metadata/result.h). Periodic tasks register the cluster and its nodes, allocate producer ids,
+ * advance reassignments and purge deleted topics.
  */
 #include <stdio.h>
 #include <string.h>
@@ -259,6 +259,23 @@ static enum pyr_err complete_reassignments(struct metadata_manager *manager,
                                           reterr);
 }
 
+/* Build the record for one request for producer ids. If the change fails, the node asks again. */
+static enum pyr_err allocate_producer_ids(struct metadata_manager *manager,
+                                          const struct controller_ctx *ctx,
+                                          struct pyr_error *reterr)
+{
+    struct producer_ids *ids = &manager->producer_ids;
+    int64_t wall_ms = io_now_wall_ms(manager->broker->io);
+    enum pyr_err err = PYR_OK;
+
+    while (err == PYR_OK && manager->change.batch.count == 0 && ids->request_count > 0) {
+        const struct cluster_producer_block *wanted = &ids->requests[--ids->request_count];
+        err = cluster_allocate_producer_ids(ctx, wanted->node, wanted->nonce, wall_ms,
+                                            &manager->change, reterr);
+    }
+    return err;
+}
+
 /* Move replicas off decommissioned or lost nodes, and unregister nodes that have left. */
 static enum pyr_err drain_nodes(struct metadata_manager *manager, struct pyr_error *reterr)
 {
@@ -295,7 +312,8 @@ static bool evaluate_periodic_tasks(struct metadata_manager *manager)
     if (manager->change.batch.count == 0) {
         register_changed_node(manager, &ctx);
     }
-    if (manager->change.batch.count == 0) {
+    err = allocate_producer_ids(manager, &ctx, &error);
+    if (err == PYR_OK && manager->change.batch.count == 0) {
         err = complete_reassignments(manager, &error);
     }
     if (err == PYR_OK && manager->change.batch.count == 0) {

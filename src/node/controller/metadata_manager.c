@@ -18,15 +18,6 @@ enum {
     READ_BYTES_MAX = 8 << 10
 };
 
-/* A producer id consists of node id (10 bits), incarnation (25) and counter (28), so it repeats
- * only after 33 million restarts or 268 million ids without a restart. A lost or restored disk may
- * reuse an incarnation, so the counter starts at a random value. */
-#define PRODUCER_NODE_SHIFT  53
-#define PRODUCER_START_SHIFT 28
-#define PRODUCER_START_MASK  UINT64_C(0x1ffffff)
-#define PRODUCER_NUMBER_MASK UINT64_C(0xfffffff)
-#define PRODUCER_FIRSTS      (PRODUCER_NUMBER_MASK / 2)
-
 /* -- Reading -- */
 
 /* Apply @batches to the image. After a failure, the image is rebuilt at the next startup. */
@@ -452,36 +443,6 @@ struct known_leader manager_leader(const struct metadata_manager *manager, const
     return lead;
 }
 
-/* Respond to PRODUCER_ID with a new unique id, or with the next epoch of an existing one. */
-static void handle_producer_id(struct metadata_manager *manager,
-                               struct request *request,
-                               const struct wire_producer_id *args)
-{
-    struct broker_shard *broker = manager->broker;
-    if (broker->node->identity->state != IDENTITY_FORMED) {
-        /* Producer ids are derived from the node's start count. After a disk loss, that count can
-         * repeat an earlier value until the node has joined a cluster. */
-        const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                        .message = "the node has not joined a cluster yet"};
-        request_fail(broker, request, &error, (struct node_id){0});
-        return;
-    }
-    struct wire_message response = {.kind = WIRE_PRODUCER_ID_RESPONSE};
-    struct wire_producer_id_response *body = &response.as.producer_id_response;
-    bool is_known = args->producer >= 0 && args->epoch >= 0 && args->epoch < INT16_MAX;
-    if (is_known) {
-        *body = (struct wire_producer_id_response){.producer = args->producer,
-                                                   .epoch = args->epoch + 1};
-    } else {
-        uint64_t start =
-            ((uint64_t)broker->node->self.node.value << PRODUCER_NODE_SHIFT) |
-            ((broker->node->identity->incarnation & PRODUCER_START_MASK) << PRODUCER_START_SHIFT);
-        uint64_t first = MUTANT(producers_from_zero) ? 0 : broker->node->boot_id % PRODUCER_FIRSTS;
-        body->producer = (int64_t)(start | ((first + manager->producers++) & PRODUCER_NUMBER_MASK));
-    }
-    request_respond(broker, request, &response);
-}
-
 void manager_handle_request(struct metadata_manager *manager,
                             struct request *request,
                             const struct wire_message *message)
@@ -545,6 +506,7 @@ bool manager_step(struct metadata_manager *manager)
     }
     applier_step(&manager->applier);
     bool has_more = process_changes(manager);
+    producer_ids_step(manager);
     controller_step(manager);
     return has_more || manager->has_pending_change || manager->admin_requests.first;
 }

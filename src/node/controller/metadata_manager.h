@@ -45,6 +45,18 @@ enum manager_walk {
     MANAGER_WALK_HELD,
 };
 
+/* The producer ids that this node hands out; see producer_ids.c. */
+struct producer_ids {
+    int64_t next; /* The unused part of the current block. */
+    int64_t end;
+    uint64_t block_count; /* Blocks received since startup. */
+    uint64_t retry_ns;    /* Earliest time to ask the controller again. */
+
+    /* On the controller: the nodes that are waiting for a block. */
+    uint32_t request_count;
+    struct cluster_producer_block requests[CLUSTER_SEED_NODES_MAX];
+};
+
 struct metadata_manager {
     struct broker_shard *broker;
     struct bootstrap bootstrap;
@@ -65,6 +77,8 @@ struct metadata_manager {
      * is applied. */
     int64_t known_end;
 
+    struct producer_ids producer_ids;
+
     /* Controller state. */
     struct request_queue admin_requests; /* Admin requests in arrival order. */
     bool has_pending_change;             /* A metadata change is appended but not yet applied. */
@@ -78,7 +92,6 @@ struct metadata_manager {
     uint64_t unreachable_ns[EPOCH_NODES];  /* When each node became unreachable. */
     /* The times in `unreachable_ns` were recorded since this node became controller. */
     bool has_down_timers;
-    uint64_t producers;   /* Producer ids allocated since startup. */
     uint64_t periodic_ns; /* When periodic tasks run next. */
     bool was_periodic;    /* The last metadata change came from a periodic task, not a request. */
     uint32_t completed_move_count; /* Completed reassignments not yet recorded. */
@@ -128,6 +141,19 @@ struct known_leader manager_leader(const struct metadata_manager *manager, const
 void manager_on_reassigned(struct metadata_manager *manager,
                            const struct log_id *log,
                            uint32_t move);
+
+/* -- producer_ids.c -- */
+
+/** Respond to PRODUCER_ID with a new id, or with the next epoch of an existing one. */
+void handle_producer_id(struct metadata_manager *manager,
+                        struct request *request,
+                        const struct wire_producer_id *args);
+
+/** If this node is running out of producer ids, ask for a new block or start using it. */
+void producer_ids_step(struct metadata_manager *manager);
+
+/** On the controller, queue the request @nonce of @node for a block of producer ids. */
+void producer_ids_on_request(struct metadata_manager *manager, struct node_id node, uint64_t nonce);
 
 /* -- controller.c -- */
 

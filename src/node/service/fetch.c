@@ -49,11 +49,14 @@ static bool has_diverged(const struct hosted_partition *hosted, const struct req
         return false;
     }
     const struct epoch_table *epochs = &replica_consensus(hosted->replica)->epochs;
-    if (args->offset > committed) {
-        /* The fetch offset is past the commit offset. At `leader` and `quorum` consistency, this
-         * replica has everything a consumer can have read, so the consumer must have read a
-         * divergent log. */
-        return args->level != WIRE_LEVEL_LOCAL || epochs_before(epochs, committed) > args->epoch;
+    if (args->offset > committed && args->level == WIRE_LEVEL_LOCAL) {
+        /* This replica may merely be behind, and its uncommitted batches prove nothing. */
+        return epochs_before(epochs, committed) > args->epoch;
+    }
+    if (args->offset > hosted->partition->offset_end) {
+        /* At `leader` and `quorum` consistency, this replica has everything that a consumer can
+         * have read, so the consumer must have read a divergent log. */
+        return true;
     }
     int32_t epoch = epochs_before(epochs, args->offset);
     return epoch != EPOCH_NONE && epoch != args->epoch;
@@ -181,8 +184,6 @@ static bool wait_for_repair(struct hosted_partition *hosted, struct request *req
 
 static void on_segment_read(struct hosted_partition *hosted, const struct log_read *read)
 {
-    ASSERT(!read->is_search);
-
     struct request *request = read->ctx;
     if (read->err == PYR_ERR_BUSY) { /* The segment was removed or rewritten; retry. */
         queue_push(&hosted->fetching, request);
@@ -260,8 +261,13 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
         request->as.fetch.is_allowed = true;
         request->deadline_ns = request_until_ns(request, request->as.fetch.args.wait_ms);
     }
-    return partition_view_acquire(hosted->partition, request->as.fetch.args.offset, &place,
-                                  ret_view, reterr);
+    /* The consumer may have read from a replica whose high watermark was ahead of this one's. It
+     * waits here as at the end of the log, because an error would make it reset its position. */
+    int64_t offset = request->as.fetch.args.offset;
+    if (offset > hosted->partition->offset_committed && offset <= hosted->partition->offset_end) {
+        offset = hosted->partition->offset_committed;
+    }
+    return partition_view_acquire(hosted->partition, offset, &place, ret_view, reterr);
 }
 
 /* Respond to @request or start its segment read. Return false if it must wait. */

@@ -216,6 +216,7 @@ static bool store_offsets(struct groups *groups,
         const struct wire_group_offset *row = &args->offsets[index];
         rows[index] = (struct group_offset){.partition = (int32_t)row->partition,
                                             .offset = row->offset,
+                                            .epoch = row->epoch,
                                             .metadata = row->metadata};
         memcpy(rows[index].topic.value, row->topic.value, TOPIC_ID_BYTES);
         bytes += OFFSETS_ROW_HEAD_BYTES + args->group.count + row->metadata.count;
@@ -250,6 +251,7 @@ static void offset_put(struct wire_group_offset *rows,
     struct wire_group_offset *place = &rows[(*count)++];
     *place = (struct wire_group_offset){.partition = (uint32_t)row->partition,
                                         .offset = row->offset,
+                                        .epoch = row->epoch,
                                         .metadata = row->metadata};
     memcpy(place->topic.value, row->topic.value, TOPIC_ID_BYTES);
 }

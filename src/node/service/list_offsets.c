@@ -3,90 +3,90 @@
  * Handles FIND_OFFSET: looks up the log start offset, the high watermark, or an offset by
  * timestamp.
  *
- * A timestamp lookup returns the first batch with a record at or after that time; the client skips
- * older records in the batch. Segments are searched through their index on the thread pool, and
- * cached batches are scanned.
+ * Any replica reports its own start offset and high watermark. Only the leader looks up a
+ * timestamp, because a follower may not have the record yet. The search reads and decompresses
+ * batches on the job pool.
  */
-#include <inttypes.h>
-
+#include "kv/time_search.h"
 #include "node/internal.h"
-#include "record/batch.h"
 
 enum { FIND_START = 0, FIND_END = 1, FIND_TIME = 2 };
 
+/* A lookup by timestamp in progress. */
+struct time_lookup {
+    struct io_job job;
+    struct hosted_partition *hosted;
+    struct request *request;
+    struct time_search search;
+};
+
 static void respond_with_offset(struct hosted_partition *hosted,
                                 struct request *request,
-                                int64_t offset)
+                                int64_t offset,
+                                int64_t timestamp_ms)
 {
     struct wire_message response = {
         .kind = WIRE_FIND_OFFSET_RESPONSE,
-        .as.find_offset_response = {.offset = offset, .timestamp_ms = -1}};
+        .as.find_offset_response = {.offset = offset, .timestamp_ms = timestamp_ms}};
     request_respond(hosted->broker, request, &response);
 }
 
-/* Search the cache from @offset. Respond with the high watermark if no batch matches. */
-static void find_cached(struct hosted_partition *hosted, struct request *request, int64_t offset)
+static void lookup_scan(struct io_job *job)
 {
-    struct partition *partition = hosted->partition;
-    struct cache_cursor place = {0};
-    struct partition_view view = {0};
-    int64_t timestamp_ms = request->as.find.timestamp_ms;
-    int64_t found = -1;
-    offset = offset > partition->offset_start ? offset : partition->offset_start;
-    while (found < 0 && offset < partition->offset_committed &&
-           partition_view_acquire(partition, offset, &place, &view, NULL) == PYR_OK &&
-           view.kind == PARTITION_VIEW_CACHE) {
-        struct bytes rest = view.data;
-        struct batch_header header;
-        while (found < 0 && rest.count > 0 && batch_header_read(rest, &header, NULL) == PYR_OK) {
-            bool is_new = !batch_is_control(&header) && header.max_timestamp >= timestamp_ms;
-            found = is_new ? header.base_offset : -1;
-            rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
-        }
-        offset = view.offset_next;
-        partition_view_release(partition, &view);
-    }
-    partition_view_release(partition, &view); /* The loop may have ended holding a segment view. */
-    respond_with_offset(hosted, request, found >= 0 ? found : offset);
+    struct time_lookup *lookup = job->ctx;
+
+    time_search_scan(&lookup->search);
 }
 
-static void on_segment_search(struct hosted_partition *hosted, const struct log_read *read)
+/* Start the next scan, or respond if the search is over. */
+static void lookup_continue(struct io_job *job)
 {
-    ASSERT(read->is_search);
+    struct time_lookup *lookup = job->ctx;
+    struct hosted_partition *hosted = lookup->hosted;
+    struct time_search *search = &lookup->search;
 
-    struct request *request = read->ctx;
-    if (read->err == PYR_OK) {
-        respond_with_offset(hosted, request, read->offset_found);
+    if (time_search_next(search)) {
+        *job = (struct io_job){.run = lookup_scan, .done = lookup_continue, .ctx = lookup};
+        io_job_start(hosted->broker->loop, job);
         return;
     }
-    bool has_none = read->err == PYR_ERR_OUT_OF_RANGE || read->err == PYR_ERR_BUSY;
-    if (has_none) {
-        find_cached(hosted, request, read->want.offset_end);
-        return;
+    if (search->error.code == PYR_OK) {
+        respond_with_offset(hosted, lookup->request, search->offset, search->found_ms);
+    } else {
+        request_fail(hosted->broker, lookup->request, &search->error, hosted_leader(hosted));
     }
-    request_fail(hosted->broker, request, &read->error, hosted_leader(hosted));
+    hosted->pending_reads--;
+    io_free(hosted->broker->io, lookup);
 }
 
-static void find_time(struct hosted_partition *hosted, struct request *request)
+static enum pyr_err lookup_start(struct hosted_partition *hosted,
+                                 struct request *request,
+                                 struct pyr_error *reterr)
 {
-    struct partition *partition = hosted->partition;
-    struct pyr_error error;
-    struct log_read read = {.ctx = request,
-                            .want.offset_end = partition->offset_written,
-                            .timestamp_ms = request->as.find.timestamp_ms,
-                            .is_search = true};
-    enum pyr_err err =
-        segment_log_view_time(partition->segments, read.timestamp_ms, &read.view, &error);
-    if (err == PYR_ERR_NOT_FOUND) {
-        find_cached(hosted, request, partition->offset_written);
-        return;
+    struct io *io = hosted->broker->io;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    int32_t epoch = 0;
+
+    if (!replica_leads(hosted->replica, &epoch) || hosted_is_unconfirmed(hosted)) {
+        return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
+                       hosted->partition->name);
     }
-    if (err == PYR_OK) {
-        err = hosted_read(hosted, &read, on_segment_search, &error);
+    /* Until then, the high watermark may be below records that the previous leader committed. */
+    if (hosted->partition->offset_committed <= consensus->epoch_start_offset) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "log '%s': the new leader has not committed its first batch yet; retry",
+                       hosted->partition->name);
     }
-    if (err != PYR_OK) {
-        request_fail(hosted->broker, request, &error, hosted_leader(hosted));
+    struct time_lookup *lookup = io_alloc(io, sizeof *lookup, _Alignof(struct time_lookup));
+    if (!lookup) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory searching log '%s'",
+                       hosted->partition->name);
     }
+    *lookup = (struct time_lookup){.job.ctx = lookup, .hosted = hosted, .request = request};
+    time_search_begin(&lookup->search, io, hosted->partition, request->as.find.timestamp_ms);
+    hosted->pending_reads++;
+    lookup_continue(&lookup->job);
+    return PYR_OK;
 }
 
 void list_offsets_start(struct hosted_partition *hosted, struct request *request)
@@ -96,13 +96,15 @@ void list_offsets_start(struct hosted_partition *hosted, struct request *request
     struct pyr_error error;
     switch (request->as.find.at) {
     case FIND_START:
-        respond_with_offset(hosted, request, hosted->partition->offset_start);
+        respond_with_offset(hosted, request, hosted->partition->offset_start, -1);
         return;
     case FIND_END:
-        respond_with_offset(hosted, request, hosted->partition->offset_committed);
+        respond_with_offset(hosted, request, hosted->partition->offset_committed, -1);
         return;
     case FIND_TIME:
-        find_time(hosted, request);
+        if (lookup_start(hosted, request, &error) != PYR_OK) {
+            request_fail(hosted->broker, request, &error, hosted_leader(hosted));
+        }
         return;
     default:
         (void)err_set(&error, PYR_ERR_INVALID,

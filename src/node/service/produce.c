@@ -36,14 +36,30 @@ static enum pyr_err verdict_error(const struct replica_response *response, struc
             "out-of-order sequence number: an earlier batch of this producer is missing");
     case REPLICA_FENCED:
         return err_set(reterr, PYR_ERR_CONDITION, "fenced by a newer producer with the same id");
-    case REPLICA_LOST:
-        return err_set(reterr, PYR_ERR_NOT_FOUND,
-                       "unknown or expired producer id: request a new one");
+    case REPLICA_UNKNOWN:
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       "the log no longer knows this producer, so it cannot tell whether the batch "
+                       "is a duplicate or out of order");
     case REPLICA_FULL:
         return err_set(reterr, PYR_ERR_BUSY, "too many concurrent producers on this log");
     }
     ASSERT(false);
     return PYR_ERR_INVALID;
+}
+
+/* Reject a strict batch, and tell its producer how to resume (partition/state/producers.h). */
+static void respond_unknown_producer(struct hosted_partition *hosted,
+                                     struct request *request,
+                                     const struct pyr_error *error)
+{
+    struct wire_message response = {
+        .kind = WIRE_PRODUCE_RESPONSE,
+        .as.produce_response = {.error = error->code,
+                                .message = bytes_of_text(error->message),
+                                .offset = -1,
+                                .offset_end = -1,
+                                .resume_position = hosted->partition->offset_committed}};
+    request_respond(hosted->broker, request, &response);
 }
 
 /* Respond to @request, whose append has completed or needs no acknowledgement. */
@@ -70,6 +86,10 @@ static void produce_respond(struct hosted_partition *hosted, struct request *req
         request_respond(broker, request, &refusal);
         return;
     }
+    if (response->result == REPLICA_UNKNOWN) {
+        respond_unknown_producer(hosted, request, &error);
+        return;
+    }
     if (err != PYR_OK) {
         request_fail(broker, request, &error, (struct node_id){0});
         return;
@@ -84,7 +104,8 @@ static void produce_respond(struct hosted_partition *hosted, struct request *req
     struct wire_produce_response *receipt = &message.as.produce_response;
     *receipt = (struct wire_produce_response){.epoch = proposal->epoch,
                                               .offset = proposal->offset,
-                                              .offset_end = proposal->offset_end};
+                                              .offset_end = proposal->offset_end,
+                                              .is_old_duplicate = response->result == REPLICA_OLD};
     struct replica_receipt reached = {0};
     if (proposal->offset >= 0 &&
         replica_receipt(hosted->replica, proposal, &reached, NULL) == PYR_OK) {
@@ -184,7 +205,9 @@ static enum pyr_err produce_append(struct hosted_partition *hosted,
     memcpy(buffer.data, batch.data, batch.count);
     const struct replica_request wanted = {.token = args->token,
                                            .expected_end = args->expected_end,
-                                           .since_ns = request->since_ns};
+                                           .since_ns = request->since_ns,
+                                           .is_strict = args->is_strict,
+                                           .resume_position = args->resume_position};
     err = replica_append_if(hosted->replica, batch.count, &wanted, &request->as.produce.response,
                             reterr);
     if (err != PYR_OK) {

@@ -84,12 +84,7 @@ enum pyr_err log_reader_read(struct log_reader *reader,
 static void read_job_run(struct io_job *job)
 {
     struct log_read *read = job->ctx;
-    if (read->is_search) {
-        read->err = segment_view_find_time(&read->view, read->timestamp_ms, &read->offset_found,
-                                           &read->error);
-    } else {
-        read->err = log_reader_read(&read->reader, &read->view, read->want, &read->error);
-    }
+    read->err = log_reader_read(&read->reader, &read->view, read->want, &read->error);
 }
 
 static void read_job_done(struct io_job *job)
@@ -109,7 +104,7 @@ void log_read_start(struct log_read *read, struct io_loop *loop)
 bool log_read_try_inline(struct log_read *read)
 {
     struct segment_view *view = &read->view;
-    if (read->is_search || !view->handle || view->handle->log_map) {
+    if (!view->handle || view->handle->log_map) {
         return false; /* Opening the file or faulting in a mapped page could block. */
     }
     view->is_cache_only = true;

@@ -41,19 +41,16 @@ void log_reader_release(struct log_reader *reader);
 /** Release the last read and free the buffer. @reader can be used again afterward. */
 void log_reader_deinit(struct log_reader *reader);
 
-/* An asynchronous read, or a search by timestamp. It must stay in place until done() is called. */
+/* An asynchronous read. It must stay in place until done() is called. */
 struct log_read {
     struct log_reader reader; /* Holds the result. The caller deinitializes it. */
     struct segment_view view;
     struct segment_read want;
-    bool is_search; /* Instead of reading, find the first batch at or after timestamp_ms. */
-    int64_t timestamp_ms;
     void (*done)(struct log_read *read);
     void *ctx;
 
     enum pyr_err err;
     struct pyr_error error;
-    int64_t offset_found; /* The result of a search by timestamp. */
     struct io_job job;
 };
 

@@ -277,6 +277,8 @@ struct replica_request {
         expected_end;
     /* Arrival time of the first record, as for partition_append(); 0 means now. */
     uint64_t since_ns;
+    bool is_strict; /* This and the next field are as in struct producer_batch. */
+    int64_t resume_position;
 };
 
 enum replica_append_result {
@@ -288,7 +290,7 @@ enum replica_append_result {
     REPLICA_OLD, /* This and the following values mean the same as in enum producer_result. */
     REPLICA_GAP,
     REPLICA_FENCED,
-    REPLICA_LOST,
+    REPLICA_UNKNOWN,
     REPLICA_FULL,
 };
 

@@ -83,8 +83,8 @@ static enum replica_append_result append_result_of(enum producer_result verdict,
         return REPLICA_GAP;
     case PRODUCER_FENCED:
         return REPLICA_FENCED;
-    case PRODUCER_LOST:
-        return REPLICA_LOST;
+    case PRODUCER_UNKNOWN:
+        return REPLICA_UNKNOWN;
     case PRODUCER_FULL:
         return REPLICA_FULL;
     }
@@ -116,7 +116,7 @@ static struct replica_response response_of(const struct replica *replica,
         response.proposal.offset = producer->entry.offset_first;
     }
     response.needs_barrier =
-        response.result == REPLICA_GAP ||
+        response.result == REPLICA_GAP || response.result == REPLICA_UNKNOWN ||
         (!is_repeat && response.result == REPLICA_REFUSED && response.reason == CONDITION_END);
     ASSERT(response.result != REPLICA_APPENDED);
     return response;
@@ -245,6 +245,8 @@ enum pyr_err replica_append_if(struct replica *replica,
         err = batch_read(replica, bytes, &batch, reterr);
     }
     if (err == PYR_OK) {
+        batch.is_strict = request->is_strict;
+        batch.resume_position = request->resume_position;
         err = validate_batch(replica, &batch, request, &result, reterr);
     }
     if (err != PYR_OK) {

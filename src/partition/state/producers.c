@@ -158,7 +158,7 @@ void producers_reset(struct producers *producers, int64_t offset_start)
     producers->undo_count = 0;
     producers->undo_start = offset_start;
     producers->offset_end = offset_start;
-    producers->lost = (struct producer_lost){.id = PRODUCER_NO_ID, .epoch = -1};
+    producers->evicted = (struct producer_evicted){.id = PRODUCER_NO_ID};
     producers->clock = (struct producer_clock){.stamp_ms = -1};
 }
 
@@ -254,32 +254,18 @@ void producers_copy(const struct producers *producers,
 
 /* -- Validation -- */
 
-static int64_t later(int64_t left, int64_t right)
-{
-    return left > right ? left : right;
-}
-
-/* Validate a batch of an unknown or expired producer. */
+/* Validate a batch of a producer that has no row. */
 static struct producer_response check_unknown(const struct producers *producers,
-                                              const struct producer_batch *batch,
-                                              bool has_row)
+                                              const struct producer_batch *batch)
 {
     ASSERT(batch->id > PRODUCER_NO_ID);
 
-    const struct producer_lost *lost = &producers->lost;
-    bool is_new_epoch = batch->epoch > lost->epoch && batch->sequence_first == 0;
-    if (batch->id <= lost->id && !is_new_epoch) { /* PRD-5 */
-        /* Whether the producer expired or was evicted depends on the newest time recorded in the
-         * log, so the response depends on that record too. */
-        int64_t clock_end = producers->expiry_ms > 0 ? producers->clock.offset_end : 0;
-        return (struct producer_response){.result = PRODUCER_LOST,
-                                          .offset_end = later(lost->offset_end, clock_end)};
-    }
-    if (has_row) {
-        return (struct producer_response){.result = PRODUCER_ACCEPTED};
-    }
-    if (batch->sequence_first != 0 && !MUTANT(producer_begins_anywhere)) { /* PRD-6 */
-        return (struct producer_response){.result = PRODUCER_GAP};
+    const struct producer_evicted *evicted = &producers->evicted;
+    bool may_repeat = batch->id <= evicted->id && batch->resume_position < evicted->offset_end;
+    bool may_overtake = batch->sequence_first != 0 && batch->resume_position <= 0 &&
+                        !MUTANT(producer_begins_anywhere);
+    if (batch->is_strict && (may_repeat || may_overtake)) { /* PRD-5, PRD-6 */
+        return (struct producer_response){.result = PRODUCER_UNKNOWN};
     }
     if (producers->row_count == 0) {
         return (struct producer_response){.result = PRODUCER_FULL};
@@ -342,11 +328,12 @@ struct producer_response producers_check(const struct producers *producers,
 
     int32_t index = row_find(producers, batch->id);
     if (index == PRODUCER_NO_ROW) {
-        return check_unknown(producers, batch, false);
+        return check_unknown(producers, batch);
     }
     const struct producer_row *row = &producers->rows[index];
-    if (is_expired(producers, row)) {
-        return check_unknown(producers, batch, true);
+    /* An expired producer counts as unknown, but its row can still vouch for a strict batch. */
+    if (is_expired(producers, row) && !batch->is_strict) {
+        return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }
     if (batch->epoch == row->epoch) {
         return check_known(row, batch);
@@ -382,7 +369,7 @@ static void undo_push(struct producers *producers, int32_t row, int64_t offset_e
     *undo = (struct producer_undo){.offset_end = offset_end,
                                    .before = producers->offset_end,
                                    .row = row,
-                                   .lost = producers->lost,
+                                   .evicted = producers->evicted,
                                    .clock = producers->clock};
     if (row != PRODUCER_NO_ROW) {
         const struct producer_row *changed = &producers->rows[row];
@@ -396,21 +383,15 @@ static void undo_push(struct producers *producers, int32_t row, int64_t offset_e
 }
 
 /* Record the eviction of the producer in @row, unless it has expired. */
-static void row_evict(struct producers *producers,
-                      const struct producer_row *row,
-                      int64_t offset_end)
+static void row_evict(struct producers *producers, const struct producer_row *row)
 {
-    ASSERT(offset_end > producers->offset_end);
     if (row->id == PRODUCER_NO_ID || is_expired(producers, row)) {
         return;
     }
-    struct producer_lost *lost = &producers->lost;
-    lost->id = row->id > lost->id ? row->id : lost->id;
-    if (row->epoch > lost->epoch) {
-        lost->epoch = row->epoch;
-    }
-    lost->offset_end = offset_end;
-    ASSERT(lost->id > PRODUCER_NO_ID); /* PRD-5 */
+    struct producer_evicted *evicted = &producers->evicted;
+    evicted->id = row->id > evicted->id ? row->id : evicted->id;
+    /* This offset never decreases, because the least recently used producer is evicted first. */
+    evicted->offset_end = entry_newest(row)->offset_end;
 }
 
 void producers_append(struct producers *producers, const struct producer_batch *batch)
@@ -432,7 +413,7 @@ void producers_append(struct producers *producers, const struct producer_batch *
 
     struct producer_row *row = &producers->rows[index];
     if (is_new) {
-        row_evict(producers, row, batch->offset_end);
+        row_evict(producers, row);
         row_assign(producers, index, batch->id);
         row->count = 0;
     } else if (row->epoch != batch->epoch || is_expired(producers, row)) {
@@ -485,7 +466,7 @@ static void undo_apply(struct producers *producers, const struct producer_undo *
     ASSERT(undo->offset_end == producers->offset_end);
     ASSERT(undo->offset_end > producers->committed);
 
-    producers->lost = undo->lost;
+    producers->evicted = undo->evicted;
     producers->clock = undo->clock;
     producers->offset_end = undo->before;
     if (undo->row == PRODUCER_NO_ROW) {
@@ -553,11 +534,12 @@ static int32_t rows_used(const struct producers *producers)
 
 bool producers_equal(const struct producers *left, const struct producers *right)
 {
-    bool is_equal =
-        left->offset_end == right->offset_end && left->clock.stamp_ms == right->clock.stamp_ms &&
-        left->clock.offset_end == right->clock.offset_end && left->lost.id == right->lost.id &&
-        left->lost.epoch == right->lost.epoch && left->lost.offset_end == right->lost.offset_end &&
-        rows_used(left) == rows_used(right);
+    bool is_equal = left->offset_end == right->offset_end &&
+                    left->clock.stamp_ms == right->clock.stamp_ms &&
+                    left->clock.offset_end == right->clock.offset_end &&
+                    left->evicted.id == right->evicted.id &&
+                    left->evicted.offset_end == right->evicted.offset_end &&
+                    rows_used(left) == rows_used(right);
     for (int32_t row = 0; is_equal && row < left->row_count; row++) {
         const struct producer_row *mine = &left->rows[row];
         int32_t other = mine->id == PRODUCER_NO_ID ? row : row_find(right, mine->id);
@@ -634,9 +616,8 @@ void producers_encode(const struct producers *producers, struct bytes_mut data)
     put_le64(data.data + 8, (uint64_t)producers->offset_end);
     put_le64(data.data + 16, (uint64_t)producers->clock.stamp_ms);
     put_le64(data.data + 24, (uint64_t)producers->clock.offset_end);
-    put_le64(data.data + 32, (uint64_t)producers->lost.id);
-    put_le64(data.data + 40, (uint64_t)producers->lost.offset_end);
-    put_le16(data.data + 48, (uint16_t)producers->lost.epoch);
+    put_le64(data.data + 32, (uint64_t)producers->evicted.id);
+    put_le64(data.data + 40, (uint64_t)producers->evicted.offset_end);
 }
 
 static bool is_zero(const uint8_t *data, size_t count)
@@ -661,19 +642,16 @@ static enum pyr_err header_decode(struct producers *producers, const uint8_t *fr
     }
     producers->offset_end = (int64_t)get_le64(from + 8);
     struct producer_clock clock = {(int64_t)get_le64(from + 16), (int64_t)get_le64(from + 24)};
-    struct producer_lost lost = {.id = (int64_t)get_le64(from + 32),
-                                 .epoch = (int16_t)get_le16(from + 48),
-                                 .offset_end = (int64_t)get_le64(from + 40)};
+    struct producer_evicted evicted = {(int64_t)get_le64(from + 32), (int64_t)get_le64(from + 40)};
     bool is_clock = clock.offset_end >= 0 && clock.offset_end <= producers->offset_end &&
                     clock.stamp_ms >= -1 && (clock.stamp_ms >= 0) == (clock.offset_end > 0);
-    bool is_lost = lost.offset_end >= 0 && lost.offset_end <= producers->offset_end &&
-                   lost.id >= PRODUCER_NO_ID && lost.epoch >= -1 &&
-                   (lost.id >= 0) == (lost.offset_end > 0) && (lost.id >= 0) == (lost.epoch >= 0);
-    if (!is_clock || !is_lost || !is_zero(from + 50, 6)) {
+    bool is_evicted = evicted.offset_end >= 0 && evicted.offset_end <= producers->offset_end &&
+                      evicted.id >= PRODUCER_NO_ID && (evicted.id >= 0) == (evicted.offset_end > 0);
+    if (!is_clock || !is_evicted || !is_zero(from + 48, 8)) {
         return PYR_ERR_CORRUPT;
     }
     producers->clock = clock;
-    producers->lost = lost;
+    producers->evicted = evicted;
     producers->undo_start = producers->offset_end;
     return PYR_OK;
 }

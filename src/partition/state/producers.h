@@ -15,9 +15,13 @@
  * clock, or else an empty row, or else evicts that producer. The number of empty rows thus does not
  * affect the result, and the caller may grow the table on demand.
  *
- * An evicted producer must not be mistaken for a new one. The state records the highest evicted id
- * and epoch, and an unknown producer at or below both gets PRODUCER_LOST. It must continue with a
- * higher epoch at sequence 0, or with a new id.
+ * As in Kafka, a producer that the log does not know may start at any sequence number. That rule
+ * has two hazards. If the first of two pipelined batches is rejected and the second is accepted,
+ * the retry of the first looks like an old duplicate. And if a producer is evicted before it
+ * retries a batch, the batch is appended twice. A producer avoids both by marking its batches as
+ * strict, as the client library does. The log answers PRODUCER_UNKNOWN to a strict batch that may
+ * be in either situation. A producer that can rule both out sends the batch again, together with
+ * the commit offset from that answer (the resume position).
  *
  * Invariants:
  *   PRD-1  if a producer resends one of the recent batches that the log remembers for it, the
@@ -27,11 +31,10 @@
  *   PRD-3  after a truncation, the producer state equals the result of applying the remaining log
  *   PRD-4  if the response to a producer depends on batches in the log, the response is held back
  *          until those batches are committed. It carries the offset that it must wait for
- *   PRD-5  if a producer's state was evicted from the producer table before it expired, the
- *          producer gets the error PRODUCER_LOST instead of being treated as a new producer
- *   PRD-6  a producer that the log does not know must start at sequence number 0. Otherwise, if its
- *          first batch was rejected and its second accepted, a retry of the first would be reported
- *          as a duplicate although it was never appended
+ *   PRD-5  a strict batch is not appended twice, even if its producer is evicted from the producer
+ *          table between two attempts
+ *   PRD-6  a strict batch of a producer that the log does not know is appended only if it has
+ *          sequence number 0, or if the producer has confirmed that no earlier batch is pending
  *
  * Not thread-safe. The caller provides all memory. See docs/internals/replication.md.
  */
@@ -59,6 +62,12 @@ struct producer_batch {
     int32_t sequence_count; /* At least 1. */
     int64_t offset_first;   /* Ignored by producers_check(). */
     int64_t offset_end;
+
+    /* Only producers_check() reads these fields, which come from the request. */
+    bool is_strict;
+    /* If not 0, the producer confirms that it has no earlier batch pending, and that this batch is
+     * not in the log below this offset. */
+    int64_t resume_position;
 };
 
 /* A remembered batch. */
@@ -84,11 +93,11 @@ struct producer_row {
     struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
 };
 
-/* The highest id and the highest epoch of any evicted producer. */
-struct producer_lost {
-    int64_t id; /* Highest evicted producer id; PRODUCER_NO_ID if none has been evicted. */
-    int16_t epoch;
-    int64_t offset_end; /* End offset of the batch that last evicted a producer from the table. */
+/* Upper bounds on the producers that were evicted before they expired. Producer ids rise, so a new
+ * producer is usually above `id`. */
+struct producer_evicted {
+    int64_t id;         /* Highest evicted producer id; PRODUCER_NO_ID if none has been evicted. */
+    int64_t offset_end; /* End offset of the newest batch of any evicted producer. */
 };
 
 /* The log's clock. */
@@ -109,7 +118,7 @@ struct producer_undo {
     int16_t epoch;
     uint8_t count;
     struct producer_entry entry;
-    struct producer_lost lost;
+    struct producer_evicted evicted;
     struct producer_clock clock;
 };
 
@@ -126,7 +135,7 @@ struct producers {
     int64_t expiry_ms;  /* 0 disables expiry. */
     int64_t offset_end; /* End offset of the last batch applied. */
     int64_t committed;
-    struct producer_lost lost;
+    struct producer_evicted evicted;
     struct producer_clock clock;
 };
 
@@ -175,8 +184,7 @@ enum producer_result {
     PRODUCER_OLD,       /* An old sequence number that matches no remembered batch. */
     PRODUCER_GAP,       /* Earlier sequence numbers are missing. */
     PRODUCER_FENCED,    /* The producer has a higher epoch. */
-    /* The producer's state may have been evicted from the table; it must start a new epoch. */
-    PRODUCER_LOST,
+    PRODUCER_UNKNOWN,   /* A strict batch could be a duplicate or out of order (PRD-5, PRD-6). */
     /* The producer table is full, and every producer in it has uncommitted batches, so none can be
      * evicted. */
     PRODUCER_FULL,
@@ -237,9 +245,8 @@ static inline bool producers_is_settled(const struct producers *producers,
  *   8         8      end offset of the last batch applied
  *   16        16     the clock: time, end offset of its record
  *   32        8      highest evicted id, or -1
- *   40        8      end offset of the batch that caused the last eviction
- *   48        2      highest evicted epoch
- *   50        6      zero
+ *   40        8      end offset of the newest batch of any evicted producer
+ *   48        8      zero
  *   56        ...    rows: id 8, time 8, epoch 2, entry count 2, zero 4; then each entry, oldest
  *                    first: offset 8, end 8, sequence 4, count 4, refusal reason 1, zero 7
  *

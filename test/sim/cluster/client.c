@@ -82,6 +82,18 @@ bool ask_partition(struct cluster_sim *cluster,
     return true;
 }
 
+int64_t ask_producer_id(struct cluster_sim *cluster, int32_t number)
+{
+    struct wire_message response = {.as.producer_id_response.error = PYR_ERR_BUSY};
+    for (int32_t tries = 0; tries < 1000 && response.as.producer_id_response.error; tries++) {
+        struct wire_message request = {.kind = WIRE_PRODUCER_ID, .as.producer_id.producer = -1};
+        cluster_sim_run(cluster, tries > 0 ? 20 * NS_PER_MS : 0);
+        CHECK(cluster_sim_request(cluster, number, &request, NS_PER_S, &response));
+    }
+    CHECK_INT(response.as.producer_id_response.error, PYR_OK);
+    return response.as.producer_id_response.producer;
+}
+
 /* Return a produce request for one record, building its batch in @memory. */
 static struct wire_message produce_of(const struct log_id *log,
                                       const char *value,

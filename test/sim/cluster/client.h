@@ -44,6 +44,9 @@ bool ask_partition(struct cluster_sim *cluster,
                    struct log_id *ret_log,
                    int32_t *ret_leader);
 
+/** Get a new producer ID from node @number, waiting until it has one. */
+int64_t ask_producer_id(struct cluster_sim *cluster, int32_t number);
+
 /** Produce one record with @value to node @number, and return the response. */
 struct wire_produce_response ask_produce(struct cluster_sim *cluster,
                                          int32_t number,

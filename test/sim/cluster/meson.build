@@ -21,7 +21,7 @@ if dep_cmocka.found()
   test('groups', executable('test_groups', 'group_clients.c', 'test_groups.c', 'test_group_fuzz.c', 'test_long_poll.c',
     dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
-  test('cluster_sim', executable('test_cluster_sim', 'client.c', 'test_cluster.c', 'test_relaxed_ack.c', 'test_metadata.c', 'test_reassign.c',
+  test('cluster_sim', executable('test_cluster_sim', 'client.c', 'test_cluster.c', 'test_kafka_rules.c', 'test_relaxed_ack.c', 'test_metadata.c', 'test_reassign.c',
     dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('cluster_fuzz', executable('test_cluster_fuzz', 'test_fuzz.c', dependencies: [cluster_fuzz_dep, case_dep]),

@@ -320,31 +320,6 @@ static bool is_full_member(struct cluster_sim *cluster, int32_t number, uint32_t
     return voting == logs;
 }
 
-/* Get a new producer ID from node @number. */
-static int64_t new_producer_id(struct cluster_sim *cluster, int32_t number)
-{
-    struct wire_message request = {.kind = WIRE_PRODUCER_ID, .as.producer_id = {.producer = -1}};
-    struct wire_message response;
-    CHECK(cluster_sim_request(cluster, number, &request, S, &response));
-    return response.as.producer_id_response.producer;
-}
-
-/* A rolled-back disk repeats a start count. If it also repeated producer IDs, a new producer's
- * batches would be acknowledged as duplicates and never stored. */
-TEST(cluster_sim, issues_new_producer_ids_after_a_rollback)
-{
-    struct cluster_sim *cluster = cluster_sim_bootstrap(1, 22);
-    int64_t producer = new_producer_id(cluster, 0);
-
-    cluster_sim_crash(cluster, 0);
-    cluster_sim_start(cluster, 0);
-    cluster_sim_broker(cluster, 0, 0)->node->identity->incarnation--;
-
-    CHECK(new_producer_id(cluster, 0) >> 28 == producer >> 28);
-    CHECK(new_producer_id(cluster, 0) != producer + 1);
-    cluster_sim_destroy(cluster);
-}
-
 /* A node restarted with an empty data directory becomes a voter in all its logs again, without data
  * loss. Each node is wiped in turn, starting with the one that bootstrapped the cluster. */
 TEST(cluster_sim, takes_nodes_back_with_empty_disks)
@@ -361,7 +336,7 @@ TEST(cluster_sim, takes_nodes_back_with_empty_disks)
     CHECK(ask_partition(cluster, 0, TOPIC, &log, &leader));
     for (int32_t number = 0; number < nodes; number++) {
         CHECK(ask_append(cluster, nodes, &log, "and") >= 0);
-        int64_t producer = new_producer_id(cluster, number);
+        int64_t producer = ask_producer_id(cluster, number);
         disk_lose(cluster, number);
         CHECK(ask_append(cluster, nodes, &log, "more") >= 0);
         for (int32_t wait = 0; wait < 60 && !is_full_member(cluster, number, 3); wait++) {
@@ -369,7 +344,7 @@ TEST(cluster_sim, takes_nodes_back_with_empty_disks)
         }
         CHECK(is_full_member(cluster, number, 3));
         /* Otherwise new batches look like duplicates. */
-        CHECK(new_producer_id(cluster, number) != producer);
+        CHECK(ask_producer_id(cluster, number) != producer);
     }
     cluster_sim_run(cluster, 5 * S);
 

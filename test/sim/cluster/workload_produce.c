@@ -144,6 +144,7 @@ static void writer_send(struct fuzz *fuzz, struct fuzz_writer *writer)
         request.as.produce = (struct wire_produce){.log = stream->log,
                                                    .acks = ACKS_ALL,
                                                    .timeout_ms = TIMEOUT_MS,
+                                                   .is_strict = true,
                                                    .token = -1,
                                                    .expected_end = -1};
         break;

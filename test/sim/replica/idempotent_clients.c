@@ -44,7 +44,9 @@ bool producers_are_done(const struct world *world, const struct world_log *log)
 static struct replica_request request_draw(struct world *world, const struct world_log *log)
 {
     struct prng *prng = &world->client_prng;
-    struct replica_request request = {.token = CONDITION_NONE, .expected_end = CONDITION_NONE};
+    struct replica_request request = {.token = CONDITION_NONE,
+                                      .expected_end = CONDITION_NONE,
+                                      .is_strict = true};
     if (prng_below(prng, THOUSAND) >= world->options->conditions) {
         return request;
     }
@@ -225,11 +227,11 @@ static bool is_allowed(const struct world_proposal *proposal)
     case REPLICA_REPEATED:
         return offer->producer != NO_NODE || offer->send.records == 0;
     case REPLICA_GAP:
+    case REPLICA_UNKNOWN:
         return offer->producer != NO_NODE && !offer->is_first;
     case REPLICA_OLD:
     case REPLICA_FENCED:
         return offer->is_late_duplicate;
-    case REPLICA_LOST:
     case REPLICA_FULL:
         break;
     }
@@ -241,7 +243,7 @@ static void count(struct world *world, const struct world_proposal *proposal)
     static const enum world_count counts[] = {
         [REPLICA_REPEATED] = WORLD_COUNT_duplicates, [REPLICA_REFUSED] = WORLD_COUNT_declined,
         [REPLICA_OLD] = WORLD_COUNT_stale,           [REPLICA_GAP] = WORLD_COUNT_gaps,
-        [REPLICA_FENCED] = WORLD_COUNT_stale,
+        [REPLICA_FENCED] = WORLD_COUNT_stale,        [REPLICA_UNKNOWN] = WORLD_COUNT_gaps,
     };
 
     if (proposal->response.result != REPLICA_APPENDED) {

@@ -85,6 +85,10 @@ static enum pyr_err log_append(struct fake_cluster *cluster,
         cluster->producer_epoch = header.producer_epoch;
         cluster->sequence_next = 0;
     }
+    if (cluster->is_producer_evicted) {
+        cluster->sequence_next = header.base_sequence;
+        cluster->is_producer_evicted = false;
+    }
     if (header.producer_id >= 0 && header.base_sequence > cluster->sequence_next) {
         return PYR_ERR_CONDITION;
     }
@@ -130,10 +134,16 @@ static void produce_response(struct fake *fake,
         receipt->error = PYR_ERR_CONDITION;
         receipt->offset_end = cluster->offset_end;
         cluster->sequence_next++;
+    } else if (cluster->is_producer_evicted && request->as.produce.is_strict &&
+               request->as.produce.resume_position != cluster->offset_end) {
+        receipt->error = PYR_ERR_CONDITION;
+        receipt->resume_position = cluster->offset_end;
     } else if (outcome != FAKE_LOST_BEFORE) {
         receipt->error = log_append(cluster, request->payload, &receipt->offset);
     }
-    if (outcome == FAKE_LOST_BEFORE || outcome == FAKE_LOST_AFTER) {
+    cluster->is_producer_evicted = cluster->is_producer_evicted || outcome == FAKE_LOST_AND_EVICTED;
+    if (outcome == FAKE_LOST_BEFORE || outcome == FAKE_LOST_AFTER ||
+        outcome == FAKE_LOST_AND_EVICTED) {
         transport_close(fake->transport, to, "planned");
         return;
     }

@@ -30,6 +30,7 @@ enum fake_outcome {
     FAKE_CONDITION_FAILED, /* Fails its expected-end check, but consumes its sequence number. */
     FAKE_LOST_AFTER,       /* Appended, then disconnected without a response. */
     FAKE_LOST_BEFORE,      /* Disconnected before the append. */
+    FAKE_LOST_AND_EVICTED, /* As FAKE_LOST_AFTER, and the log then forgets the producer. */
     FAKE_TIMED_OUT,        /* Appended, but reported as PYR_ERR_TIMEOUT. */
     FAKE_FROZEN,           /* No response, and node 2 becomes the leader. */
 };
@@ -71,6 +72,7 @@ struct fake_cluster {
     int32_t sequence_next;
     int32_t producer_epoch;
     int64_t producers;
+    bool is_producer_evicted; /* The log has forgotten the producer, until it next appends. */
 };
 
 /** Start both nodes, with node 1 as the leader. Stop them with fake_stop. */

@@ -372,6 +372,34 @@ TEST(produce, keeps_pipelined_batches_in_order)
     fixture_close(&fixture);
 }
 
+/* A producer that the log has forgotten continues in order, even if its first batch is rejected. A
+ * batch that may already be in the log is not sent as a new one (PRD-5, PRD-6). */
+TEST(produce, resumes_after_eviction_without_duplicates)
+{
+    static const enum fake_outcome busy[] = {FAKE_BUSY};
+
+    static const enum fake_outcome lost[] = {FAKE_LOST_AND_EVICTED};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
+    struct pipeline *pipeline = calloc(1, sizeof *pipeline);
+    CHECK(pipeline != NULL);
+    CHECK_INT(produce(&fixture, producer, -1), PYR_OK);
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    fixture.cluster->is_producer_evicted = true;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
+    fake_set_outcomes(fixture.cluster, busy, 1);
+
+    pipeline_run(&fixture, producer, pipeline);
+    fake_set_outcomes(fixture.cluster, lost, 1);
+    CHECK_INT(produce(&fixture, producer, APPENDS), PYR_ERR_TIMEOUT);
+    CHECK_INT(produce(&fixture, producer, APPENDS + 1), PYR_OK);
+
+    check_log(&fixture, -1, APPENDS + 1);
+    free(pipeline);
+    client_producer_close(producer);
+    fixture_close(&fixture);
+}
+
 /* Batches after a failed one must fail too, to preserve order. The producer stays usable. */
 TEST(produce, fails_batches_after_a_failure)
 {

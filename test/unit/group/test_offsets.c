@@ -66,7 +66,10 @@ static bool append(struct fixture *fixture, const struct offsets_batch *batch)
 
 static struct group_offset row_of(int32_t partition, int64_t offset)
 {
-    return (struct group_offset){.topic = {{9}}, .partition = partition, .offset = offset};
+    return (struct group_offset){.topic = {{9}},
+                                 .partition = partition,
+                                 .offset = offset,
+                                 .epoch = (int32_t)offset + 7};
 }
 
 static void commit(struct fixture *fixture, const char *group, int32_t partition, int64_t offset)
@@ -100,7 +103,9 @@ static struct offsets_batch expire(struct fixture *fixture, int64_t idle_ms)
 static int64_t offset_of(const struct offsets *offsets, const char *group, int32_t partition)
 {
     struct group_offset row = row_of(partition, 0);
-    return offsets_find(offsets, bytes_of_text(group), &row) ? row.offset : -1;
+    bool is_found = offsets_find(offsets, bytes_of_text(group), &row);
+    CHECK_INT(row.epoch, row.offset + 7);
+    return is_found ? row.offset : -1;
 }
 
 /* -- Cases -- */

@@ -58,7 +58,6 @@ struct known {
 struct model {
     struct known known[IDS];
     int64_t lost_id;
-    int16_t lost_epoch;
     int64_t lost_end;
     int64_t stamp_ms;
     int64_t stamp_end;
@@ -86,7 +85,7 @@ static int model_idle(const struct model *model)
 }
 
 /* Evict the producer @idle, unless it is -1. */
-static void model_evict(struct model *model, int idle, int64_t offset_end)
+static void model_evict(struct model *model, const struct history *history, int idle)
 {
     if (idle < 0) {
         return;
@@ -97,10 +96,8 @@ static void model_evict(struct model *model, int idle, int64_t offset_end)
         return;
     }
     model->lost_id = idle > model->lost_id ? idle : model->lost_id;
-    model->lost_end = offset_end;
-    if (known->epoch > model->lost_epoch) {
-        model->lost_epoch = known->epoch;
-    }
+    int64_t offset_end = history->steps[known->newest].batch.offset_end;
+    model->lost_end = offset_end > model->lost_end ? offset_end : model->lost_end;
 }
 
 static void model_batch(struct model *model, const struct history *history, int index)
@@ -109,7 +106,7 @@ static void model_batch(struct model *model, const struct history *history, int 
     struct known *known = &model->known[batch->id];
     if (!known->has_row) {
         int idle = model_idle(model);
-        model_evict(model, idle, batch->offset_end);
+        model_evict(model, history, idle);
         known->count = 0;
     } else if (known->is_expired || known->epoch != batch->epoch ||
                model_next(&history->steps[known->newest].batch) != batch->sequence_first) {
@@ -142,7 +139,7 @@ static void model_stamp(struct model *model, const struct step *step, int64_t ex
 
 static void model_replay(struct model *model, const struct history *history, int64_t expiry_ms)
 {
-    *model = (struct model){.lost_id = -1, .lost_epoch = -1, .stamp_ms = -1};
+    *model = (struct model){.lost_id = -1, .stamp_ms = -1};
     for (int index = 0; index < history->count; index++) {
         if (history->steps[index].stamp_ms < 0) {
             model_batch(model, history, index);
@@ -155,19 +152,14 @@ static void model_replay(struct model *model, const struct history *history, int
 /* Return the expected result for an unknown or expired producer. */
 static struct producer_response model_unknown(const struct model *model,
                                               const struct history *history,
-                                              int64_t expiry_ms,
                                               const struct producer_batch *batch)
 {
     struct producer_response response = {.result = PRODUCER_ACCEPTED};
-    if (batch->id <= model->lost_id &&
-        (batch->epoch <= model->lost_epoch || batch->sequence_first != 0)) {
-        response.result = PRODUCER_LOST;
-        bool is_clock = expiry_ms > 0 && model->stamp_end > model->lost_end;
-        response.offset_end = is_clock ? model->stamp_end : model->lost_end;
-        return response;
-    }
-    if (!model->known[batch->id].has_row && batch->sequence_first != 0) {
-        response.result = PRODUCER_GAP;
+    bool is_resumed = batch->resume_position > 0;
+    if (batch->is_strict &&
+        ((batch->id <= model->lost_id && batch->resume_position < model->lost_end) ||
+         (batch->sequence_first != 0 && !is_resumed))) {
+        response.result = PRODUCER_UNKNOWN;
         return response;
     }
     int idle = model_idle(model);
@@ -208,12 +200,11 @@ static struct producer_response model_known(const struct known *known,
 
 static struct producer_response model_check(const struct model *model,
                                             const struct history *history,
-                                            int64_t expiry_ms,
                                             const struct producer_batch *batch)
 {
     const struct known *known = &model->known[batch->id];
-    if (!known->has_row || known->is_expired) {
-        return model_unknown(model, history, expiry_ms, batch);
+    if (!known->has_row || (known->is_expired && !batch->is_strict)) {
+        return model_unknown(model, history, batch);
     }
     if (batch->epoch == known->epoch) {
         return model_known(known, history, batch);
@@ -242,8 +233,11 @@ static void check_both(const struct producers *producers,
                        const struct history *history,
                        const struct producer_batch *batch)
 {
-    check_response(producers_check(producers, batch),
-                   model_check(model, history, producers->expiry_ms, batch));
+    struct producer_batch asked = *batch;
+    int64_t variant = (history->count + batch->id + batch->sequence_first) % 4;
+    asked.is_strict = variant > 0;
+    asked.resume_position = variant < 2 ? 0 : model->lost_end + variant - 3;
+    check_response(producers_check(producers, &asked), model_check(model, history, &asked));
 }
 
 /* Compare both for producer @id, around its last sequence number and epoch. */
@@ -340,7 +334,7 @@ static void walk_append(struct prng *prng, struct producers *producers, struct h
         step.stamp_ms = step.stamp_ms < 0 ? 0 : step.stamp_ms;
     } else {
         struct producer_response response = producers_check(producers, &step.batch);
-        check_response(response, model_check(&model, history, producers->expiry_ms, &step.batch));
+        check_response(response, model_check(&model, history, &step.batch));
         /* Occasionally apply a rejected batch, since a follower applies whatever its leader
          * wrote. */
         if (response.result != PRODUCER_ACCEPTED && !prng_chance(prng, 1, 30)) {
@@ -559,7 +553,7 @@ TEST(producers, validate_sequences_and_epochs)
             verdict_of(&fixture.producers, batch_of(7, row->epoch, row->sequence, row->count)),
             row->verdict);
     }
-    CHECK_INT(verdict_of(&fixture.producers, batch_of(8, 0, 12345, 1)), PRODUCER_GAP);
+    CHECK_INT(verdict_of(&fixture.producers, batch_of(8, 0, 12345, 1)), PRODUCER_ACCEPTED);
 }
 
 /* INT32_MAX is followed by 0, even within a batch. */
@@ -613,9 +607,15 @@ TEST(producers, delay_responses_until_commit)
     CHECK(producers_is_settled(producers, &refused));
 }
 
-/* PRD-5: the least recently used producer is evicted once its batches are committed, and then gets
- * PRODUCER_LOST. */
-TEST(producers, report_eviction)
+static struct producer_batch strict(struct producer_batch batch, int64_t resume_position)
+{
+    batch.is_strict = true;
+    batch.resume_position = resume_position;
+    return batch;
+}
+
+/* PRD-5: the least recently used producer is evicted once its batches are committed. */
+TEST(producers, do_not_repeat_a_strict_batch_after_eviction)
 {
     struct fixture fixture;
     fixture_init(&fixture, UNDOS, 0);
@@ -628,21 +628,30 @@ TEST(producers, report_eviction)
     CHECK_INT(verdict_of(producers, batch_of(9, 0, 0, 1)), PRODUCER_ACCEPTED);
     append(producers, batch_of(9, 0, 0, 1));
     producers_commit(producers, producers->offset_end);
-    CHECK_INT(verdict_of(producers, batch_of(1, 2, 0, 1)), PRODUCER_LOST);
-    CHECK_INT(verdict_of(producers, batch_of(1, 2, 1, 1)), PRODUCER_LOST);
-    CHECK_INT(verdict_of(producers, batch_of(1, 3, 1, 1)), PRODUCER_LOST);
-    CHECK_INT(verdict_of(producers, batch_of(1, 3, 0, 1)), PRODUCER_ACCEPTED);
-    CHECK_INT(verdict_of(producers, batch_of(10, 0, 0, 1)), PRODUCER_ACCEPTED);
+    CHECK_INT(verdict_of(producers, batch_of(1, 2, 1, 1)), PRODUCER_ACCEPTED);
+    CHECK_INT(verdict_of(producers, strict(batch_of(1, 2, 0, 1), 0)), PRODUCER_UNKNOWN);
+    CHECK_INT(verdict_of(producers, strict(batch_of(10, 0, 0, 1), 0)), PRODUCER_ACCEPTED);
+
+    /* The producer resumes, and is evicted again before it can retry that batch. */
+    const struct producer_batch resumed = strict(batch_of(1, 2, 1, 1), producers->committed);
+    CHECK_INT(verdict_of(producers, resumed), PRODUCER_ACCEPTED);
+    append(producers, resumed);
+    for (int64_t id = 20; id < 20 + ROWS; id++) {
+        CHECK_INT(verdict_of(producers, resumed), PRODUCER_DUPLICATE);
+        append(producers, batch_of(id, 0, 0, 1));
+    }
+    CHECK_INT(verdict_of(producers, resumed), PRODUCER_UNKNOWN);
 }
 
 /* PRD-6: if a producer's second batch were accepted as its first, the retried first batch would be
  * reported as old and be lost. */
-TEST(producers, must_start_at_sequence_zero)
+TEST(producers, start_at_sequence_zero_only_if_strict)
 {
     struct fixture fixture;
     fixture_init(&fixture, UNDOS, 0);
-    CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 2, 1)), PRODUCER_GAP);
-    CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 0, 2)), PRODUCER_ACCEPTED);
+    CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 2, 1)), PRODUCER_ACCEPTED);
+    CHECK_INT(verdict_of(&fixture.producers, strict(batch_of(1, 0, 2, 1), 0)), PRODUCER_UNKNOWN);
+    CHECK_INT(verdict_of(&fixture.producers, strict(batch_of(1, 0, 0, 2), 0)), PRODUCER_ACCEPTED);
     append(&fixture.producers, batch_of(1, 0, 0, 2));
     CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 2, 1)), PRODUCER_ACCEPTED);
 }

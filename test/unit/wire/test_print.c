@@ -32,7 +32,7 @@ TEST(wire_format, names_fields_and_values)
         print(&message, sizeof line),
         "PRODUCE_RESPONSE v1 #7 shard=0 error=PYR_ERR_NOT_LEADER message=\"a\\nb\" epoch=-1 "
         "offset=-1 offset_end=9223372036854775807 replicas_in_memory=4294967295 replicas_durable=0 "
-        "leader=3");
+        "leader=3 is_old_duplicate=0 resume_position=0");
 }
 
 TEST(wire_format, prints_paths_of_nested_fields)

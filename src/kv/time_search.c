@@ -1,0 +1,132 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/time_search.h"
+
+#include "kv/replay.h"
+#include "partition/log/reader.h"
+#include "partition/shard/shard.h"
+
+enum {
+    /* Bytes read from a segment by one scan. The first batch almost always has the record. */
+    SCAN_BYTES = 64 * 1024,
+    /* How often a search takes a new view because its segment was deleted or rewritten. */
+    RETRIES_MAX = 8,
+};
+
+static void skip_to(struct time_search *search, int64_t offset)
+{
+    search->offset = offset > search->offset ? offset : search->offset;
+}
+
+void time_search_begin(struct time_search *search,
+                       struct io *io,
+                       struct partition *partition,
+                       int64_t timestamp_ms)
+{
+    struct segment_view view;
+
+    *search = (struct time_search){.found_ms = -1,
+                                   .partition = partition,
+                                   .io = io,
+                                   .wanted_ms = timestamp_ms};
+    if (partition_check(partition, &search->error) != PYR_OK) {
+        return;
+    }
+    if (segment_log_view_time(partition->segments, timestamp_ms, &view, NULL) == PYR_OK) {
+        search->offset = view.info.identity.offset_base;
+        segment_log_view_release(partition->segments, &view);
+    } else {
+        search->offset = partition->offset_written;
+    }
+}
+
+bool time_search_next(struct time_search *search)
+{
+    struct partition *partition = search->partition;
+    struct cache_cursor cursor = {0};
+
+    partition_view_release(partition, &search->view);
+    if (search->is_found || search->error.code != PYR_OK) {
+        return false;
+    }
+    skip_to(search, partition->offset_start);
+    if (search->offset >= partition->offset_committed) {
+        search->offset = partition->offset_committed;
+        return false;
+    }
+    return partition_view_acquire(partition, search->offset, &cursor, &search->view,
+                                  &search->error) == PYR_OK;
+}
+
+/* Look for the record in @batch, which is exactly one batch. */
+static enum pyr_err scan_records(struct time_search *search, struct bytes batch)
+{
+    struct kv_replay replay;
+    struct record_view record;
+    int64_t offset_end = 0;
+
+    kv_replay_begin(&replay, search->io, batch, search->offset);
+    while (!search->is_found && kv_replay_next(&replay, &record)) {
+        if (record.timestamp >= search->wanted_ms) {
+            search->is_found = true;
+            search->offset = record.offset;
+            search->found_ms = record.timestamp;
+        }
+    }
+    return kv_replay_end(&replay, &offset_end, &search->error);
+}
+
+/* Look for the record in @batches, which end at @offset_next. */
+static void scan_batches(struct time_search *search, struct bytes batches, int64_t offset_next)
+{
+    struct batch_header header;
+
+    while (batches.count > 0) {
+        if (batch_header_read(batches, &header, &search->error) != PYR_OK) {
+            return;
+        }
+        const struct bytes batch = {batches.data, header.bytes};
+        if (header.max_timestamp >= search->wanted_ms &&
+            (scan_records(search, batch) != PYR_OK || search->is_found)) {
+            return;
+        }
+        batches = (struct bytes){batches.data + batch.count, batches.count - batch.count};
+    }
+    /* Always advance, so that the search ends whatever the log contains. */
+    skip_to(search, offset_next > search->offset ? offset_next : search->offset + 1);
+}
+
+static void scan_segment(struct time_search *search)
+{
+    struct segment_view *view = &search->view.segment;
+    struct log_reader reader = {.buffer_bytes_min = SCAN_BYTES + BLOCK_BYTES};
+    struct pyr_error error;
+    int64_t offset = 0;
+
+    enum pyr_err err = segment_view_find_time(view, search->wanted_ms, &offset, &error);
+    if (err == PYR_ERR_OUT_OF_RANGE) { /* No batch of this segment is new enough. */
+        scan_batches(search, (struct bytes){0}, view->info.end.offset);
+        return;
+    }
+    skip_to(search, offset);
+    if (err == PYR_OK && search->offset < search->view.offset_end) {
+        const struct segment_read want = {.offset = search->offset,
+                                          .offset_end = search->view.offset_end,
+                                          .bytes_max = SCAN_BYTES};
+        err = log_reader_read(&reader, view, want, &error);
+    }
+    if (err == PYR_OK) {
+        scan_batches(search, reader.run.data, reader.run.offset_next);
+    } else if (err != PYR_ERR_NOT_FOUND || ++search->retries > RETRIES_MAX) {
+        search->error = error;
+    }
+    log_reader_deinit(&reader);
+}
+
+void time_search_scan(struct time_search *search)
+{
+    if (search->view.kind == PARTITION_VIEW_CACHE) {
+        scan_batches(search, search->view.data, search->view.offset_next);
+    } else {
+        scan_segment(search);
+    }
+}

@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Finds the first committed record of a log whose timestamp is at or after a given time. Nodes and
+ * the embedded log both use it. It belongs to this module because it decodes records with replay.h.
+ *
+ * The search alternates between the shard's thread, which chooses the next part of the log, and a
+ * thread that may block, which scans that part:
+ *
+ *     time_search_begin(&search, partition, timestamp_ms);
+ *     while (time_search_next(&search)) {
+ *         time_search_scan(&search);
+ *     }
+ *
+ * The segment indexes and the batch headers lead to the first batch that claims to have such a
+ * record. If that record was trimmed or compacted away, the search continues with later batches.
+ */
+#ifndef KV_TIME_SEARCH_H
+#define KV_TIME_SEARCH_H
+
+#include "partition/log/partition.h"
+
+struct time_search {
+    /* The result, once time_search_next() has returned false. If no record was found, the offset
+     * is the commit offset. */
+    struct pyr_error error;
+    bool is_found;
+    int64_t offset;
+    int64_t found_ms; /* Timestamp of the record found; -1 if there is none. */
+
+    struct partition *partition; /* This and the following fields are private. */
+    struct io *io;
+    int64_t wanted_ms;
+    uint32_t retries;
+    struct partition_view view;
+};
+
+/** Start a search of @partition for @timestamp_ms, on the shard's thread. */
+void time_search_begin(struct time_search *search,
+                       struct io *io,
+                       struct partition *partition,
+                       int64_t timestamp_ms);
+
+/** Choose the next part of the log, on the shard's thread. Returns false when the search is over;
+ * it then holds no resources. */
+bool time_search_next(struct time_search *search);
+
+/** Scan the chosen part of the log, on any thread. Blocks. */
+void time_search_scan(struct time_search *search);
+
+#endif /* KV_TIME_SEARCH_H */
