@@ -10,12 +10,17 @@ Nodes use default settings, sync always, and W = 2 of 3. One prober per node con
 100-byte records, retrying 2 ms after a rejection, so the results do not depend on client timeouts.
 Failover time runs from just before the fault to the first acknowledgement in a later epoch. Other
 load on the machine distorts the results; the report includes the load average.
+
+The client_* scenarios measure through the client library instead, with `pyralog produce` and
+`pyralog consume`. They fail if a record is lost, duplicated or reordered.
 """
 import argparse
 import contextlib
+import itertools
 import json
 import mmap
 import os
+import random
 import shutil
 import signal
 import statistics
@@ -30,6 +35,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "test" / "harnes
 import clients  # noqa: E402
 import harness  # noqa: E402
 import nodes  # noqa: E402
+import proxy  # noqa: E402
 import wire  # noqa: E402
 
 TOPIC = "failover"
@@ -38,6 +44,9 @@ REFUSED_S = 0.002
 CONNECT_TIMEOUT_S = 1
 SLOW_FAILOVER_S = 5  # Print diagnostics for a failover longer than this.
 QUIET_S = 0.5  # Delay between a node's recovery and the next fault.
+# How long a fault lasts in the client scenarios. Nodes treat a shorter silence as jitter, and wait longer next time.
+FAULT_S = 1
+CLIENTS = 0  # Stands for the clients in the proxy between clients and nodes.
 IDLE_SECONDS = 20
 CALM_SECONDS = 600
 MANY_PARTITIONS = 1000
@@ -178,6 +187,110 @@ def cut(options):
     """network partition of the leader to the next acknowledged write | p99 < 1500 ms"""
     return pauses(lambda cluster, leader: cluster.network.between([leader], cluster.nodes, "swallow"),
                   lambda cluster, leader: cluster.network.heal(), options, with_proxy=True)
+
+
+class ClientTestbed:
+    """Three nodes, and a producer and a consumer that reach them through a proxy."""
+
+    def __init__(self, options, closing):
+        self.cluster = cluster = closing.enter_context(harness.Cluster(3, options.settings))
+        self.front = proxy.Network({CLIENTS: 0, **{number: node.client.number for number, node in cluster.nodes.items()}})
+        closing.callback(self.front.close)
+        addresses = {number: f"{harness.HOST}:{self.front.ports[CLIENTS, number]}" for number in cluster.nodes}
+        for number, node in cluster.nodes.items():
+            node.configure({other: cluster.address(number, other) for other in cluster.nodes},
+                           {**options.settings, "network.advertised_address": addresses[number]})
+        cluster.start()
+        subprocess.run(cluster.command("topic", "create", TOPIC), check=True, stdout=subprocess.DEVNULL)
+        self.receipts, self.records, self.processes = [], [], []
+        for rows, words in ((self.receipts, ["produce", "--receipts"]), (self.records, ["consume", "--follow"])):
+            process = subprocess.Popen([harness.program(), *words, "--json", TOPIC, "--server=" + ",".join(addresses.values())],
+                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=1, text=True)
+            closing.callback(process.wait)
+            closing.callback(process.kill)
+            self.processes.append(process)
+            threading.Thread(target=self.collect, args=[process, rows], daemon=True).start()
+        threading.Thread(target=self.feed, daemon=True).start()
+
+    def feed(self):
+        """Give the producer consecutive numbers until it is killed."""
+        with contextlib.suppress(OSError), self.processes[0].stdin as lines:
+            for number in itertools.count():
+                print(number, file=lines)
+                time.sleep(REFUSED_S)
+
+    @staticmethod
+    def collect(process, rows):
+        """Append each JSON line that @process prints to @rows, with the time of its arrival."""
+        for line in process.stdout:
+            rows.append({**json.loads(line), "at": time.monotonic()})
+
+    def wait_for_row(self, what, rows, first, condition):
+        """Return the first of @rows, from index @first on, that satisfies @condition."""
+        def find():
+            if any(process.poll() is not None for process in self.processes):
+                raise harness.ClusterError("the producer or the consumer has failed")
+            return next(filter(condition, rows[first:]), None)
+        return harness.wait_for(what, find, SECONDS_MAX)
+
+    def pause(self, inject, recover):
+        """Inject a fault at the leader. Return the seconds until the producer, and the consumer, use a new leader."""
+        receipts, records = len(self.receipts), len(self.records)
+        epoch = self.wait_for_row("writes are acknowledged", self.receipts, receipts, bool)["epoch"]
+        self.wait_for_row("records are consumed", self.records, records, bool)
+        leader, injected_at = int(epoch.split(".")[1]), time.monotonic()
+        inject(self, leader)
+        receipt = self.wait_for_row("a new leader takes writes", self.receipts, receipts, lambda row: row["epoch"] != epoch)
+        record = self.wait_for_row("the consumer follows", self.records, records, lambda row: row["offset"] >= receipt["offset"])
+        time.sleep(max(0, injected_at + FAULT_S - time.monotonic()))
+        recover(self, leader)
+        self.cluster.wait_ready(leader)
+        time.sleep(FAULT_S + QUIET_S * random.random())
+        return receipt["at"] - injected_at, record["at"] - injected_at
+
+
+def client_pauses(inject, recover, options):
+    """Inject a fault at each successive leader, and return a summary of the failover times that clients see."""
+    with contextlib.ExitStack() as closing:
+        testbed = ClientTestbed(options, closing)
+        produced, consumed = zip(*(testbed.pause(inject, recover) for _ in range(options.rounds)))
+    if any(row["value"] != str(number) for number, row in enumerate(testbed.records)):
+        raise harness.ClusterError("records were lost, duplicated or reordered")
+    return f"producer {summarize(produced)}; consumer {summarize(consumed)}"
+
+
+def disconnect(testbed, leader, from_clients=False):
+    """Drop the traffic between node @leader and its peers, and optionally its clients."""
+    testbed.cluster.network.between([leader], testbed.cluster.nodes, "swallow")
+    if from_clients:
+        testbed.front.between([leader], [CLIENTS], "swallow")
+
+
+def reconnect(testbed, _):
+    testbed.cluster.network.heal()
+    testbed.front.heal()
+
+
+def client_kill(options):
+    """kill -9 of the leader, through the client library | p99 < 800 ms"""
+    return client_pauses(lambda testbed, leader: testbed.cluster.kill(leader),
+                         lambda testbed, leader: testbed.cluster.launch(leader), options)
+
+
+def client_pause(options):
+    """SIGSTOP of the leader, through the client library | p99 < 800 ms"""
+    return client_pauses(lambda testbed, leader: testbed.cluster.pause(leader),
+                         lambda testbed, leader: testbed.cluster.resume(leader), options)
+
+
+def client_cut(options):
+    """leader cut off from its peers only, through the client library | p99 < 800 ms"""
+    return client_pauses(disconnect, reconnect, options)
+
+
+def client_isolate(options):
+    """leader cut off from its peers and its clients, through the client library | p99 < 800 ms"""
+    return client_pauses(lambda testbed, leader: disconnect(testbed, leader, from_clients=True), reconnect, options)
 
 
 def move(options):
@@ -415,8 +528,8 @@ def idle_many(options):
 
 
 ROWS = {function.__name__: function
-        for function in (kill, pause, cut, move, stop, calm, catch_up, catch_up_loaded, catch_up_apart, catch_up_bare,
-                         idle, idle_three, idle_many)}
+        for function in (kill, pause, cut, client_kill, client_pause, client_cut, client_isolate, move, stop, calm,
+                         catch_up, catch_up_loaded, catch_up_apart, catch_up_bare, idle, idle_three, idle_many)}
 
 
 def page(rows, command):

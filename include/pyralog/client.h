@@ -170,7 +170,7 @@ PYR_API void pyr_topic_options_init(struct pyr_topic_options *options);
  *
  * @options may be NULL. PYR_ERR_EXISTS: the topic already exists. PYR_ERR_INVALID: the name or an
  * option is invalid, such as more replicas than nodes. PYR_ERR_TIMEOUT: the topic may or may not be
- * created.
+ * created, or it exists but a partition has no leader yet; the message says which.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_create(struct pyr_client *client,
                                                      const char *name,
@@ -179,7 +179,7 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_create(struct pyr_client *client,
 
 /**
  * Change the options of the topic @name. Read @options with pyr_cluster_read and modify them.
- * Thread-safe. Blocks.
+ * If this adds partitions, wait until they accept appends. Thread-safe. Blocks.
  *
  * PYR_ERR_CONDITION: the topic has changed since it was read. PYR_ERR_UNSUPPORTED: an option cannot
  * be changed. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is unknown.

@@ -806,8 +806,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * four nodes still leaves space for other responses. */
 #define CLIENT_WINDOW_PARTS 6
 
-/* Call timeout, connect timeout, and initial reconnect delay (which backs off to 32 times that). */
+/* Call timeout, connect timeout (which doubles after each failure, up to the maximum), and initial
+ * reconnect delay (which backs off to 32 times that). */
 #define CLIENT_TIMEOUT_MS_DEFAULT 30000
+#define CLIENT_CONNECT_MS_MIN     250
 #define CLIENT_CONNECT_MS_MAX     1000
 #define CLIENT_RETRY_NS_MIN       UINT64_C(20000000)
 
@@ -816,18 +818,18 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CLIENT_RESEND_NS       UINT64_C(10000000000)
 #define CLIENT_RESPONSE_MS_MAX 8000
 
-/* If a node does not respond for this long, it may be frozen or partitioned, and the client asks
- * other nodes for the leader. Longer than a fetch's long poll. */
-#define CLIENT_UNRESPONSIVE_NS UINT64_C(1500000000)
+/* A client pings a connection on which it has waited CLIENT_PING_NS without any response. If the
+ * ping gets no response within CLIENT_UNRESPONSIVE_NS, the client asks other nodes for the leader.
+ * While they still name the same leader, it resends a request only every CLIENT_PATIENCE_NS. */
+#define CLIENT_PING_NS         UINT64_C(250000000)
+#define CLIENT_UNRESPONSIVE_NS UINT64_C(100000000)
+#define CLIENT_PATIENCE_NS     UINT64_C(2000000000)
 
 /* Retry delays for a call whose connection is full, that has no connection yet, or that got a
  * retryable error (backs off to 64 times that). */
 #define CLIENT_BUSY_NS    UINT64_C(1000000)
 #define CLIENT_POLL_NS    UINT64_C(20000000)
 #define CLIENT_BACKOFF_NS UINT64_C(2000000)
-
-/* Call timeouts are checked at this interval rather than on every call. */
-#define CLIENT_TIMEOUT_CHECK_NS UINT64_C(1000000000)
 
 /* Default fetch size, and how long a fetch waits at the node for new records. */
 #define CLIENT_FETCH_BYTES_DEFAULT ((uint32_t)(1 * MIB))
@@ -852,10 +854,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CLIENT_TRANSFER_POLL_NS  50000000
 #define CLIENT_TRANSFER_RETRY_NS UINT64_C(2000000000)
 
-/* How long an unknown partition is assumed to be still being created, and the minimum interval
- * between metadata refreshes. */
-#define CLIENT_MISSING_NS UINT64_C(3000000000)
-#define CLIENT_REFRESH_NS UINT64_C(50000000)
+/* The minimum interval between metadata refreshes, and their interval while a partition has no
+ * known leader. */
+#define CLIENT_REFRESH_NS    UINT64_C(50000000)
+#define CLIENT_LEADERLESS_NS UINT64_C(250000000)
 
 /* Interval between checks for new partitions of a topic. */
 #define CLIENT_TOPICS_NS UINT64_C(30000000000)

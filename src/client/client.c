@@ -80,8 +80,7 @@ static void *housekeeper_run(void *arg)
         if (!has_worked && !client->has_work && !client->is_closing) {
             /* While the client is in use, wake periodically to check timeouts, so that each call
              * need not signal this thread. */
-            uint64_t idle_until_ns =
-                client->is_used ? now_ns + CLIENT_TIMEOUT_CHECK_NS : IO_TIME_NEVER;
+            uint64_t idle_until_ns = client->is_used ? now_ns + CLIENT_PING_NS : IO_TIME_NEVER;
             client->is_used = false;
             housekeeper_sleep(client, next_ns < idle_until_ns ? next_ns : idle_until_ns);
         }

@@ -97,11 +97,19 @@ MUST_CHECK enum pyr_err client_topics_open(struct client *client,
                                            struct client_topic **ret_topics,
                                            struct pyr_error *reterr);
 
+/**
+ * Wait until the topic @name accepts appends: each partition that the controller lists has a
+ * leader that a quorum has confirmed.
+ *
+ * PYR_ERR_TIMEOUT: a partition still has no such leader after the client's timeout. Other errors
+ * are those of client_topic_open.
+ */
+MUST_CHECK enum pyr_err client_topic_await_leaders(struct client *client,
+                                                   const char *name,
+                                                   struct pyr_error *reterr);
+
 /** Release @topic (NULL does nothing). No call on it may be in flight. */
 void client_topic_close(struct client *client, struct client_topic *topic);
-
-/** Schedule a metadata refresh of all open topics. Does not block. */
-void client_topics_refresh(struct client *client);
 
 /** Return the name of @topic, valid while the topic is open. */
 const char *client_topic_name(const struct client_topic *topic);
@@ -135,7 +143,7 @@ enum client_target {
 struct client_call {
     enum client_target target;
     struct client_partition *partition; /* For CLIENT_LEADER. */
-    struct node_id node;                /* For CLIENT_NODE. */
+    struct node_id node;                /* For CLIENT_NODE; with CLIENT_ANY, a node to prefer. */
     /* Calls that share a stream are sent in order. NULL if order does not matter. */
     struct client_stream *stream;
     /* Chooses among the connections to a node: the index is this value modulo their count. */
@@ -164,9 +172,8 @@ struct client_call {
     struct client_link *link;
     uint64_t sent_ns;
     uint64_t due_ns; /* When to try next. */
-    /* When to stop retrying after a "log does not exist" response; 0 until the first such
-     * response. */
-    uint64_t missing_ns;
+    uint64_t started_ns;
+    struct log_id log; /* The log of `partition` when the call was started. */
     uint32_t tries;
     uint8_t state;
     bool is_connecting;      /* Waiting for a connection. */
@@ -223,14 +230,6 @@ MUST_CHECK enum pyr_err client_call_sync(struct client *client,
                                          struct wire_message *message,
                                          struct transport_buffer *frame,
                                          struct pyr_error *reterr);
-
-/** Send the METADATA request @message like client_call_sync. If a node other than the controller
- * reports a topic as missing, as can happen after an election, retry for a while: the topic may be
- * new. */
-MUST_CHECK enum pyr_err client_fetch_metadata(struct client *client,
-                                              struct client_call *call,
-                                              const struct wire_message *message,
-                                              struct pyr_error *reterr);
 
 /* A call and its request message. */
 struct client_request {

@@ -146,30 +146,49 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
 
 /* -- Connecting -- */
 
-static enum pyr_err send_handshake(struct client *client,
-                                   struct connection_id connection,
-                                   struct pyr_error *reterr)
+/* Send the small @message, which belongs to no call, ahead of the frames queued on @connection. */
+static enum pyr_err send_urgent(struct client *client,
+                                struct connection_id connection,
+                                const struct wire_message *message,
+                                struct pyr_error *reterr)
 {
     struct transport_buffer *frame = transport_buffer_acquire(client->transport, HANDSHAKE_BYTES);
-    struct wire_message hello = {.kind = WIRE_CLIENT_HELLO,
-                                 .version = WIRE_VERSION_MIN,
-                                 .correlation = HANDSHAKE_CORRELATION,
-                                 .as.client_hello = {.version_min = WIRE_VERSION_MIN,
-                                                     .version_max = WIRE_VERSION,
-                                                     .client = bytes_of_text(client->name)}};
     size_t bytes = 0;
-    ASSERT(connection.value != 0);
     if (!frame) {
-        return err_set(reterr, PYR_ERR_BUSY, "no buffer space for the handshake");
+        return err_set(reterr, PYR_ERR_BUSY, "client memory limit reached by in-flight requests");
     }
     enum pyr_err err =
-        wire_encode(&hello, (struct bytes_mut){frame->data, frame->count}, &bytes, reterr);
+        wire_encode(message, (struct bytes_mut){frame->data, frame->count}, &bytes, reterr);
     if (err == PYR_OK) {
         frame->count = (uint32_t)bytes;
         err = transport_send_on(client->transport, connection, TRANSPORT_URGENT, frame);
     }
     transport_buffer_release(frame);
     return err;
+}
+
+static enum pyr_err send_handshake(struct client *client,
+                                   struct connection_id connection,
+                                   struct pyr_error *reterr)
+{
+    const struct wire_message hello = {.kind = WIRE_CLIENT_HELLO,
+                                       .version = WIRE_VERSION_MIN,
+                                       .correlation = HANDSHAKE_CORRELATION,
+                                       .as.client_hello = {.version_min = WIRE_VERSION_MIN,
+                                                           .version_max = WIRE_VERSION,
+                                                           .client = bytes_of_text(client->name)}};
+    return send_urgent(client, connection, &hello, reterr);
+}
+
+void link_ping(struct client *client, struct client_link *link, uint32_t shard, uint64_t now_ns)
+{
+    const struct wire_message ping = {.kind = WIRE_PING,
+                                      .version = WIRE_VERSION_MIN,
+                                      .shard = shard};
+
+    /* A ping that cannot be sent counts as one without a response. */
+    (void)send_urgent(client, (struct connection_id){link->connection}, &ping, NULL);
+    link->ping_ns = now_ns;
 }
 
 /* Delay the next attempt to connect @link, doubling the delay after each failure. */
@@ -190,9 +209,12 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     ASSERT(link->connection == 0);
 
     memcpy(address, node->address, sizeof address);
+    /* All retries wait while this thread connects, so give up early on the first attempts. */
+    uint32_t timeout_ms =
+        link->failures < 2 ? CLIENT_CONNECT_MS_MIN * (link->failures + 1) : CLIENT_CONNECT_MS_MAX;
     client_unlock(client);
     enum pyr_err err =
-        transport_connect(client->transport, address, CLIENT_CONNECT_MS_MAX, &connection, &error);
+        transport_connect(client->transport, address, timeout_ms, &connection, &error);
     client_lock(client);
     if (err == PYR_OK) {
         /* Send under the lock, so that the link is set up before the response is handled. */
@@ -266,6 +288,7 @@ void links_on_closed(struct client *client, uint64_t connection)
     if (link) {
         link->connection = 0;
         link->is_unresponsive = false;
+        link->ping_ns = 0;
         if (node->version == 0) {
             node->has_dropped_handshake = true;
             link_back_off(client, link);
@@ -301,13 +324,14 @@ enum pyr_err client_check_addresses(struct client *client, struct pyr_error *ret
     return err;
 }
 
-void links_on_response(struct client *client, uint64_t connection, uint64_t now_ns)
+void links_on_response(struct client *client, struct client_link *link, uint64_t connection)
 {
     struct client_node *node = NULL;
-    struct client_link *link = link_of(client, connection, &node);
+    link = link ? link : link_of(client, connection, &node);
     if (link) {
-        link->last_response_ns = now_ns;
+        link->last_response_ns = io_now_mono_ns(client->io);
         link->is_unresponsive = false;
+        link->ping_ns = 0;
     }
 }
 

@@ -33,11 +33,9 @@ struct client_link {
     uint64_t retry_ns;   /* Earliest time of the next connection attempt. */
     uint32_t failures;   /* Consecutive failures. */
     bool is_wanted;
-    bool is_unresponsive;      /* Connected but unresponsive; prefer other nodes. */
+    bool is_unresponsive;      /* A ping is overdue; prefer other nodes. */
     uint64_t last_response_ns; /* Time of the last response. */
-    /* Do not mark this connection unresponsive before this time. Set when other nodes still report
-     * the node at its far end as the leader. */
-    uint64_t trust_ns;
+    uint64_t ping_ns;          /* When a ping was sent that no response has followed; 0: none. */
 };
 
 /* A node, or a bootstrap address whose node ID is not known yet. */
@@ -57,6 +55,7 @@ struct client_partition {
     uint32_t key;         /* Shard key for the frame header. */
     uint32_t round_robin; /* Next replica to try while the leader is unknown. */
     int32_t leader;       /* 0: unknown. */
+    int32_t epoch;        /* The highest leader epoch that metadata has reported. */
     int32_t replicas[WIRE_REPLICAS_MAX];
     uint32_t replica_count;
 };
@@ -70,6 +69,8 @@ struct client_topic {
     uint32_t ref_count;
     bool is_known;   /* Partition metadata has been received. */
     bool is_missing; /* The controller reported that the topic does not exist. */
+    /* When the client sent the last request about this topic that the controller answered. */
+    uint64_t confirmed_ns;
     uint32_t partition_count;
     uint32_t capacity; /* Capacity of `partitions`. */
     struct partition_slot *partitions;
@@ -115,7 +116,8 @@ struct client {
     struct client_topic *topics;
     bool is_stale;            /* Metadata needs a refresh. */
     bool is_refreshing;       /* A metadata refresh is in flight. */
-    uint64_t refresh_ns;      /* Earliest time of the next connection attempt. */
+    int32_t refresh_node;     /* The node to ask in the next refresh; 0: the controller. */
+    uint64_t refresh_ns;      /* Earliest time of the next refresh. */
     uint64_t last_refresh_ns; /* Start time of the last refresh. */
     struct client_call refresh;
 
@@ -173,8 +175,11 @@ bool link_is_down(const struct client_link *link, uint64_t now_ns);
  * there is none, lower *@ret_next_ns to the time of the next attempt and return false. */
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
 
-/** Record that a response arrived on @connection. */
-void links_on_response(struct client *client, uint64_t connection, uint64_t now_ns);
+/** Send a ping on the connected @link, to the shard with the key @shard. */
+void link_ping(struct client *client, struct client_link *link, uint32_t shard, uint64_t now_ns);
+
+/** Record that a response arrived on @connection, which belongs to @link unless that is NULL. */
+void links_on_response(struct client *client, struct client_link *link, uint64_t connection);
 
 /** Check like client_check_addresses, with the lock already held. */
 MUST_CHECK enum pyr_err links_check_addresses(const struct client *client,
@@ -192,6 +197,10 @@ void links_on_handshake(struct client *client,
 
 /** Return the link to send @call on, or NULL if its node is not known yet. */
 struct client_link *call_link(struct client *client, struct client_call *call, uint64_t now_ns);
+
+/** Watch the node to which @call was sent. Return the time at which to call this again, or 0 if the
+ * client must stop waiting for the response. */
+uint64_t call_watch(struct client *client, struct client_call *call, uint64_t now_ns);
 
 /** Record that a response to @call named @leader as the current leader; 0 means it named none. */
 void apply_leader_hint(struct client *client,
@@ -245,6 +254,13 @@ void calls_on_closed(struct client *client, struct connection_id connection, con
 /** Start a metadata refresh if one is due, or else lower *@ret_next_ns to its due time. The caller
  * must hold the lock. Return whether the lock was released meanwhile. */
 bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
+
+/** Return whether the metadata @response to @call lacks a requested topic although the responding
+ * node is not the controller, and so cannot know that the topic does not exist. The caller must
+ * hold the lock. */
+bool metadata_is_inconclusive(struct client *client,
+                              const struct client_call *call,
+                              const struct wire_metadata_response *response);
 
 /* -- Offset lookup -- */
 

@@ -3,11 +3,13 @@
  * The client's cache of topic metadata: partitions, replicas and leaders.
  *
  * Most leader changes are learned from NOT_LEADER responses, which name the new leader. A full
- * refresh covers all open topics in one request. It runs after a topic is opened, a log is reported
- * missing, or a response names an unknown node, and also periodically to discover new partitions.
+ * refresh covers all open topics in one request. It runs after a topic is opened or a response
+ * names an unknown node, while a leader is unknown or unresponsive, and also periodically to
+ * discover new partitions.
  *
  * Only the controller can confirm that a topic does not exist, because other nodes may lag.
  */
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/checksum.h"
@@ -47,13 +49,15 @@ static bool partition_update(struct client *client,
         partition->key = client_shard(topic->name, index);
         topic->partitions[index].partition = partition;
     }
+    partition->epoch = log_id_equal(&partition->log, &row->log) ? partition->epoch : 0;
     partition->log = row->log;
     partition->replica_count = row->replica_count;
     for (uint32_t replica = 0; replica < row->replica_count; replica++) {
         partition->replicas[replica] = row->replicas[replica].node.value;
     }
-    if (row->leader.value != 0) {
+    if (row->leader.value != 0 && row->epoch >= partition->epoch) {
         partition->leader = row->leader.value;
+        partition->epoch = row->epoch;
     }
     return true;
 }
@@ -101,24 +105,24 @@ static struct client_topic *topic_find(struct client *client, struct bytes name)
     return topic;
 }
 
-/* Return whether the metadata response came from the controller. The caller must hold the lock. */
-static bool is_from_controller(struct client *client, const struct client_call *call)
+/* Record the nodes and the controller in @response, and return whether the controller sent it. */
+static bool nodes_apply(struct client *client,
+                        const struct client_call *call,
+                        const struct wire_metadata_response *response)
 {
-    int32_t controller = call->response.as.metadata_response.controller.value;
-    const struct client_link *link = links_find(client, controller, call->lane);
-    ASSERT(call->response.kind == WIRE_METADATA_RESPONSE);
-    return link && link->connection == call->connection;
+    for (uint32_t index = 0; index < response->node_count; index++) {
+        links_set_address(client, response->nodes[index].node.value,
+                          response->nodes[index].address);
+    }
+    client->controller = response->controller.value;
+    return links_find(client, client->controller, call->lane) == call->link;
 }
 
 static void metadata_apply(struct client *client, const struct client_call *call)
 {
     const struct wire_metadata_response *response = &call->response.as.metadata_response;
-    for (uint32_t index = 0; index < response->node_count; index++) {
-        links_set_address(client, response->nodes[index].node.value,
-                          response->nodes[index].address);
-    }
-    bool is_authoritative = is_from_controller(client, call);
-    client->controller = response->controller.value;
+    bool is_authoritative = nodes_apply(client, call, response);
+
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *row = &response->topics[index];
         struct client_topic *topic = topic_find(client, row->name);
@@ -126,6 +130,9 @@ static void metadata_apply(struct client *client, const struct client_call *call
             topic_update(client, topic, row);
         } else if (topic && is_authoritative) {
             topic->is_missing = true;
+        }
+        if (topic && is_authoritative) {
+            topic->confirmed_ns = client->last_refresh_ns;
         }
         bool is_settled = !topic || topic->is_known || topic->is_missing;
         client->is_stale = client->is_stale || !is_settled;
@@ -153,48 +160,18 @@ static void refresh_done(struct client_call *call)
     client_unlock(client);
 }
 
-/* Return whether a metadata response lacks a requested topic and may be stale, because it was meant
- * to come from the controller but did not. */
-static bool is_possibly_stale(struct client *client,
+bool metadata_is_inconclusive(struct client *client,
                               const struct client_call *call,
-                              const struct wire_message *message)
+                              const struct wire_metadata_response *response)
 {
-    const struct wire_metadata_response *response = &call->response.as.metadata_response;
-    bool is_missing = response->topic_count < message->as.metadata.topic_count;
+    bool is_missing = false;
 
     for (uint32_t index = 0; index < response->topic_count; index++) {
         is_missing |= response->topics[index].error != PYR_OK;
     }
-    if (!is_missing || call->target != CLIENT_CONTROLLER) {
-        return false;
-    }
-    client_lock(client);
-    bool is_sure = is_from_controller(client, call);
-    client_unlock(client);
-    return !is_sure;
-}
-
-enum pyr_err client_fetch_metadata(struct client *client,
-                                   struct client_call *call,
-                                   const struct wire_message *message,
-                                   struct pyr_error *reterr)
-{
-    const struct timespec pause = {.tv_nsec = (long)CLIENT_REFRESH_NS};
-    const struct client_call asked = *call;
-    uint64_t until_ns = io_now_mono_ns(client->io) + CLIENT_MISSING_NS;
-    ASSERT(message->kind == WIRE_METADATA);
-
-    struct wire_message request = *message;
-    enum pyr_err err = client_call_sync(client, call, &request, NULL, reterr);
-    while (err == PYR_OK && is_possibly_stale(client, call, message) &&
-           io_now_mono_ns(client->io) < until_ns) {
-        client_call_release(client, call);
-        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        *call = asked;
-        request = *message;
-        err = client_call_sync(client, call, &request, NULL, reterr);
-    }
-    return err;
+    /* A refresh covers many topics, and uses the rest of the response. */
+    return is_missing && call->target == CLIENT_CONTROLLER && call != &client->refresh &&
+           !nodes_apply(client, call, response);
 }
 
 /* Request metadata for @names, releasing the lock meanwhile. */
@@ -206,12 +183,14 @@ static void refresh_start(struct client *client, struct wire_topic_name *names, 
     ASSERT(client->is_refreshing);
 
     client->refresh = (struct client_call){
-        .target = CLIENT_CONTROLLER,
+        .target = client->refresh_node != 0 ? CLIENT_ANY : CLIENT_CONTROLLER,
+        .node = {client->refresh_node},
         .is_idempotent = true,
         .deadline_ns = io_now_mono_ns(client->io) + CLIENT_RESEND_NS,
         .done = refresh_done,
         .ctx = client,
     };
+    client->refresh_node = 0;
     client_unlock(client);
     enum pyr_err err = client_call_start(client, &client->refresh, &message, NULL, &error);
     client_lock(client);
@@ -334,17 +313,22 @@ static enum pyr_err topic_timeout_error(struct client *client,
                          topic->name);
 }
 
-/* Wait until @topic is known, or known to be missing, under the lock. */
+/* Wait until the controller has answered a request about @topic that was sent at @since_ns or
+ * later, under the lock. If @accepts_cached, the partitions that any node reported are enough. */
 static enum pyr_err topic_await(struct client *client,
                                 struct client_topic *topic,
+                                uint64_t since_ns,
                                 uint64_t deadline_ns,
+                                bool accepts_cached,
                                 struct pyr_error *reterr)
 {
     const struct timespec until = {.tv_sec = (time_t)(deadline_ns / (1000 * NS_PER_MS)),
                                    .tv_nsec = (long)(deadline_ns % (1000 * NS_PER_MS))};
     ASSERT(topic->ref_count > 0);
 
-    while (!topic->is_known && !topic->is_missing) {
+    while (topic->is_missing
+               ? topic->confirmed_ns < since_ns
+               : !topic->is_known || (!accepts_cached && topic->confirmed_ns < since_ns)) {
         client->is_stale = true;
         client_wake(client);
         if (pthread_cond_timedwait(&client->progress, &client->lock, &until) != 0) {
@@ -364,6 +348,7 @@ enum pyr_err client_topics_open(struct client *client,
                                 struct pyr_error *reterr)
 {
     uint64_t deadline_ns = client_deadline_ns(client, timeout_ms);
+    uint64_t since_ns = io_now_mono_ns(client->io);
     uint32_t held = 0;
     enum pyr_err err = PYR_OK;
 
@@ -373,7 +358,6 @@ enum pyr_err client_topics_open(struct client *client,
         bool is_name = bytes > 0 && bytes <= TOPIC_NAME_BYTES_MAX;
         struct client_topic *topic = is_name ? topic_retain(client, names[held]) : NULL;
         if (topic) {
-            topic->is_missing = false; /* The topic may have been created since the last lookup. */
             ret_topics[held] = topic;
         } else {
             err = is_name ? err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a topic")
@@ -384,7 +368,7 @@ enum pyr_err client_topics_open(struct client *client,
     }
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
         ASSERT(ret_topics[index]);
-        err = topic_await(client, ret_topics[index], deadline_ns, reterr);
+        err = topic_await(client, ret_topics[index], since_ns, deadline_ns, true, reterr);
     }
     while (err != PYR_OK && held > 0) {
         topic_release(client, ret_topics[--held]);
@@ -408,6 +392,60 @@ enum pyr_err client_topic_open(struct client *client,
     return err;
 }
 
+/* Wait until @deadline_ns for a leader of each partition of @topic. Only a leader that a quorum has
+ * confirmed answers a request for the end offset. */
+static enum pyr_err leaders_await(struct client *client,
+                                  struct client_topic *topic,
+                                  uint64_t deadline_ns,
+                                  struct pyr_error *reterr)
+{
+    enum { PROBES_MAX = 128 };
+    struct client_partition *partitions[PROBES_MAX];
+    int64_t ends[PROBES_MAX];
+    uint32_t total = client_topic_partitions(client, topic);
+    enum pyr_err err = PYR_OK;
+
+    for (uint32_t first = 0; first < total && err == PYR_OK; first += PROBES_MAX) {
+        uint32_t count = total - first < PROBES_MAX ? total - first : PROBES_MAX;
+        uint64_t now_ns = io_now_mono_ns(client->io);
+        uint64_t left_ms = deadline_ns > now_ns ? (deadline_ns - now_ns) / NS_PER_MS : 0;
+        for (uint32_t index = 0; index < count; index++) {
+            partitions[index] = client_topic_partition(client, topic, first + index);
+        }
+        err = client_find_ends(client, partitions, count, (uint32_t)left_ms + 1, ends, reterr);
+        for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
+            if (ends[index] < 0) {
+                err = err_set(reterr, PYR_ERR_TIMEOUT,
+                              "topic '%s' exists, but partition %" PRIu32 " of %" PRIu32
+                              " has no leader after %" PRIu32
+                              " ms; check that its nodes are up, or wait longer",
+                              topic->name, first + index, total, client->timeout_ms);
+            }
+        }
+    }
+    return err;
+}
+
+enum pyr_err client_topic_await_leaders(struct client *client,
+                                        const char *name,
+                                        struct pyr_error *reterr)
+{
+    uint64_t since_ns = io_now_mono_ns(client->io);
+    uint64_t deadline_ns = client_deadline_ns(client, 0);
+    struct client_topic *topic = NULL;
+
+    enum pyr_err err = client_topics_open(client, &name, 1, 0, &topic, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    client_lock(client);
+    err = topic_await(client, topic, since_ns, deadline_ns, false, reterr);
+    client_unlock(client);
+    err = err == PYR_OK ? leaders_await(client, topic, deadline_ns, reterr) : err;
+    client_topic_close(client, topic);
+    return err;
+}
+
 void client_topic_close(struct client *client, struct client_topic *topic)
 {
     if (!topic) {
@@ -415,14 +453,6 @@ void client_topic_close(struct client *client, struct client_topic *topic)
     }
     client_lock(client);
     topic_release(client, topic);
-    client_unlock(client);
-}
-
-void client_topics_refresh(struct client *client)
-{
-    client_lock(client);
-    client->is_stale = client->is_stale || client->topics;
-    client_wake(client);
     client_unlock(client);
 }
 

@@ -179,7 +179,7 @@ static void call_mark_sent(struct client *client,
     if (call->stream) {
         call->stream->sent_count++;
     }
-    uint64_t check_ns = now_ns + CLIENT_UNRESPONSIVE_NS;
+    uint64_t check_ns = now_ns + CLIENT_PING_NS;
     check_ns = call->deadline_ns < check_ns ? call->deadline_ns : check_ns;
     if (check_ns < client->wake_ns) {
         client_wake(client);
@@ -302,21 +302,6 @@ static void call_expire(struct client *client, struct client_call *call)
     call_end_later(client, call);
 }
 
-/* Return the time at which the sent, idempotent @call is considered lost. */
-static uint64_t call_lost_at_ns(const struct client *client, const struct client_call *call)
-{
-    const struct client_link *link = call->link;
-    uint64_t last_activity_ns =
-        link->last_response_ns > call->sent_ns ? link->last_response_ns : call->sent_ns;
-    uint64_t unresponsive_ns = last_activity_ns + CLIENT_UNRESPONSIVE_NS;
-    uint64_t end_ns = call->sent_ns + CLIENT_RESEND_NS;
-    ASSERT(call->state == CALL_SENT);
-
-    unresponsive_ns = link->trust_ns > unresponsive_ns ? link->trust_ns : unresponsive_ns;
-    bool has_others = client->node_count > 1 && call->target != CLIENT_NODE;
-    return has_others && unresponsive_ns < end_ns ? unresponsive_ns : end_ns;
-}
-
 /* Expire, retry or send @call as needed, and lower *@ret_next_ns to its next due time. */
 static void call_poll(struct client *client,
                       struct client_call *call,
@@ -329,10 +314,9 @@ static void call_poll(struct client *client,
         call_expire(client, call);
         return;
     }
-    bool waits_for_deadline = call->state != CALL_SENT || !call->is_idempotent;
-    uint64_t lost_at_ns = waits_for_deadline ? IO_TIME_NEVER : call_lost_at_ns(client, call);
-    if (lost_at_ns <= now_ns) {
-        call->link->is_unresponsive = client->node_count > 1;
+    uint64_t next_ns =
+        call->state == CALL_SENT ? call_watch(client, call, now_ns) : now_ns + CLIENT_PING_NS;
+    if (next_ns == 0) {
         call_lost(client, call, "the node is not responding");
         return;
     }
@@ -348,10 +332,7 @@ static void call_poll(struct client *client,
             (void)call_send(client, call, now_ns);
         }
     }
-    uint64_t next_ns = call->deadline_ns;
-    if (call->state == CALL_SENT && call->is_idempotent) {
-        next_ns = call_lost_at_ns(client, call);
-    } else if (call->state == CALL_WAITING && call->due_ns > now_ns) {
+    if (call->state == CALL_WAITING && call->due_ns > now_ns) {
         next_ns = call->due_ns;
     }
     next_ns = next_ns < call->deadline_ns ? next_ns : call->deadline_ns;
@@ -475,6 +456,10 @@ static struct transport_buffer *call_register(struct client *client,
     client->slots[call->correlation & ((1U << GENERATION_SHIFT) - 1)].call = call;
     call->state = CALL_WAITING;
     call->due_ns = now_ns;
+    call->started_ns = now_ns;
+    if (call->target == CLIENT_LEADER) {
+        call->log = call->partition->log;
+    }
     list_push(&client->waiting, call);
     if (call->deadline_ns < client->wake_ns) {
         client_wake(client);
@@ -530,7 +515,6 @@ enum pyr_err client_call_start(struct client *client,
     call->response.kind = WIRE_NO_KIND;
     call->frame = frame;
     call->tries = 0;
-    call->missing_ns = 0;
     call->is_outcome_unknown = false;
     client_lock(client);
     bool is_taken = !client->is_closing && slot_acquire(client, call);

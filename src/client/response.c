@@ -4,7 +4,7 @@
  *
  *      success                         complete
  *      not leader, busy, disk full     retry with exponential backoff
- *      log not found                   retry for a few seconds: it may still be being created
+ *      not leader, topic deleted       fail; only the controller can confirm a deletion
  *      sequence gap                    retry if the earlier batch is still pending
  *      unknown producer                retry if the batch cannot be in the log already
  *      timeout or lost connection      outcome unknown: retry if idempotent, else fail
@@ -13,6 +13,9 @@
 #include <string.h>
 
 #include "client/internal.h"
+
+/* The delay between attempts to find a leader grows by this fraction of the time spent so far. */
+enum { SEARCH_PARTS = 32 };
 
 /* The status fields that all responses share. */
 struct status {
@@ -96,16 +99,37 @@ static bool set_resume_position(struct client_call *call, int64_t position)
     return wire_encode(&message, head, &bytes, NULL) == PYR_OK;
 }
 
+/* Return whether the topic of @call has been deleted. A node that has no replica of a log cannot
+ * know whether it will get one, so this relies on metadata, which it refreshes when necessary. */
+static bool topic_is_deleted(struct client *client, const struct client_call *call)
+{
+    const struct client_partition *partition = call->partition;
+    const struct client_topic *topic = partition->topic;
+
+    if (partition->leader == 0 &&
+        client->last_refresh_ns + CLIENT_LEADERLESS_NS <= io_now_mono_ns(client->io)) {
+        client->is_stale = true;
+        client_wake(client);
+    }
+    bool is_replaced =
+        !log_id_equal(&call->log, &partition->log) || partition->number >= topic->partition_count;
+    return topic->confirmed_ns >= call->started_ns && (topic->is_missing || is_replaced);
+}
+
 /* Return whether to retry @call, and update the routing state from the error. */
 static bool can_retry(struct client *client, struct client_call *call, const struct status *status)
 {
     const struct client_stream *stream = call->stream;
-    uint64_t now_ns = io_now_mono_ns(client->io);
 
     switch ((uint32_t)status->err) {
     case PYR_ERR_NOT_LEADER:
         apply_leader_hint(client, call, status->leader);
-        return call->target == CLIENT_CONTROLLER || call->target == CLIENT_LEADER;
+        if (call->target == CLIENT_LEADER && topic_is_deleted(client, call)) {
+            (void)err_set(&call->error, PYR_ERR_NOT_FOUND, "topic '%s' was deleted",
+                          call->partition->topic->name);
+            return false;
+        }
+        return call->target != CLIENT_NODE;
     case PYR_ERR_BUSY: /* If the call may go to any node, try the next node. */
         client->controller =
             status->has_no_metadata && call->target == CLIENT_CONTROLLER ? 0 : client->controller;
@@ -116,17 +140,11 @@ static bool can_retry(struct client *client, struct client_call *call, const str
     case PYR_ERR_DISK_FULL:
         return true;
     case PYR_ERR_TIMEOUT:
+        if (call->target == CLIENT_LEADER) { /* The node may have lost the leadership. */
+            apply_leader_hint(client, call, status->leader);
+        }
         call->is_outcome_unknown = true;
         return call->is_idempotent;
-    case PYR_ERR_NOT_FOUND:
-        /* A newly created or moved log may not be open yet. */
-        if (call->target != CLIENT_LEADER || call->partition->topic->is_missing) {
-            return false;
-        }
-        client->is_stale = true;
-        call->partition->leader = 0;
-        call->missing_ns = call->missing_ns ? call->missing_ns : now_ns + CLIENT_MISSING_NS;
-        return now_ns < call->missing_ns;
     case PYR_ERR_CONDITION:
         if (!stream || stream->is_broken) {
             return false;
@@ -144,14 +162,19 @@ static bool can_retry(struct client *client, struct client_call *call, const str
 /* Schedule a retry of @call, with backoff and jitter. */
 static void call_retry(struct client *client, struct client_call *call)
 {
+    uint64_t now_ns = io_now_mono_ns(client->io);
     uint64_t wait_ns = CLIENT_BACKOFF_NS << (call->tries < 6 ? call->tries : 6);
     ASSERT(call->state == CALL_SENT);
 
+    /* An election ends soon, so back off slowly while searching for the leader. */
+    uint64_t search_ns = (now_ns - call->started_ns) / SEARCH_PARTS + 4 * CLIENT_BACKOFF_NS;
+    bool is_search = call->error.code == PYR_ERR_NOT_LEADER || call->error.code == PYR_ERR_TIMEOUT;
+    wait_ns = is_search && search_ns < wait_ns ? search_ns : wait_ns;
     /* If the first NOT_LEADER response names the leader, retry there without delay. */
     bool has_hint = call->tries == 0 && call->error.code == PYR_ERR_NOT_LEADER &&
                     call->target == CLIENT_LEADER && call->partition->leader != 0;
     wait_ns = has_hint ? 0 : wait_ns + prng_below(&client->prng, wait_ns);
-    call_wait(client, call, io_now_mono_ns(client->io) + wait_ns);
+    call_wait(client, call, now_ns + wait_ns);
 }
 
 /* Apply @status to @call. Return true if the call is complete, false if it will be retried. */
@@ -176,7 +199,7 @@ static bool call_apply_status(struct client *client,
      * effect either. */
     bool is_sure = call->is_idempotent && status->err != PYR_ERR_TIMEOUT &&
                    status->resume_position <= 0 &&
-                   (status->err != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
+                   (call->error.code != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
     call->is_outcome_unknown = call->is_outcome_unknown && !is_sure;
     return true;
 }
@@ -185,6 +208,11 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
 {
     ASSERT(call->state == CALL_SENT);
 
+    /* Ask other nodes for the leader. A proxy may keep accepting connections to a dead one. */
+    if (call->target != CLIENT_LEADER ||
+        links_find(client, call->partition->leader, call->lane) == call->link) {
+        apply_leader_hint(client, call, (struct node_id){0});
+    }
     (void)err_set(&call->error, PYR_ERR_TIMEOUT, "no response: %s", reason);
     call->is_outcome_unknown = true;
     if (call->is_idempotent) {
@@ -251,11 +279,12 @@ void calls_on_response(struct client *client,
     client_lock(client);
     struct client_call *call = call_find(client, response.correlation);
     bool is_current = call && call->state == CALL_SENT && call->connection == connection.value;
-    if (is_current) {
-        call->link->last_response_ns = io_now_mono_ns(client->io);
-        call->link->is_unresponsive = false;
-    } else { /* A late response: its call has completed or was resent on another connection. */
-        links_on_response(client, connection.value, io_now_mono_ns(client->io));
+    /* Late responses and responses to pings also show that the node is alive. */
+    links_on_response(client, is_current ? call->link : NULL, connection.value);
+    if (is_current && response.kind == WIRE_METADATA_RESPONSE &&
+        metadata_is_inconclusive(client, call, &response.as.metadata_response)) {
+        status.err = PYR_ERR_NOT_LEADER;
+        status.leader = response.as.metadata_response.controller;
     }
     bool is_complete = is_current && call_apply_status(client, call, &status);
     if (is_complete) {

@@ -1,30 +1,57 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Chooses the node for a call.
+ * Chooses the node for a call, and decides when to stop waiting for that node.
  *
- * A partition call goes to the leader if it is known and responsive. Otherwise it tries the
- * replicas round-robin, until one is the leader or names it. Controller calls work the same way,
- * across all nodes.
+ * A partition call goes to the leader if it is known and accepts connections. Otherwise it tries
+ * the replicas round-robin, until one is the leader or names it. Controller calls work the same
+ * way, across all nodes.
+ *
+ * A frozen or unreachable leader keeps its connections open, so it looks like a slow leader or a
+ * long poll. The client tells them apart in steps, of which only the last resends a request:
+ *
+ *      1. The connection has been silent for a while: send a ping. A healthy node responds at once.
+ *      2. The ping is overdue: ask another replica for metadata, less and less often.
+ *      3. The metadata names another leader: resend the requests to that leader.
+ *
+ * A leader that has lost only its peers responds to pings. It ends the waiting requests itself; see
+ * hosted_deadline_ns in src/node.
  */
 #include "client/internal.h"
 
-/* Return a link to the next usable replica, for a partition whose leader is unknown. */
-static struct client_link *replica_link(struct client *client,
-                                        struct client_call *call,
-                                        uint64_t now_ns)
+/* The interval between requests for the leader is this fraction of the time without a response. */
+enum { SILENCE_PARTS = 8 };
+
+/* Return the next replica of the partition of @call, preferring one that is not down. */
+static int32_t replica_next(struct client *client, struct client_call *call, uint64_t now_ns)
 {
     struct client_partition *partition = call->partition;
-    struct client_link *link = NULL;
-    ASSERT(partition->leader == 0);
+    int32_t node = 0;
 
     for (uint32_t tries = 0; tries < partition->replica_count; tries++) {
-        uint32_t turn = partition->round_robin++ % partition->replica_count;
-        link = links_find(client, partition->replicas[turn], call->lane);
+        node = partition->replicas[partition->round_robin++ % partition->replica_count];
+        const struct client_link *link = links_find(client, node, call->lane);
         if (link && !link_is_down(link, now_ns)) {
-            return link;
+            break;
         }
     }
-    return link;
+    return node;
+}
+
+static struct client_link *leader_link(struct client *client,
+                                       struct client_call *call,
+                                       uint64_t now_ns)
+{
+    const struct client_call *first = call->stream ? call->stream->first : NULL;
+    if (first && first->state == CALL_SENT) {
+        return first->link; /* On another connection, this call could overtake (CLI-3). */
+    }
+    struct client_link *link = links_find(client, call->partition->leader, call->lane);
+    if (link && (link->connection != 0 || !link_is_down(link, now_ns))) {
+        return link;
+    }
+    client->is_stale = client->is_stale || call->partition->leader != 0;
+    call->partition->leader = 0;
+    return links_find(client, replica_next(client, call, now_ns), call->lane);
 }
 
 struct client_link *call_link(struct client *client, struct client_call *call, uint64_t now_ns)
@@ -34,8 +61,12 @@ struct client_link *call_link(struct client *client, struct client_call *call, u
 
     switch (call->target) {
     case CLIENT_ANY:
-        return call->error.code == PYR_ERR_BUSY ? links_next(client, call->lane, now_ns)
-                                                : links_any(client, call->lane, now_ns);
+        link = links_find(client, call->node.value, call->lane);
+        if (link && !link_is_down(link, now_ns) && call->tries == 0) {
+            return link;
+        }
+        return call->error.code != PYR_OK ? links_next(client, call->lane, now_ns)
+                                          : links_any(client, call->lane, now_ns);
     case CLIENT_NODE:
         return links_find(client, call->node.value, call->lane);
     case CLIENT_CONTROLLER:
@@ -46,13 +77,7 @@ struct client_link *call_link(struct client *client, struct client_call *call, u
         }
         return link;
     case CLIENT_LEADER:
-        link = links_find(client, call->partition->leader, call->lane);
-        if (!link || link_is_down(link, now_ns)) {
-            client->is_stale = client->is_stale || call->partition->leader != 0;
-            call->partition->leader = 0;
-            link = replica_link(client, call, now_ns);
-        }
-        return link;
+        return leader_link(client, call, now_ns);
     }
     return NULL;
 }
@@ -62,16 +87,79 @@ void apply_leader_hint(struct client *client, const struct client_call *call, st
     struct client_link *link = links_find(client, leader.value, call->lane);
     bool is_unknown = leader.value != 0 && !link;
     client->is_stale = client->is_stale || is_unknown;
-    /* Try an unresponsive leader again if other nodes still name it: it may only be slow, or they
-     * have not noticed its failure yet. */
-    if (link && link->is_unresponsive) {
-        link->is_unresponsive = false;
-        link->trust_ns = io_now_mono_ns(client->io) + CLIENT_UNRESPONSIVE_NS;
+    if (call->target == CLIENT_LEADER) {
+        call->partition->leader = leader.value;
+        return;
     }
     if (call->target == CLIENT_CONTROLLER) {
         client->controller = leader.value;
-        client->round_robin += leader.value == 0 || is_unknown;
-    } else if (call->target == CLIENT_LEADER) {
-        call->partition->leader = leader.value;
     }
+    client->round_robin += leader.value == 0 || is_unknown;
+    /* Try an unresponsive controller again if other nodes still name it: it may only be slow. */
+    if (link && link->is_unresponsive) {
+        link->is_unresponsive = false;
+        link->ping_ns = 0;
+    }
+}
+
+/* -- Unresponsive nodes -- */
+
+static uint64_t later_of(uint64_t left_ns, uint64_t right_ns)
+{
+    return left_ns > right_ns ? left_ns : right_ns;
+}
+
+/* Ping the silent connection of @call. Return when to check again, or 0 if the ping is overdue. */
+static uint64_t ping_poll(struct client *client, const struct client_call *call, uint64_t now_ns)
+{
+    struct client_link *link = call->link;
+    uint64_t due_ns = later_of(link->last_response_ns, call->sent_ns) + CLIENT_PING_NS;
+
+    if (link->ping_ns == 0 && due_ns > now_ns) {
+        return due_ns;
+    }
+    if (link->ping_ns == 0) {
+        link_ping(client, link, call->target == CLIENT_LEADER ? call->partition->key : 0, now_ns);
+    }
+    link->is_unresponsive = link->ping_ns + CLIENT_UNRESPONSIVE_NS <= now_ns;
+    return link->is_unresponsive ? 0 : link->ping_ns + CLIENT_UNRESPONSIVE_NS;
+}
+
+/* Handle @call, whose node is unresponsive. Returns the same as call_watch. */
+static uint64_t unresponsive_poll(struct client *client, struct client_call *call, uint64_t now_ns)
+{
+    struct client_partition *partition = call->target == CLIENT_LEADER ? call->partition : NULL;
+    const struct client_link *leader =
+        partition ? links_find(client, partition->leader, call->lane) : NULL;
+    /* Wait longer after each attempt, or a distant client could give up on every node in turn. */
+    uint64_t patience_ns =
+        leader ? CLIENT_PATIENCE_NS : CLIENT_UNRESPONSIVE_NS << (call->tries < 4 ? call->tries : 4);
+    uint64_t lost_ns = later_of(call->link->ping_ns, call->sent_ns) + patience_ns;
+
+    if ((leader && leader != call->link) || (call->is_idempotent && lost_ns <= now_ns)) {
+        return 0;
+    }
+    uint64_t interval_ns = (now_ns - call->link->ping_ns) / SILENCE_PARTS;
+    if (partition && partition->replica_count > 1 && client->refresh_node == 0 &&
+        !client->is_refreshing && client->last_refresh_ns + interval_ns <= now_ns) {
+        client->refresh_node = replica_next(client, call, now_ns);
+        client->is_stale = true;
+    }
+    return now_ns + CLIENT_POLL_NS;
+}
+
+uint64_t call_watch(struct client *client, struct client_call *call, uint64_t now_ns)
+{
+    uint64_t resend_ns = call->is_idempotent ? call->sent_ns + CLIENT_RESEND_NS : IO_TIME_NEVER;
+    uint64_t next_ns = resend_ns;
+    ASSERT(call->state == CALL_SENT);
+
+    if (resend_ns <= now_ns) {
+        return 0;
+    }
+    if (client->node_count > 1 && call->target != CLIENT_NODE) {
+        next_ns = ping_poll(client, call, now_ns);
+        next_ns = next_ns > 0 ? next_ns : unresponsive_poll(client, call, now_ns);
+    }
+    return next_ns < resend_ns ? next_ns : resend_ns;
 }

@@ -446,7 +446,9 @@ static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error 
                             .timeout_ms = cluster->reach.timeout_ms}};
     enum pyr_err err = client_call_sync(cluster->reach.client, &call, &message, NULL, reterr);
     client_call_release(cluster->reach.client, &call);
-    return err == PYR_ERR_EXISTS ? PYR_OK : err;
+    return err == PYR_OK || err == PYR_ERR_EXISTS
+               ? client_topic_await_leaders(cluster->reach.client, options->topic, reterr)
+               : err;
 }
 
 /* Describe @topic and its acknowledgement guarantee for the report. */

@@ -412,6 +412,18 @@ struct node_id hosted_leader(const struct hosted_partition *hosted)
     return consensus_peer(consensus, consensus->leader)->node;
 }
 
+uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct request *request)
+{
+    if (hosted_leader(hosted).value != 0) {
+        return request->deadline_ns;
+    }
+    /* Half an election timeout covers a leadership transfer, after which the outcome is known. */
+    uint64_t lost_ns = hosted->reported_leader == 0 ? hosted->leader_ns : hosted->broker->now_ns;
+    uint64_t since_ns = lost_ns > request->since_ns ? lost_ns : request->since_ns;
+    uint64_t end_ns = since_ns + hosted->broker->node->timeout_ns / 2;
+    return end_ns < request->deadline_ns ? end_ns : request->deadline_ns;
+}
+
 /* Report a leader change to shard 0. Return false if the message could not be posted. */
 static bool report_leader(struct hosted_partition *hosted)
 {

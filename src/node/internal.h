@@ -377,6 +377,10 @@ MUST_CHECK enum pyr_err hosted_append(struct hosted_partition *hosted,
 /** Return the current leader, or node 0 if it is unknown. */
 struct node_id hosted_leader(const struct hosted_partition *hosted);
 
+/** Return when @request must stop waiting on @hosted. That is before its deadline if the replica
+ * knows no leader: this node may be cut off while the others have elected one. */
+uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct request *request);
+
 /** Return whether @hosted is its log's only voter and is still waiting for the cluster metadata to
  * confirm that this node hosts it (NOD-7). */
 bool hosted_is_unconfirmed(const struct hosted_partition *hosted);

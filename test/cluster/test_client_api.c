@@ -80,6 +80,15 @@ static void fixture_close(struct fixture *fixture)
     CHECK(dev_cluster_stop(fixture->dev_cluster));
 }
 
+/* Check, without waiting, that @partition of @topic has a leader. */
+static void check_leader(struct fixture *fixture, const char *topic, uint32_t partition)
+{
+    struct pyr_replicas *replicas = NULL;
+    CHECK_INT(pyr_replicas_read(fixture->client, topic, partition, &replicas, NULL), PYR_OK);
+    CHECK(replicas->leader > 0);
+    pyr_replicas_free(replicas);
+}
+
 /* Append RECORDS numbered records, spread over all partitions. */
 static void append(struct fixture *fixture)
 {
@@ -587,6 +596,7 @@ TEST(producer, follows_a_topic_that_grows)
     pyr_cluster_free(cluster);
     options.partitions = MORE;
     CHECK_INT(pyr_topic_alter(fixture.client, "orders", &options, &error), PYR_OK);
+    check_leader(&fixture, "orders", MORE - 1);
 
     for (int tries = 0; !has_new && tries < POLLS_MAX; tries++) {
         CHECK_INT(
@@ -651,6 +661,7 @@ TEST(consumer, prefetch_does_not_block_responses)
     pyr_topic_options_init(&topic);
     topic.partitions = LARGE_PARTITIONS;
     CHECK_INT(pyr_topic_create(fixture.client, "large", &topic, NULL), PYR_OK);
+    check_leader(&fixture, "large", LARGE_PARTITIONS - 1);
     CHECK_INT(pyr_producer_open(fixture.client, "large", NULL, &producer, NULL), PYR_OK);
     for (int count = 0; count < LARGE_PARTITIONS * LARGE_EACH; count++) {
         CHECK_INT(pyr_producer_append(producer, count % LARGE_PARTITIONS, &record, NULL, NULL),

@@ -91,7 +91,7 @@ class Disk(unittest.TestCase):
             asked = {"log": clients.find_partition(self.cluster, "orders", 0)["log"], "acks": clients.ACKS_ALL, "token": -1, "expected_end": -1}
             fields, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), timeout_ms=1000, **asked)
         # A node with stale metadata may never open the replica. Either error makes a client try another node.
-        self.assertIn(wire.TABLES.errors[fields["error"]], ("PYR_ERR_NOT_LEADER", "PYR_ERR_NOT_FOUND"))
+        self.assertEqual(wire.TABLES.errors[fields["error"]], "PYR_ERR_NOT_LEADER")
         harness.wait_for("its status says so", lambda: any(row["is_recovering"] for row in self.cluster.nodes[3].status()["partitions"]))
 
     def holders(self):

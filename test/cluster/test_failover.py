@@ -77,6 +77,19 @@ class Failover(unittest.TestCase):
         self.assertEqual([record["offset"] for record in followed], offsets)
         self.assertTrue(all(one["replicas_durable"] >= 2 for one in receipts))
 
+    def test_create(self):
+        """failover: topic create reports a topic that cannot become writable, and waits for one that can"""
+        self.begin(3)
+        self.run_one("topic", "create", "first")
+        self.cluster.kill(3)
+        self.run_one("topic", "create", "second")  # Waits until the remaining nodes have a controller.
+        words = ["topic", "create", "--if-not-exists", "--replicas=3", "--write-quorum=3", "orders"]
+        result = self.cluster.type(*words, "--timeout=2s")
+        self.assertNotEqual(result.returncode, 0)
+        self.assertIn("topic 'orders' exists, but partition 0 of 1 has no leader after 2000 ms", result.stderr)
+        self.cluster.launch(3)
+        self.run_one(*words)
+
     def test_removed(self):
         """failover: a producer survives the decommissioning and shutdown of the leader's node"""
         self.begin(4)

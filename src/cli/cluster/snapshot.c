@@ -219,7 +219,8 @@ static enum pyr_err request_metadata(struct cli_session *reach,
     enum pyr_err err = connect_get_metadata_from(
         reach, CLIENT_CONTROLLER, timeout_ms < CONTROLLER_MS ? timeout_ms : CONTROLLER_MS, name,
         &view->call, reterr);
-    view->has_controller = err != PYR_ERR_BUSY && err != PYR_ERR_TIMEOUT;
+    view->has_controller =
+        err != PYR_ERR_BUSY && err != PYR_ERR_TIMEOUT && err != PYR_ERR_NOT_LEADER;
     if (!view->has_controller) {
         client_call_release(reach->client, &view->call);
         err = connect_get_metadata_from(reach, CLIENT_ANY, timeout_ms, name, &view->call, reterr);

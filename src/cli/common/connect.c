@@ -19,7 +19,7 @@ static enum pyr_err request_metadata(struct cli_session *reach,
 {
     struct wire_message message = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = names, .topic_count = count}};
-    return client_fetch_metadata(reach->client, call, &message, reterr);
+    return client_call_sync(reach->client, call, &message, NULL, reterr);
 }
 
 bool connect_is_not_formed(const struct pyr_error *error)

@@ -10,18 +10,14 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/time_units.h"
-#include "cli/cluster/snapshot.h"
 #include "cli/commands.h"
+#include "cli/common/connect.h"
 #include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/common/topic_print.h"
-#include "io/io.h"
 
-/* Timeout and poll interval when waiting for the leaders of a new topic. */
-#define LEADERS_NS UINT64_C(5000000000)
-#define PAUSE_NS   20000000
-
-enum { ALTER_RETRIES = 250 }; /* Retries after a concurrent change to the topic. */
+/* Retries after a concurrent change to the topic, and the pause before each. */
+enum { ALTER_RETRIES = 250, PAUSE_NS = 20000000 };
 
 struct topic_options {
     struct connect_options reach;
@@ -125,27 +121,6 @@ static int change_show(struct change *change)
     return status;
 }
 
-/* Wait up to LEADERS_NS until every partition has a leader, so that the topic is writable when the
- * command returns. */
-static void leaders_await(struct change *change)
-{
-    const struct timespec pause = {.tv_nsec = PAUSE_NS};
-    uint64_t deadline_ns = io_now_mono_ns(change->reach.io) + LEADERS_NS;
-    bool has_leaders = false;
-    while (!has_leaders && io_now_mono_ns(change->reach.io) < deadline_ns) {
-        struct view *view = NULL;
-        struct pyr_error error;
-        has_leaders = view_open(&change->reach, change->name, &view, &error) == PYR_OK;
-        for (uint32_t index = 0; has_leaders && index < view->partition_count; index++) {
-            has_leaders = view->partitions[index].leader.value > 0;
-        }
-        view_close(&change->reach, view);
-        if (!has_leaders) {
-            (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        }
-    }
-}
-
 /* Return the topic name. An overlong name is cut to one byte over the limit, so that it is still
  * rejected. */
 static struct bytes change_name(const struct change *change)
@@ -215,11 +190,10 @@ static int create_run(const struct args_command *command, int argc, char **argv)
             .timeout_ms = change.reach.timeout_ms}};
     cleanup_apply(options, &change.message.as.topic_create.settings);
     enum pyr_err err = send_request(&change, &error);
-    if (err != PYR_OK && !(err == PYR_ERR_EXISTS && options->if_not_exists)) {
-        return change_end(&change, err, &error, "");
+    if (err == PYR_OK || (err == PYR_ERR_EXISTS && options->if_not_exists)) {
+        err = client_topic_await_leaders(change.reach.client, change.name, &error);
     }
-    leaders_await(&change);
-    return change_show(&change);
+    return err == PYR_OK ? change_show(&change) : change_end(&change, err, &error, "");
 }
 
 /* Apply @options to the existing @settings. */
@@ -311,13 +285,10 @@ static int alter_run(const struct args_command *command, int argc, char **argv)
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
         err = request_alter(&change, &error);
     }
-    if (err != PYR_OK) {
-        return change_end(&change, err, &error, "");
+    if (err == PYR_OK && change.options.partitions > 0) {
+        err = client_topic_await_leaders(change.reach.client, change.name, &error);
     }
-    if (change.options.partitions > 0) {
-        leaders_await(&change);
-    }
-    return change_show(&change);
+    return err == PYR_OK ? change_show(&change) : change_end(&change, err, &error, "");
 }
 
 static int delete_or_restore(const struct args_command *command,
@@ -339,6 +310,9 @@ static int delete_or_restore(const struct args_command *command,
                                                     .name = change_name(&change),
                                                     .timeout_ms = change.reach.timeout_ms}};
     enum pyr_err err = send_request(&change, &error);
+    if (err == PYR_OK && kind == WIRE_TOPIC_RESTORE) {
+        err = client_topic_await_leaders(change.reach.client, change.name, &error);
+    }
     return change_end(&change, err, &error, word);
 }
 

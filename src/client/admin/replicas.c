@@ -116,8 +116,8 @@ static struct pyr_replicas *replicas_result(const struct probes *probes)
     for (uint32_t index = 0; index < probes->count; index++) {
         const struct client_call *call = &probes->requests[index].call;
         const struct wire_fetch_response *status = probe_result(probes, index);
-        /* The replica is still being created. */
-        bool has_none = call->error.code == PYR_ERR_NOT_FOUND;
+        /* The node has not opened its replica yet. */
+        bool has_none = call->error.code == PYR_ERR_NOT_LEADER;
         rows[index] = (struct pyr_replica){.node = call->node.value,
                                            .is_leaving = index >= probes->row->replica_count,
                                            .offset_end = status     ? status->offset_end

@@ -136,7 +136,7 @@ enum pyr_err api_fetch_metadata(struct pyr_client *client,
                                    .as.metadata = {.topics = &name, .topic_count = topic ? 1 : 0}};
     /* The controller has the newest metadata. */
     *ret_call = (struct client_call){.target = CLIENT_CONTROLLER, .is_idempotent = true};
-    enum pyr_err err = client_fetch_metadata(client->client, ret_call, &message, reterr);
+    enum pyr_err err = client_call_sync(client->client, ret_call, &message, NULL, reterr);
     if (err != PYR_OK || !topic) {
         return err;
     }
@@ -215,10 +215,12 @@ static struct wire_uuid random_request_id(const struct pyr_client *client)
     return request;
 }
 
-/* Send the change @message for topic @name to the controller and wait. */
+/* Send the change @message for topic @name to the controller and wait. If @adds_partitions, also
+ * wait until the topic accepts appends. */
 static enum pyr_err change_submit(struct pyr_client *client,
                                   const char *name,
                                   struct wire_message *message,
+                                  bool adds_partitions,
                                   struct pyr_error *reterr)
 {
     struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
@@ -227,8 +229,9 @@ static enum pyr_err change_submit(struct pyr_client *client,
     client_call_release(client->client, &call);
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", name);
+        return err;
     }
-    return err;
+    return adds_partitions ? client_topic_await_leaders(client->client, name, reterr) : PYR_OK;
 }
 
 static enum pyr_err change_check(const struct pyr_client *client,
@@ -259,7 +262,7 @@ enum pyr_err pyr_topic_create(struct pyr_client *client,
                             .partition_count = given->partitions,
                             .settings = settings_of(given),
                             .timeout_ms = client_request_timeout_ms(client->client)}};
-    return change_submit(client, name, &message, reterr);
+    return change_submit(client, name, &message, true, reterr);
 }
 
 enum pyr_err pyr_topic_alter(struct pyr_client *client,
@@ -269,6 +272,7 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
 {
     struct client_call call;
     struct wire_message message = {.kind = WIRE_TOPIC_ALTER};
+    bool adds_partitions = false;
 
     enum pyr_err err = change_check(client, name, reterr);
     if (err != PYR_OK) {
@@ -276,22 +280,18 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
     }
     err = api_fetch_metadata(client, name, &call, reterr); /* The request needs the topic ID. */
     if (err == PYR_OK) {
+        const struct wire_topic *topic = call.response.as.metadata_response.topics;
+        adds_partitions = options->partitions > topic->partition_count;
         message.as.topic_alter =
             (struct wire_topic_alter){.request = random_request_id(client),
-                                      .topic = call.response.as.metadata_response.topics[0].topic,
+                                      .topic = topic->topic,
                                       .version = options->version,
                                       .partition_count = options->partitions,
                                       .settings = settings_of(options),
                                       .timeout_ms = client_request_timeout_ms(client->client)};
     }
     client_call_release(client->client, &call);
-    if (err == PYR_OK) {
-        err = change_submit(client, name, &message, reterr);
-    }
-    if (err == PYR_OK) {
-        client_topics_refresh(client->client); /* The partition count may have grown. */
-    }
-    return err;
+    return err == PYR_OK ? change_submit(client, name, &message, adds_partitions, reterr) : err;
 }
 
 static enum pyr_err topic_delete_or_restore(struct pyr_client *client,
@@ -310,7 +310,7 @@ static enum pyr_err topic_delete_or_restore(struct pyr_client *client,
         .as.topic_selector = {.request = random_request_id(client),
                               .name = bytes_of_text(name),
                               .timeout_ms = client_request_timeout_ms(client->client)}};
-    return change_submit(client, name, &message, reterr);
+    return change_submit(client, name, &message, kind == WIRE_TOPIC_RESTORE, reterr);
 }
 
 enum pyr_err pyr_topic_delete(struct pyr_client *client, const char *name, struct pyr_error *reterr)

@@ -270,6 +270,14 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     return partition_view_acquire(hosted->partition, offset, &place, ret_view, reterr);
 }
 
+/* Return when @request stops waiting. A local read does not depend on a leader. */
+static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted,
+                                  const struct request *request)
+{
+    return request->as.fetch.args.level == WIRE_LEVEL_LOCAL ? request->deadline_ns
+                                                            : hosted_deadline_ns(hosted, request);
+}
+
 /* Respond to @request or start its segment read. Return false if it must wait. */
 static bool fetch_try(struct hosted_partition *hosted, struct request *request)
 {
@@ -277,7 +285,7 @@ static bool fetch_try(struct hosted_partition *hosted, struct request *request)
     struct partition_view view = {0};
 
     enum pyr_err err = fetch_view(hosted, request, &view, &error);
-    bool is_late = request->deadline_ns <= hosted->broker->now_ns;
+    bool is_late = fetch_deadline_ns(hosted, request) <= hosted->broker->now_ns;
     if (err == PYR_ERR_BUSY && !is_late) {
         return false;
     }
@@ -317,7 +325,7 @@ static bool fetch_wait(struct hosted_partition *hosted, struct request *request)
 
     queue_push(&hosted->fetching, request);
     if (request->as.fetch.is_allowed) {
-        hosted_wake_at(hosted, request->deadline_ns);
+        hosted_wake_at(hosted, fetch_deadline_ns(hosted, request));
     }
     return !request->as.fetch.is_allowed;
 }

@@ -403,7 +403,7 @@ static void respond_to_committed(struct groups *groups)
         struct request *request = groups->committing.first;
         enum replica_commit_status fate =
             replica_response_status(hosted->replica, &request->as.group.response);
-        bool is_over = request->deadline_ns <= hosted->broker->now_ns;
+        bool is_over = hosted_deadline_ns(hosted, request) <= hosted->broker->now_ns;
         if (fate == COMMIT_STATUS_PENDING && !is_over) {
             return;
         }

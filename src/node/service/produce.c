@@ -135,7 +135,7 @@ static void respond_to_committed(struct hosted_partition *hosted)
         struct request *request = queue->first;
         enum replica_commit_status fate =
             replica_response_status(hosted->replica, &request->as.produce.response);
-        bool is_over = request->deadline_ns <= hosted->broker->now_ns;
+        bool is_over = hosted_deadline_ns(hosted, request) <= hosted->broker->now_ns;
         if (fate == COMMIT_STATUS_PENDING && !is_over) {
             return;
         }

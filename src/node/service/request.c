@@ -346,7 +346,8 @@ void request_dispatch(struct broker_shard *broker,
     if (broker->is_stopping) {
         (void)err_set(&error, PYR_ERR_NOT_LEADER, "the node is stopping");
     } else if (log && !hosted) {
-        (void)err_set(&error, PYR_ERR_NOT_FOUND, "this node has no replica of that log");
+        /* The replica may be about to open. Only the controller knows that a log does not exist. */
+        (void)err_set(&error, PYR_ERR_NOT_LEADER, "this node has no open replica of that log");
     } else if (!log && !broker->manager) {
         (void)err_set(&error, PYR_ERR_INVALID, "%s must be sent to shard 0",
                       wire_kind_name(request->kind));

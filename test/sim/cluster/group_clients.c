@@ -49,8 +49,7 @@ bool readers_ask(struct readers *readers,
             cluster_sim_is_up(readers->cluster, node) &&
             cluster_sim_request(readers->cluster, node, request, 7 * S, ret_response);
         enum pyr_err err = is_answered ? ret_response->as.outcome.error : PYR_ERR_NOT_LEADER;
-        if (err != PYR_ERR_NOT_LEADER && err != PYR_ERR_BUSY && err != PYR_ERR_NOT_FOUND &&
-            err != PYR_ERR_TIMEOUT) {
+        if (err != PYR_ERR_NOT_LEADER && err != PYR_ERR_BUSY && err != PYR_ERR_TIMEOUT) {
             return true;
         }
         int32_t leader = is_answered ? leader_of(ret_response) : -1;

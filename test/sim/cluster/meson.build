@@ -18,7 +18,7 @@ cluster_fuzz_lib = static_library('cluster_fuzz',
 cluster_fuzz_dep = declare_dependency(link_with: cluster_fuzz_lib, dependencies: cluster_sim_dep)
 executable('cluster_fuzz', 'main.c', dependencies: cluster_fuzz_dep)
 if dep_cmocka.found()
-  test('groups', executable('test_groups', 'group_clients.c', 'test_groups.c', 'test_group_fuzz.c', 'test_long_poll.c',
+  test('groups', executable('test_groups', 'client.c', 'group_clients.c', 'test_groups.c', 'test_group_fuzz.c', 'test_long_poll.c',
     dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('cluster_sim', executable('test_cluster_sim', 'client.c', 'test_cluster.c', 'test_kafka_rules.c', 'test_relaxed_ack.c', 'test_metadata.c', 'test_reassign.c',

@@ -151,7 +151,7 @@ TEST(cluster_sim, responds_to_requests_it_cannot_serve)
     struct wire_message response;
 
     CHECK(cluster_sim_request(cluster, 0, &request, S, &response));
-    CHECK_INT(response.as.offsets_response.error, PYR_ERR_NOT_FOUND);
+    CHECK_INT(response.as.offsets_response.error, PYR_ERR_NOT_LEADER);
     cluster_sim_destroy(cluster);
 }
 

@@ -5,6 +5,7 @@
  * Covers node/service/request.c, and the waiting in node/service/fetch.c and node/service/groups.c.
  */
 #include "lib/case.h"
+#include "sim/cluster/client.h"
 #include "sim/cluster/group_clients.h"
 
 #define MS UINT64_C(1000000)
@@ -60,6 +61,47 @@ TEST(waits, end_after_the_requested_time)
         CHECK(cluster_sim_now_ns(cluster) - begin_ns < 100 * MS);
     }
     cluster_sim_destroy(cluster);
+}
+
+/* A leader that is cut off from its peers still looks healthy to its clients. It must end the
+ * requests that wait on it soon after it steps down, or the clients would not look for its
+ * successor. */
+TEST(waits, end_when_the_leader_is_cut_off)
+{
+    static struct readers readers;
+    for (uint8_t level = WIRE_LEVEL_LEADER; level <= WIRE_LEVEL_QUORUM; level++) {
+        struct counters counters = {0};
+        struct log_id log;
+        int32_t leader = -1;
+        struct cluster_sim *cluster =
+            cluster_sim_create(&(struct cluster_sim_options){.nodes = 3,
+                                                             .seed = level,
+                                                             .link_ns = MS / 5,
+                                                             .timeout_ns = 250 * MS,
+                                                             .on_response = on_response,
+                                                             .ctx = &counters});
+        for (int32_t number = 0; number < 3; number++) {
+            cluster_sim_start(cluster, number);
+        }
+        CHECK_INT(ask_create(cluster, 3, ASK_TOPIC, 1), PYR_OK);
+        cluster_sim_run(cluster, 2 * S);
+        CHECK(ask_partition(cluster, 0, ASK_TOPIC, &log, &leader));
+        readers = (struct readers){.shard = ASK_SHARD, .log = log};
+        struct wire_message request = fetch(&readers, level, 10000);
+        request.correlation = CLUSTER_SIM_POSTED + 1;
+        cluster_sim_post(cluster, leader, &request);
+        cluster_sim_run(cluster, S);
+        CHECK_INT(counters.answered, 0);
+
+        cluster_sim_cut(cluster, leader, (leader + 1) % 3, true);
+        cluster_sim_cut(cluster, leader, (leader + 2) % 3, true);
+        uint64_t cut_ns = cluster_sim_now_ns(cluster);
+        CHECK_INT(ask_produce(cluster, leader, &log, "a").error, PYR_ERR_TIMEOUT);
+        cluster_sim_run(cluster, 20 * MS);
+        CHECK(cluster_sim_now_ns(cluster) - cut_ns < 550 * MS);
+        CHECK_INT(counters.answered, 1);
+        cluster_sim_destroy(cluster);
+    }
 }
 
 /* A node has a limited number of request slots. A client that floods it with very long polls must

@@ -203,7 +203,7 @@ TEST(cluster_sim, deletes_and_restores_topics)
     CHECK_INT(ask_delete_or_restore(cluster, nodes, WIRE_TOPIC_DELETE, ASK_TOPIC, 3), PYR_OK);
     cluster_sim_run(cluster, 5 * S);
     CHECK(!ask_partition(cluster, 0, ASK_TOPIC, &other, &leader));
-    CHECK_INT(ask_produce(cluster, 0, &log, "b").error, PYR_ERR_NOT_FOUND);
+    CHECK_INT(ask_produce(cluster, 0, &log, "b").error, PYR_ERR_NOT_LEADER);
 
     CHECK_INT(ask_delete_or_restore(cluster, nodes, WIRE_TOPIC_RESTORE, ASK_TOPIC, 4), PYR_OK);
     cluster_sim_run(cluster, 5 * S);

@@ -273,7 +273,7 @@ static bool on_fetch_response(struct fuzz *fuzz,
                               const struct fuzz_writer *writer,
                               const struct wire_fetch_response *response)
 {
-    if (response->error == PYR_ERR_NOT_FOUND || call_is_retriable(response->error)) {
+    if (call_is_retriable(response->error)) {
         return false;
     }
     fuzz_count(fuzz, FUZZ_COUNT_read);

@@ -60,7 +60,8 @@ static void metadata_response(struct fake *fake,
     }
     for (uint32_t index = 0; index < request->as.metadata.topic_count && index < 4; index++) {
         struct bytes name = request->as.metadata.topics[index].name;
-        bool is_there = !is_stale && bytes_equal(name, bytes_of_text("orders"));
+        bool is_there =
+            !is_stale && !cluster->is_deleted && bytes_equal(name, bytes_of_text("orders"));
         topics[index] =
             (struct wire_topic){.error = is_there ? PYR_OK : PYR_ERR_NOT_FOUND,
                                 .name = name,
@@ -124,10 +125,6 @@ static void produce_response(struct fake *fake,
     struct wire_produce_response *receipt = &response.as.produce_response;
     cluster->append_count++;
     cluster->shard = request->shard;
-    if (outcome == FAKE_FROZEN) {
-        cluster->leader = 2;
-        return;
-    }
     if (outcome == FAKE_BUSY || outcome == FAKE_REFUSED) {
         receipt->error = outcome == FAKE_BUSY ? PYR_ERR_BUSY : PYR_ERR_TOO_LARGE;
     } else if (outcome == FAKE_CONDITION_FAILED) {
@@ -145,6 +142,18 @@ static void produce_response(struct fake *fake,
     if (outcome == FAKE_LOST_BEFORE || outcome == FAKE_LOST_AFTER ||
         outcome == FAKE_LOST_AND_EVICTED) {
         transport_close(fake->transport, to, "planned");
+        return;
+    }
+    fake->is_frozen = outcome == FAKE_FROZEN || outcome == FAKE_STALLED;
+    if (outcome == FAKE_FROZEN) {
+        cluster->leader = 2;
+        return;
+    }
+    if (outcome == FAKE_SLOW || outcome == FAKE_STALLED) {
+        cluster->held = response;
+        cluster->held_to = to;
+        cluster->check_kind = outcome == FAKE_SLOW ? WIRE_PING : WIRE_METADATA;
+        cluster->checks_left = FAKE_CHECKS;
         return;
     }
     if (outcome == FAKE_TIMED_OUT) {
@@ -198,13 +207,14 @@ static bool reject_if_follower(struct fake *fake,
                                struct connection_id to,
                                const struct wire_message *request)
 {
-    const struct fake_cluster *cluster = fake->cluster;
+    struct fake_cluster *cluster = fake->cluster;
     struct node_id leader = {cluster->hides_leader ? 0 : cluster->leader};
     struct wire_message response = {.kind = (enum wire_kind)((int)request->kind + 1),
                                     .correlation = request->correlation};
     if (cluster->leader == fake->node) {
         return false;
     }
+    cluster->not_leader_count++;
     if (request->kind == WIRE_PRODUCE) {
         response.as.produce_response =
             (struct wire_produce_response){.error = PYR_ERR_NOT_LEADER, .leader = leader};
@@ -228,7 +238,16 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
         wire_decode((struct bytes){frame->data, frame->count}, &space, &request, NULL);
     ASSERT(err == PYR_OK);
     (void)pthread_mutex_lock(&cluster->lock);
-    if (request.kind == WIRE_CLIENT_HELLO) {
+    if (request.kind == cluster->check_kind && cluster->checks_left > 0 &&
+        --cluster->checks_left == 0) {
+        cluster->nodes[0].is_frozen = false;
+        send_response(&cluster->nodes[0], cluster->held_to, &cluster->held);
+    }
+    if (fake->is_frozen) {
+        /* The request is lost. */
+    } else if (request.kind == WIRE_PING) {
+        send_response(fake, from->connection, &(struct wire_message){.kind = WIRE_PONG});
+    } else if (request.kind == WIRE_CLIENT_HELLO) {
         struct wire_message response = {
             .kind = WIRE_CLIENT_HELLO_RESPONSE,
             .as.client_hello_response = {.node = {fake->node}, .version = WIRE_VERSION}};

@@ -19,7 +19,8 @@ enum {
     FAKE_OUTCOMES_MAX = 256,
     FAKE_LOG_BYTES = 1 << 20,
     FAKE_BATCHES_MAX = 4096,
-    FAKE_PARTITIONS_MAX = 4
+    FAKE_PARTITIONS_MAX = 4,
+    FAKE_CHECKS = 3,
 };
 
 /* The injected outcome of an append. */
@@ -32,13 +33,16 @@ enum fake_outcome {
     FAKE_LOST_BEFORE,      /* Disconnected before the append. */
     FAKE_LOST_AND_EVICTED, /* As FAKE_LOST_AFTER, and the log then forgets the producer. */
     FAKE_TIMED_OUT,        /* Appended, but reported as PYR_ERR_TIMEOUT. */
-    FAKE_FROZEN,           /* No response, and node 2 becomes the leader. */
+    FAKE_FROZEN,           /* Appended, then the node freezes and node 2 becomes the leader. */
+    FAKE_SLOW,             /* Appended, and acknowledged after FAKE_CHECKS pings. */
+    FAKE_STALLED, /* Appended, then the node freezes until FAKE_CHECKS metadata requests came. */
 };
 
 struct fake {
     struct fake_cluster *cluster;
     int32_t node;
     struct transport *transport; /* NULL: the node is down. */
+    bool is_frozen;              /* The node ignores all requests. Guarded by the cluster's lock. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
 };
 
@@ -58,9 +62,17 @@ struct fake_cluster {
     uint32_t outcome_count;
     uint32_t outcome_next;
     uint32_t append_count;         /* Append requests received. */
+    bool is_deleted;               /* Metadata reports that the topic does not exist. */
+    uint32_t not_leader_count;     /* NOT_LEADER responses sent. */
     uint32_t shard;                /* Shard key of the last append. */
     uint32_t wait_ms;              /* Long-poll time of the last fetch. */
     struct wire_fetch fetch_first; /* First fetch for the most recently fetched log. */
+
+    /* The response that node 1 withholds until `checks_left` more requests of `check_kind` came. */
+    struct wire_message held;
+    struct connection_id held_to;
+    enum wire_kind check_kind;
+    uint32_t checks_left;
 
     uint8_t log[FAKE_LOG_BYTES];
     size_t batch_positions[FAKE_BATCHES_MAX]; /* Position of each batch in `log`. */

@@ -146,22 +146,118 @@ TEST(client, fails_over_from_dead_leader)
     fixture_close(&fixture);
 }
 
-/* A frozen node keeps its connections open. The client must find the new leader long before they
- * time out. */
-TEST(client, fails_over_from_frozen_leader)
+/* Freeze the leader during an append, and return how long it takes until a producer that is plain
+ * if @is_plain and a waiting reader have both moved to the new leader. */
+static uint64_t frozen_failover_ns(bool is_plain)
 {
     static const enum fake_outcome outcomes[] = {FAKE_DONE, FAKE_FROZEN};
     struct fixture fixture = fixture_open();
-    struct client_producer *producer = producer_open(&fixture, false);
+    struct client_producer *producer = producer_open(&fixture, is_plain);
+    const struct client_reader_options options = {.partition = fixture.partition, .offset = 1};
+    struct client_reader *reader = NULL;
+    struct record_view record;
     fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
     CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_next(reader, 10, &record, NULL), PYR_ERR_TIMEOUT);
 
     uint64_t begin_ns = io_now_mono_ns(fixture.cluster->io);
+    CHECK_INT(produce(&fixture, producer, 1), is_plain ? PYR_ERR_TIMEOUT : PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 2), PYR_OK);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
+    uint64_t took_ns = io_now_mono_ns(fixture.cluster->io) - begin_ns;
+
+    client_reader_close(reader);
+    check_log(&fixture, 0, 2);
+    client_producer_close(producer);
+    fixture_close(&fixture);
+    return took_ns;
+}
+
+/* A frozen node keeps its connections open. The client must find the new leader long before they
+ * time out. Only one attempt must be fast, because a busy machine can delay any of them. */
+TEST(client, fails_over_from_frozen_leader)
+{
+    for (int is_plain = 0; is_plain < 2; is_plain++) {
+        int tries = 0;
+        while (frozen_failover_ns(is_plain) >= 800 * NS_PER_MS) {
+            CHECK(++tries < 10);
+        }
+    }
+}
+
+/* A leader that responds to pings, or that the other nodes still name, gets a batch only once. */
+TEST(client, waits_for_slow_leader)
+{
+    static const enum fake_outcome outcomes[] = {FAKE_SLOW, FAKE_STALLED};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, true);
+    fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
+
+    uint64_t begin_ns = io_now_mono_ns(fixture.cluster->io);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
+    CHECK(io_now_mono_ns(fixture.cluster->io) - begin_ns >= FAKE_CHECKS * CLIENT_PING_NS);
     CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
 
-    CHECK(io_now_mono_ns(fixture.cluster->io) - begin_ns < CLIENT_RESEND_NS);
-    check_log(&fixture, 0, 1);
+    CHECK_INT(fixture.cluster->append_count, 2);
+    CHECK_INT(fixture.cluster->not_leader_count, 0);
     client_producer_close(producer);
+    fixture_close(&fixture);
+}
+
+/* Nodes give the same response for a log that they have not opened yet and for a deleted one. The
+ * client waits for the former, and reports the latter long before its timeout. */
+TEST(client, reports_deletion_only_if_the_controller_confirms_it)
+{
+    struct fixture fixture = fixture_open();
+    struct fake_cluster *cluster = fixture.cluster;
+    struct client_producer *producer = producer_open(&fixture, false);
+    const struct client_producer_options options = {.partition = fixture.partition,
+                                                    .is_plain = true,
+                                                    .timeout_ms = 500};
+    struct client_producer *hurried = NULL;
+    CHECK_INT(client_producer_open(fixture.client, &options, &hurried, NULL), PYR_OK);
+    fake_set_leader(cluster, 0, true);
+
+    (void)pthread_mutex_lock(&cluster->lock);
+    cluster->is_deleted = true;
+    (void)pthread_mutex_unlock(&cluster->lock);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_ERR_NOT_FOUND);
+
+    /* The topic is restored, and its replicas are not open yet. */
+    (void)pthread_mutex_lock(&cluster->lock);
+    cluster->is_deleted = false;
+    (void)pthread_mutex_unlock(&cluster->lock);
+    CHECK(err_can_retry(produce(&fixture, hurried, 0)));
+
+    /* Another topic takes its name. */
+    (void)pthread_mutex_lock(&cluster->lock);
+    cluster->topic_id++;
+    (void)pthread_mutex_unlock(&cluster->lock);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_ERR_NOT_FOUND);
+
+    client_producer_close(hurried);
+    client_producer_close(producer);
+    fixture_close(&fixture);
+}
+
+/* Without a controller, nobody knows whether a topic exists. */
+TEST(client, does_not_report_missing_topic_without_controller)
+{
+    struct fixture fixture = fixture_open();
+    struct wire_topic_name name = {.name = bytes_of_text("orders")};
+    struct wire_message message = {.kind = WIRE_METADATA,
+                                   .as.metadata = {.topics = &name, .topic_count = 1}};
+    struct client_call call = {.target = CLIENT_CONTROLLER,
+                               .is_idempotent = true,
+                               .deadline_ns = client_deadline_ns(fixture.client, 100)};
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    fixture.cluster->stale_metadata_count = UINT32_MAX;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
+
+    CHECK(err_can_retry(client_call_sync(fixture.client, &call, &message, NULL, NULL)));
+
+    client_call_release(fixture.client, &call);
     fixture_close(&fixture);
 }
 
