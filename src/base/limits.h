@@ -534,10 +534,15 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* -- Connections -- */
 
-/* Total send and receive buffer memory of a transport. Received frames may use three quarters,
- * which leaves space for responses. */
+/* Total send and receive buffer memory of a transport, and its shares. Frames received from nodes
+ * may use three quarters, which leaves space for sending. Clients' requests and responses may each
+ * use three eighths, which leaves a quarter that only peers can use. */
 #define TRANSPORT_BUFFER_BYTES_DEFAULT ((uint64_t)(256 * MIB))
 #define TRANSPORT_RECEIVED_QUARTERS    3
+#define TRANSPORT_CLIENT_EIGHTHS       3
+
+/* A frame above this size is large. Large frames may use only three quarters of a client share. */
+#define TRANSPORT_LARGE_BYTES ((uint32_t)(16 * KIB))
 
 /* Free buffers kept for reuse; small, so that an idle node releases its memory. */
 #define TRANSPORT_KEPT_BYTES_MAX ((uint64_t)(8 * MIB))
@@ -560,9 +565,18 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TRANSPORT_CONNECTIONS_MAX     16384
 #define TRANSPORT_OUTBOUND_MAX        4096
 
+/* Connections above the limit that are kept open briefly, to tell their clients so. */
+#define TRANSPORT_REFUSED_MAX 256
+
 /* Idle timeout of a connection, and the heartbeats that an idle sender sends in that time. */
 #define TRANSPORT_IDLE_MS_DEFAULT 5000
 #define TRANSPORT_HEARTBEATS      4
+
+/* Time that a client may take to send or read one frame, in idle timeouts. While memory is short,
+ * it must also transfer TRANSPORT_PROGRESS_BYTES in every fifth of an idle timeout. */
+#define TRANSPORT_FRAME_IDLES       6
+#define TRANSPORT_PROGRESS_BYTES    ((uint64_t)(64 * KIB))
+#define TRANSPORT_PROGRESS_PER_IDLE 5
 
 /* Exponential reconnect backoff, cut short if the peer connects to us, and the timeout of one
  * attempt. */
@@ -737,12 +751,16 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define WORKER_MSGS_MAX       16384
 #define WORKER_SHARD_MSGS_MAX 4096
 
+/* How long a node with an empty directory retries while a peer says that its id is in use. Longer
+ * than TRANSPORT_IDLE_MS_DEFAULT, which a peer needs to notice that a machine has lost power. */
+#define SERVER_DUPLICATE_ID_MS 8000
+
 /* Threads per node for blocking disk jobs, such as reading, writing and creating segments. */
 #define SERVER_JOB_THREADS 4
 
 /* Concurrent HTTP connections, and the memory of each for request headers (requests have no
  * body). */
-#define HTTP_CONNECTIONS_MAX      32
+#define HTTP_CONNECTIONS_MAX      128
 #define HTTP_CONNECTION_BYTES_MAX (32 * KIB)
 
 /* Initial buffer for an HTTP response, and the total for all responses in flight. Metrics for

@@ -232,7 +232,8 @@ static void link_open(struct client *client, struct client_node *node, struct cl
         link->failures = node->version > 0 ? 0 : link->failures;
     } else {
         link_back_off(client, link);
-        client->last_error = error;
+        /* Without a message, the node has closed the connection and may have said why. */
+        client->last_error = error.code != PYR_OK ? error : client->last_error;
     }
     calls_relink(client);
 }
@@ -307,7 +308,7 @@ enum pyr_err links_check_addresses(const struct client *client, struct pyr_error
         }
         wrong = node->has_dropped_handshake ? node : wrong;
     }
-    if (!wrong || client->last_error.code == PYR_ERR_VERSION) {
+    if (!wrong || client->was_rejected) {
         return PYR_OK; /* client->last_error has the reason. */
     }
     return err_set(reterr, PYR_ERR_IO,
@@ -355,6 +356,11 @@ void links_on_handshake(struct client *client,
         (void)err_set(&client->last_error, response->error, "node rejected this client: %.*s",
                       (int)response->message.count, (const char *)response->message.data);
         (void)snprintf(reason, sizeof reason, "%s", client->last_error.message);
+        client->was_rejected = true;
+        struct client_link *link = link_of(client, connection.value, &node);
+        if (link && node->version > 0) { /* Otherwise links_on_closed delays the next attempt. */
+            link_back_off(client, link);
+        }
     } else if (link_of(client, connection.value, &node)) {
         node->version = response->version;
         if (response->node.value > 0 && !node_find(client, response->node.value)) {

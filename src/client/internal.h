@@ -122,6 +122,7 @@ struct client {
     struct client_call refresh;
 
     struct pyr_error last_error; /* Why the last attempt to connect failed. */
+    bool was_rejected;           /* A node has closed a connection with an error frame. */
 };
 
 /** Lock @client. */

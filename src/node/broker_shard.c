@@ -77,7 +77,8 @@ void broker_send(struct broker_shard *broker,
     message->sender = sender_of(broker->node);
     message->sender.storage = storage_id_is_set(&as) ? as : message->sender.storage;
     size_t head = wire_head_bytes(message);
-    if (!broker->env.buffer_acquire(broker->env.ctx, head + message->payload.count, &space)) {
+    if (!broker->env.buffer_acquire(broker->env.ctx, head + message->payload.count, false,
+                                    &space)) {
         return;
     }
     struct pyr_error error;
@@ -220,15 +221,37 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
 }
 
+/* Decode the request in @frame. If it is invalid, tell the client why, close its @connection, and
+ * return false. */
+static bool decode_request(struct broker_shard *broker,
+                           uint64_t connection,
+                           const struct broker_frame *frame,
+                           struct wire_message *ret_message)
+{
+    struct pyr_error error;
+    struct wire_arena space = {.data = broker->scratch, .bytes = BROKER_SCRATCH_BYTES};
+    enum pyr_err err = wire_decode(frame->bytes, &space, ret_message, &error);
+    /* Requests have even kind numbers, and responses odd ones. */
+    if (err == PYR_OK && (wire_is_peer(ret_message->kind) || (int)ret_message->kind % 2 != 0)) {
+        err = err_set(&error, PYR_ERR_INVALID, "received %s, which is not a client request",
+                      wire_kind_name(ret_message->kind));
+    }
+    if (err != PYR_OK) {
+        broker_log(broker, "frame_refused", "%s", error.message);
+    }
+    if (err != PYR_OK && broker->env.client_reject) {
+        broker->env.client_reject(broker->env.ctx, connection, &error);
+    }
+    return err == PYR_OK;
+}
+
 void broker_on_client_frame(struct broker_shard *broker,
                             uint64_t connection,
                             const struct broker_frame *frame)
 {
     struct wire_message message;
     broker->now_ns = io_now_mono_ns(broker->io);
-    /* Requests have even kind numbers, and responses odd ones. */
-    bool is_decoded = broker_decode(broker, frame, &message) && !wire_is_peer(message.kind) &&
-                      (int)message.kind % 2 == 0;
+    bool is_decoded = decode_request(broker, connection, frame, &message);
     struct request *request = NULL;
     if (is_decoded && message.kind >= WIRE_METADATA) {
         request = request_create(broker, connection, frame, &message);

@@ -64,9 +64,12 @@ enum broker_priority {
 struct broker_env {
     void *ctx; /* Passed to every callback. */
 
-    /** Acquire a send buffer of @bytes. If this returns false, the message is dropped. Pass the
-     * buffer to peer_send, client_send or buffer_release. */
-    bool (*buffer_acquire)(void *ctx, size_t bytes, struct send_buffer *ret_buffer);
+    /** Acquire a send buffer of @bytes, for a client if @is_response, or else for a peer. Returns
+     * false if out of memory. Pass the buffer to peer_send, client_send or buffer_release. */
+    bool (*buffer_acquire)(void *ctx,
+                           size_t bytes,
+                           bool is_response,
+                           struct send_buffer *ret_buffer);
     /** Release an unsent buffer. */
     void (*buffer_release)(void *ctx, const struct send_buffer *buffer);
     /** Send @buffer to @node and take ownership of it. Delivery is not guaranteed. */
@@ -78,6 +81,8 @@ struct broker_env {
     bool (*peer_is_gone)(void *ctx, struct node_id node);
     /** Send @buffer on @connection, which may have closed, and take ownership of it. */
     void (*client_send)(void *ctx, uint64_t connection, const struct send_buffer *buffer);
+    /** Send @error on @connection and close it. May be NULL. */
+    void (*client_reject)(void *ctx, uint64_t connection, const struct pyr_error *error);
     /** Release a frame that was passed to broker_on_peer_frame or broker_on_client_frame. */
     void (*frame_release)(void *ctx, void *handle);
     /** Post @msg to shard @index, whose thread passes it to broker_on_shard_msg. Returns false if

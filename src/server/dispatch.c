@@ -5,10 +5,18 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
+#include "config/nodes.h"
 #include "wire/messages.h"
 
 /* Buffer sizes for encoding and decoding a handshake. */
 enum { HANDSHAKE_BYTES = 2048, DECODE_BYTES = 256 };
+
+/* Rejections that are further apart than this are unrelated. A peer retries much more often. */
+#define REJECTION_GAP_NS (NS_PER_MS * 3 * TRANSPORT_RETRY_MS_MAX_DEFAULT)
+
+ASSERT_STATIC(NETWORK_BYTES_MIN / 8 * TRANSPORT_CLIENT_EIGHTHS / 4 * 3 > FRAME_BYTES_MAX,
+              "the largest frame fits into a client share");
 
 /* Ignore a send error: the protocol tolerates lost frames, and the transport counts them. */
 static void ignore_send_error(enum pyr_err err)
@@ -18,7 +26,38 @@ static void ignore_send_error(enum pyr_err err)
 
 /* -- Handshakes -- */
 
-static enum pyr_err validate_handshake(const struct network *network,
+/* Return the state of @node, which must be configured. */
+static struct network_peer *peer_of(struct network *network, struct node_id node)
+{
+    size_t index = config_nodes_find(&network->config->cluster_nodes, node.value);
+    ASSERT(index < network->config->cluster_nodes.count);
+    return &network->peers[index];
+}
+
+/* Count a connection from @sender, unless a process with another data directory has its id. */
+static enum pyr_err claim_node_id(struct network *network,
+                                  const struct frame_sender *sender,
+                                  struct pyr_error *reterr)
+{
+    struct network_peer *peer = peer_of(network, sender->node);
+    (void)pthread_mutex_lock(&network->lock);
+    bool is_taken = peer->connection_count > 0 &&
+                    memcmp(&peer->storage, &sender->storage, sizeof peer->storage) != 0;
+    if (!is_taken) {
+        peer->connection_count++;
+        peer->storage = sender->storage;
+    }
+    (void)pthread_mutex_unlock(&network->lock);
+    if (is_taken) {
+        return err_set(reterr, PYR_ERR_EXISTS,
+                       "node id %d is in use by a running node with a different data directory: "
+                       "correct node.node_id, or stop that node before replacing it",
+                       sender->node.value);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err validate_handshake(struct network *network,
                                        const struct wire_message *hello,
                                        struct pyr_error *reterr)
 {
@@ -33,12 +72,40 @@ static enum pyr_err validate_handshake(const struct network *network,
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "both nodes have id %d: node.node_id must be unique", node);
     }
-    for (size_t index = 0; index < config->cluster_nodes.count; index++) {
-        if (config->cluster_nodes.nodes[index].id == node) {
-            return PYR_OK;
-        }
+    if (config_nodes_find(&config->cluster_nodes, node) >= config->cluster_nodes.count) {
+        return err_set(reterr, PYR_ERR_FOREIGN, "node %d is not listed in node.cluster_nodes",
+                       node);
     }
-    return err_set(reterr, PYR_ERR_FOREIGN, "node %d is not listed in node.cluster_nodes", node);
+    return claim_node_id(network, &hello->sender, reterr);
+}
+
+/* Return a frame with the handshake response @response, or NULL if out of memory. */
+static struct transport_buffer *encode_response(const struct network *network,
+                                                const struct wire_message *response)
+{
+    struct transport_buffer *frame =
+        transport_buffer_acquire(network->transport, wire_head_bytes(response));
+    size_t bytes = 0;
+    if (frame && wire_encode(response, (struct bytes_mut){frame->data, frame->count}, &bytes,
+                             NULL) != PYR_OK) {
+        transport_buffer_release(frame);
+        return NULL;
+    }
+    return frame;
+}
+
+/* An error that closes a client's connection is sent as a handshake response in the oldest protocol
+ * version, which every client can decode. */
+static struct transport_buffer *encode_error(void *ctx, const struct pyr_error *error)
+{
+    const struct network *network = ctx;
+    const struct wire_message response = {
+        .kind = WIRE_CLIENT_HELLO_RESPONSE,
+        .version = WIRE_VERSION_MIN,
+        .as.client_hello_response = {.error = error->code,
+                                     .message = bytes_of_text(error->message),
+                                     .node = network->node->self.node}};
+    return encode_response(network, &response);
 }
 
 /* Send the rejection reason to the peer. */
@@ -46,23 +113,17 @@ static void reject_handshake(struct network *network,
                              struct connection_id connection,
                              const struct pyr_error *error)
 {
-    struct transport_buffer *frame = transport_buffer_acquire(network->transport, HANDSHAKE_BYTES);
-    struct wire_message response = {
+    const struct wire_message response = {
         .kind = WIRE_HELLO,
         .version = WIRE_VERSION_MIN,
         .sender.node = network->node->self.node,
         .as.hello = {.error = error->code, .message = bytes_of_text(error->message)}};
-    size_t bytes = 0;
+    struct transport_buffer *frame = encode_response(network, &response);
     ASSERT(error->code != PYR_OK);
-    if (!frame) {
-        return;
-    }
-    struct bytes_mut out = {frame->data, frame->count};
-    if (wire_encode(&response, out, &bytes, NULL) == PYR_OK) {
-        frame->count = (uint32_t)bytes;
+    if (frame) {
         ignore_send_error(transport_send_on(network->transport, connection, TRANSPORT_ACK, frame));
+        transport_buffer_release(frame);
     }
-    transport_buffer_release(frame);
 }
 
 /* Give each shard thread a copy of the handshake @frame. */
@@ -88,17 +149,16 @@ static enum pyr_err on_handshake(void *ctx,
     alignas(max_align_t) uint8_t memory[DECODE_BYTES];
     struct wire_arena space = {.data = memory, .bytes = sizeof memory};
     ASSERT(from->kind == TRANSPORT_PEER_IN);
+    struct pyr_error error;
     enum pyr_err err =
-        wire_decode((struct bytes){frame->data, frame->count}, &space, &hello, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    if (hello.kind != WIRE_HELLO) {
+        wire_decode((struct bytes){frame->data, frame->count}, &space, &hello, &error);
+    if (err == PYR_OK && hello.kind != WIRE_HELLO) {
         return err_set(reterr, PYR_ERR_CORRUPT, "expected a handshake, but received %s",
                        wire_kind_name(hello.kind));
     }
-    struct pyr_error error;
-    err = validate_handshake(network, &hello, &error);
+    if (err == PYR_OK) {
+        err = validate_handshake(network, &hello, &error);
+    }
     if (err != PYR_OK) {
         reject_handshake(network, from->connection, &error);
         return err_set(reterr, err, "%s", error.message);
@@ -108,10 +168,30 @@ static enum pyr_err on_handshake(void *ctx,
     return PYR_OK;
 }
 
-/* Log the reason if the peer rejected this node's handshake. */
-static void log_rejection(struct network *network,
-                          const struct transport_from *from,
-                          const struct transport_buffer *frame)
+/* Handle the news from @node that this node's id is in use. A node that has joined the cluster
+ * never gives up, because it is probably the other process that was started by mistake. */
+static void on_id_in_use(struct network *network, struct node_id node, const char *reason)
+{
+    struct network_peer *peer = peer_of(network, node);
+    (void)pthread_mutex_lock(&network->lock);
+    uint64_t now_ns = io_now_mono_ns(network->io);
+    if (peer->rejected_last_ns == 0 || now_ns - peer->rejected_last_ns > REJECTION_GAP_NS) {
+        peer->rejected_first_ns = now_ns;
+    }
+    peer->rejected_last_ns = now_ns;
+    bool is_lasting = now_ns - peer->rejected_first_ns > SERVER_DUPLICATE_ID_MS * NS_PER_MS;
+    (void)pthread_mutex_unlock(&network->lock);
+    if (is_lasting && network->node->identity->state != IDENTITY_FORMED) {
+        LOG(network->logger, LOGGER_ERROR, "duplicate_node_id", LOGGER_NUMBER("peer", node.value),
+            LOGGER_STRING("reason", reason), LOGGER_STRING("action", "this process exits"));
+        network->failed(network->failed_ctx);
+    }
+}
+
+/* Log the reason and close the connection if the peer rejected this node's handshake. */
+static void on_rejection(struct network *network,
+                         const struct transport_from *from,
+                         const struct transport_buffer *frame)
 {
     struct wire_message hello;
     alignas(max_align_t) uint8_t memory[DECODE_BYTES];
@@ -124,6 +204,10 @@ static void log_rejection(struct network *network,
         LOG(network->logger, LOGGER_WARNING, "refused_by_peer",
             LOGGER_NUMBER("peer", from->node.value), LOGGER_STRING("address", from->address),
             LOGGER_STRING("reason", words));
+        transport_close(network->transport, from->connection, "the peer rejected the handshake");
+        if (hello.as.hello.error == PYR_ERR_EXISTS) {
+            on_id_in_use(network, from->node, words);
+        }
     }
 }
 
@@ -137,14 +221,14 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     bool is_client = from->kind == TRANSPORT_CLIENT;
     if (frame_peek((struct bytes){frame->data, frame->count}, frame->count, &header, &error) !=
         PYR_OK) {
-        transport_close(network->transport, from->connection, error.message);
+        transport_reject(network->transport, from->connection, &error);
         transport_buffer_release(frame);
         return;
     }
-    if (header.kind == WIRE_HELLO) {
+    if (header.kind == WIRE_HELLO && !is_client) {
         /* Only outgoing connections get a handshake response. */
         if (from->kind == TRANSPORT_PEER_OUT) {
-            log_rejection(network, from, frame);
+            on_rejection(network, from, frame);
         }
         transport_buffer_release(frame);
         return;
@@ -154,8 +238,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     if (!is_client) {
         worker_post_peer(worker, frame);
     } else if (!worker_post_client(worker, frame)) {
-        transport_close(network->transport, from->connection, "the shard's request queue is full");
-        transport_buffer_release(frame);
+        transport_postpone(frame);
     }
 }
 
@@ -175,8 +258,12 @@ static void on_open(void *ctx, const struct transport_from *from)
 
 static void on_closed(void *ctx, const struct transport_from *from, const char *reason)
 {
-    const struct network *network = ctx;
-    if (from->kind == TRANSPORT_PEER_OUT) {
+    struct network *network = ctx;
+    if (from->kind == TRANSPORT_PEER_IN) {
+        (void)pthread_mutex_lock(&network->lock);
+        peer_of(network, from->node)->connection_count--;
+        (void)pthread_mutex_unlock(&network->lock);
+    } else if (from->kind == TRANSPORT_PEER_OUT) {
         LOG(network->logger, LOGGER_WARNING, "peer_lost", LOGGER_NUMBER("peer", from->node.value),
             LOGGER_STRING("address", from->address), LOGGER_STRING("reason", reason));
     } else if (from->kind == TRANSPORT_CLIENT) {
@@ -200,10 +287,12 @@ static void on_trouble(void *ctx, const struct transport_from *from, const char 
 
 /* -- Host callbacks for shards -- */
 
-static bool buffer_acquire(void *ctx, size_t bytes, struct send_buffer *ret_space)
+static bool buffer_acquire(void *ctx, size_t bytes, bool is_response, struct send_buffer *ret_space)
 {
     const struct network *network = ctx;
-    struct transport_buffer *buffer = transport_buffer_acquire(network->transport, bytes);
+    struct transport_buffer *buffer =
+        is_response ? transport_buffer_acquire_response(network->transport, bytes)
+                    : transport_buffer_acquire(network->transport, bytes);
     if (!buffer) {
         return false;
     }
@@ -261,6 +350,12 @@ static void client_send(void *ctx, uint64_t connection, const struct send_buffer
     transport_buffer_release(buffer);
 }
 
+static void client_reject(void *ctx, uint64_t connection, const struct pyr_error *error)
+{
+    const struct network *network = ctx;
+    transport_reject(network->transport, (struct connection_id){connection}, error);
+}
+
 void network_flush(struct network *network)
 {
     transport_flush(network->transport);
@@ -293,6 +388,7 @@ struct broker_env network_broker_env(struct network *network)
                                .peer_send = peer_send,
                                .peer_is_gone = peer_is_gone,
                                .client_send = client_send,
+                               .client_reject = client_reject,
                                .frame_release = frame_release,
                                .post_shard_msg = post_shard_msg,
                                .log_event = log_event};
@@ -317,7 +413,9 @@ enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
                       .on_open = on_open,
                       .on_frame = on_frame,
                       .on_closed = on_closed,
-                      .on_connect_failed = on_trouble}};
+                      .on_connect_failed = on_trouble,
+                      .encode_error = encode_error}};
+    network->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
     return transport_create(&options, &network->transport, reterr);
 }
 

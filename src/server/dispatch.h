@@ -5,8 +5,12 @@
  * Only a frame's header is read here, to find its shard. Peer handshakes are validated here too: a
  * node from another cluster, an unknown node, or one with this node's id is rejected with a reason.
  *
+ * So is a process that claims the id of a connected peer but has a different data directory. It
+ * keeps retrying, because it may be the replacement of a dead node whose connection has not timed
+ * out yet. If it is still rejected after that time and has never joined the cluster, it exits.
+ *
  * A client frame counts against the client's flow-control window until its response is sent, so
- * mailboxes are rarely full. If one is, a client is disconnected rather than left waiting forever,
+ * mailboxes are rarely full. If one is, the client's connection is not read until there is space,
  * and a peer frame is dropped like a lost packet.
  *
  * Threads: transport callbacks run on transport threads, and the broker_env callbacks on shard
@@ -19,6 +23,15 @@
 #include "server/logger.h"
 #include "server/shard_thread.h"
 
+/* What the handshakes with one configured node have shown. */
+struct network_peer {
+    uint32_t connection_count; /* Established connections from that node. */
+    struct storage_id storage; /* The data directory of the process that opened them. */
+    /* When that node first and last said, without a break, that this node's id is in use. */
+    uint64_t rejected_first_ns;
+    uint64_t rejected_last_ns;
+};
+
 struct network {
     struct io *io;
     struct logger *logger;
@@ -28,10 +41,15 @@ struct network {
     struct transport *transport;
     struct worker *workers; /* One per shard. */
     uint32_t worker_count;
+    void (*failed)(void *ctx); /* Called after a fatal error has been logged. */
+    void *failed_ctx;
+
+    pthread_mutex_t lock;                        /* Guards `peers`. */
+    struct network_peer peers[CONFIG_NODES_MAX]; /* In the order of config->cluster_nodes. */
 };
 
-/** Create the transport without listening yet. All other fields of @network must be set. The caller
- * must free it with network_close. */
+/** Create the transport without listening yet. The fields of @network before `lock` must be set.
+ * The caller must free it with network_close. */
 MUST_CHECK enum pyr_err network_open(struct network *network, struct pyr_error *reterr);
 
 /** Start listening and connect to the peers. All shard threads must be running. An error names the

@@ -16,7 +16,7 @@
 #include "base/assert.h"
 #include "server/dashboard.h"
 
-enum { BACKLOG = 32, TIMEOUT_S = 10, PORT_BYTES = 16 };
+enum { BACKLOG = 1024, TIMEOUT_S = 10, PORT_BYTES = 16 };
 
 /* Content Security Policy: the dashboard loads nothing external. */
 #define DASHBOARD_POLICY                                                                      \
@@ -29,6 +29,9 @@ struct http {
     struct endpoint_snapshot snapshot;
     uint64_t page_bytes; /* Total size of the pages not yet sent. */
     char address[CONFIG_TEXT_BYTES_MAX];
+    /* The open connections, ordered by when they connected or last sent a complete request. */
+    struct MHD_Connection *connections[HTTP_CONNECTIONS_MAX];
+    size_t connection_count;
 };
 
 /* A rendered response body. */
@@ -40,6 +43,49 @@ struct page {
 
 /* Renders a response body. */
 typedef void (*page_put)(struct http *http, const struct server_info *info, struct strbuf *text);
+
+/* -- Connections -- */
+
+static void connections_remove(struct http *http, const struct MHD_Connection *connection)
+{
+    size_t count = 0;
+    for (size_t index = 0; index < http->connection_count; index++) {
+        if (http->connections[index] != connection) {
+            http->connections[count++] = http->connections[index];
+        }
+    }
+    http->connection_count = count;
+}
+
+/* Make @connection the most recently active one. If that takes the last slot, close the least
+ * recently active one, so that slow clients cannot keep a probe from being accepted. */
+static void connections_touch(struct http *http, struct MHD_Connection *connection)
+{
+    connections_remove(http, connection);
+    http->connections[http->connection_count++] = connection;
+    if (http->connection_count < HTTP_CONNECTIONS_MAX) {
+        return;
+    }
+    const union MHD_ConnectionInfo *info =
+        MHD_get_connection_info(http->connections[0], MHD_CONNECTION_INFO_CONNECTION_FD);
+    if (info) {
+        (void)shutdown(info->connect_fd, SHUT_RDWR); /* libmicrohttpd sees the end and closes it. */
+    }
+    connections_remove(http, http->connections[0]);
+}
+
+static void on_connection(void *ctx,
+                          struct MHD_Connection *connection,
+                          void **connection_ctx,
+                          enum MHD_ConnectionNotificationCode code)
+{
+    (void)connection_ctx;
+    if (code == MHD_CONNECTION_NOTIFY_STARTED) {
+        connections_touch(ctx, connection);
+    } else {
+        connections_remove(ctx, connection);
+    }
+}
 
 /* -- Pages -- */
 
@@ -205,6 +251,7 @@ static enum MHD_Result response(void *ctx,
     (void)upload;
     *upload_bytes = 0; /* Discard the request body. */
     (void)request;
+    connections_touch(ctx, connection);
     bool is_read =
         strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0;
     return is_read ? route_request(ctx, connection, path)
@@ -321,7 +368,8 @@ enum pyr_err http_open(const struct http_options *options,
         MHD_USE_AUTO_INTERNAL_THREAD, 0, NULL, NULL, response, http, MHD_OPTION_LISTEN_SOCKET, file,
         MHD_OPTION_CONNECTION_LIMIT, (unsigned int)HTTP_CONNECTIONS_MAX,
         MHD_OPTION_CONNECTION_TIMEOUT, (unsigned int)TIMEOUT_S, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
-        (size_t)HTTP_CONNECTION_BYTES_MAX, MHD_OPTION_END);
+        (size_t)HTTP_CONNECTION_BYTES_MAX, MHD_OPTION_NOTIFY_CONNECTION, on_connection, http,
+        MHD_OPTION_END);
     if (!http->daemon) {
         (void)close(file);
         io_free(options->io, http);

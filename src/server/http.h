@@ -5,11 +5,12 @@
  *      /          the dashboard, which polls /status
  *      /status    node status as JSON
  *      /metrics   Prometheus metrics
- *      /health    liveness probe: 200 unless the process needs a restart
+ *      /health    liveness probe: 200 unless a shard has failed or requests are stalled
  *      /ready     readiness probe: 200, or 503 with the reason
  *
  * libmicrohttpd serves them on its own thread. Connections are limited in number, memory and time,
- * so a stalled scraper is harmless. Responses are built from statistics snapshots
+ * and at the limit a new connection replaces the least recently active one, so slow clients are
+ * harmless. Responses are built from statistics snapshots
  * (stats/snapshot.h) and never involve a shard.
  *
  * Threads: open and close from one thread; the callbacks run on the HTTP thread.

@@ -74,9 +74,17 @@ const char *server_health(const struct server *server)
     return NULL;
 }
 
+/* A lack of network memory is reported here but not to the service manager's watchdog, because
+ * clients must not be able to have the node killed. */
 static const char *get_health(void *ctx)
 {
-    return server_health(ctx);
+    const struct server *server = ctx;
+    const char *problem = server_health(server);
+    if (!problem && transport_read_counters(server->network.transport).is_stalled) {
+        return "requests are stalled: the network memory (limits.network_bytes) or a shard's "
+               "request queue is full";
+    }
+    return problem;
 }
 
 static uint64_t rss_bytes(void)
@@ -320,6 +328,8 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
                                        .config = &server->options.config->node,
                                        .client_address = server->client_port.address,
                                        .node = &server->node,
+                                       .failed = server->options.failed,
+                                       .failed_ctx = server->options.ctx,
                                        .workers = server->workers,
                                        .worker_count = shards};
     err = network_open(&server->network, reterr);

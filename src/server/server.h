@@ -24,7 +24,7 @@ struct server_options {
     struct logger *logger;       /* Must outlive the server. */
     struct host host;            /* Resources that the node may use. */
     void *ctx;                   /* Passed to `failed`. */
-    /** Called once, from a shard thread, after a fatal error has been logged. */
+    /** Called from any thread after a fatal error has been logged. */
     void (*failed)(void *ctx);
 };
 

@@ -29,15 +29,25 @@ static uint32_t class_of(size_t count)
     return class;
 }
 
+/* Return the memory that a buffer of @count bytes in @class takes. */
+static uint32_t buffer_bytes(uint32_t class, size_t count)
+{
+    uint32_t capacity = class < POOL_CLASSES ? class_capacity(class) : (uint32_t)count;
+    return (uint32_t)sizeof(struct pool_buffer) + capacity;
+}
+
 void pool_init(struct pool *pool, struct io *io, uint64_t bytes_max)
 {
     ASSERT(bytes_max > 0);
 
-    *pool = (struct pool){
-        .io = io,
-        .bytes_max = bytes_max,
-        .received_bytes_max = bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS,
-    };
+    *pool = (struct pool){.io = io, .bytes_max = bytes_max};
+    for (uint32_t i = POOL_RECEIVED; i < POOL_SHARES; i++) {
+        struct pool_share *share = &pool->shares[i];
+        bool is_client = i != POOL_RECEIVED;
+        share->bytes_max = is_client ? bytes_max / 8 * TRANSPORT_CLIENT_EIGHTHS /* POOL-3 */
+                                     : bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS;
+        share->large_bytes_max = is_client ? share->bytes_max / 4 * 3 : share->bytes_max;
+    }
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
         (void)pthread_mutex_init(&pool->classes[i].lock, NULL);
     }
@@ -106,10 +116,8 @@ static struct pool_buffer *class_pop(struct pool *pool, struct pool_class *class
     return buffer;
 }
 
-static struct pool_buffer *buffer_alloc(struct pool *pool, uint32_t class, uint32_t capacity)
+static struct pool_buffer *buffer_alloc(struct pool *pool, uint32_t class, uint32_t bytes)
 {
-    uint32_t bytes = (uint32_t)sizeof(struct pool_buffer) + capacity;
-
     if (!bytes_reserve(&pool->bytes, bytes, pool->bytes_max)) { /* POOL-1 */
         pool_trim(pool);
         if (!bytes_reserve(&pool->bytes, bytes, pool->bytes_max)) {
@@ -131,41 +139,80 @@ static struct pool_buffer *buffer_alloc(struct pool *pool, uint32_t class, uint3
     return buffer;
 }
 
-struct transport_buffer *pool_acquire(struct pool *pool, size_t count, bool is_received)
+static void share_release(struct pool *pool, enum pool_share_kind share, uint32_t bytes)
 {
+    if (share != POOL_SENT) {
+        (void)atomic_fetch_sub(&pool->shares[share].bytes, bytes);
+    }
+}
+
+struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool_share_kind share)
+{
+    struct pool_share *limit = &pool->shares[share];
+    struct pool_buffer *buffer = NULL;
     ASSERT(count > 0);
 
     if (count > UINT32_MAX / 2) {
         return NULL;
     }
     uint32_t class = class_of(count);
-    uint32_t capacity = class < POOL_CLASSES ? class_capacity(class) : (uint32_t)count;
-    uint32_t bytes = (uint32_t)sizeof(struct pool_buffer) + capacity;
-    if (is_received && !bytes_reserve(&pool->received_bytes, bytes, pool->received_bytes_max)) {
-        (void)atomic_fetch_add(&pool->refused, 1);
-        return NULL;
-    }
-    struct pool_buffer *buffer =
-        class < POOL_CLASSES ? class_pop(pool, &pool->classes[class]) : NULL;
-    if (!buffer) {
-        buffer = buffer_alloc(pool, class, capacity);
-    }
-    if (!buffer) {
-        if (is_received) {
-            (void)atomic_fetch_sub(&pool->received_bytes, bytes);
+    uint32_t bytes = buffer_bytes(class, count);
+    uint64_t bytes_max = count > TRANSPORT_LARGE_BYTES ? limit->large_bytes_max : limit->bytes_max;
+    if (share == POOL_SENT || bytes_reserve(&limit->bytes, bytes, bytes_max)) {
+        buffer = class < POOL_CLASSES ? class_pop(pool, &pool->classes[class]) : NULL;
+        buffer = buffer ? buffer : buffer_alloc(pool, class, bytes);
+        if (!buffer) {
+            share_release(pool, share, bytes);
         }
+    }
+    if (!buffer) {
         (void)atomic_fetch_add(&pool->refused, 1);
+        atomic_store(&limit->was_refused, true);
         return NULL;
     }
 
     ASSERT(buffer->bytes == bytes);
     buffer->origin = NULL;
-    buffer->is_received = is_received;
+    buffer->share = (uint8_t)share;
     buffer->next = NULL;
     buffer->shared.count = (uint32_t)count;
     atomic_store_explicit(&buffer->ref_count, 1, memory_order_relaxed);
     (void)atomic_fetch_add_explicit(&pool->in_use_count, 1, memory_order_relaxed);
     return &buffer->shared;
+}
+
+struct transport_buffer *pool_acquire_provisional(struct pool *pool,
+                                                  size_t count,
+                                                  uint64_t bytes_max)
+{
+    uint32_t bytes = buffer_bytes(class_of(count), count);
+
+    if (!bytes_reserve(&pool->provisional_bytes, bytes, bytes_max)) {
+        return NULL;
+    }
+    struct transport_buffer *buffer = pool_acquire(pool, count, POOL_REQUESTS);
+    if (!buffer) {
+        (void)atomic_fetch_sub(&pool->provisional_bytes, bytes);
+        return NULL;
+    }
+    pool_buffer_of(buffer)->is_provisional = true;
+    return buffer;
+}
+
+void pool_confirm(struct transport_buffer *buffer)
+{
+    struct pool_buffer *own = pool_buffer_of(buffer);
+
+    if (own->is_provisional) {
+        own->is_provisional = false;
+        (void)atomic_fetch_sub(&own->pool->provisional_bytes, own->bytes);
+    }
+}
+
+bool pool_is_nearly_full(const struct pool *pool, enum pool_share_kind share)
+{
+    return atomic_load_explicit(&pool->shares[share].bytes, memory_order_relaxed) >
+           pool->shares[share].bytes_max / 8 * 7;
 }
 
 struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_bytes)
@@ -180,9 +227,8 @@ struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_b
 
     struct connection *origin = own->origin;
     *ret_bytes = own->bytes;
-    if (own->is_received) {
-        (void)atomic_fetch_sub(&pool->received_bytes, own->bytes);
-    }
+    pool_confirm(buffer);
+    share_release(pool, own->share, own->bytes);
     if (own->class < POOL_CLASSES &&
         bytes_reserve(&pool->cached_bytes, own->bytes, TRANSPORT_KEPT_BYTES_MAX)) {
         struct pool_class *class = &pool->classes[own->class];

@@ -8,12 +8,15 @@
  *
  *   class 0: 512   1: 768   2: 1280   3: 2304   4: 4352  ...  12: 1 MiB + 256
  *
- * Receive buffers may use only part of the limit, so that a flood of requests leaves memory for the
- * responses.
+ * Each buffer belongs to a share with its own limit. Clients therefore cannot take the memory that
+ * replication needs, and unread responses cannot take the memory that requests need. The last
+ * quarter of each client share is reserved for small frames.
  *
  * Invariants:
  *   POOL-1  the total size of all buffers, in use and cached, never exceeds the pool's limit
  *   POOL-2  a buffer is returned to the pool exactly once, when its last reference is released
+ *   POOL-3  requests and responses of clients together never use more than three quarters of the
+ *           pool's limit
  *
  * Thread-safe. Each class has its own lock, and no other lock is taken under it.
  */
@@ -31,6 +34,21 @@
 
 struct connection;
 
+enum pool_share_kind {
+    POOL_SENT,      /* Frames for nodes. Limited only by the pool's total. */
+    POOL_RECEIVED,  /* Frames from nodes. */
+    POOL_REQUESTS,  /* Frames from clients. */
+    POOL_RESPONSES, /* Frames for clients. */
+    POOL_SHARES,
+};
+
+struct pool_share {
+    uint64_t bytes_max;
+    uint64_t large_bytes_max; /* The limit when a large buffer is acquired. */
+    _Atomic uint64_t bytes;   /* Total size of the buffers in use. Not counted for POOL_SENT. */
+    _Atomic bool was_refused; /* An allocation failed. The housekeeper clears this. */
+};
+
 /* A buffer with its private fields. The data follows the struct. */
 struct pool_buffer {
     alignas(POOL_ALIGNMENT) struct transport_buffer shared;
@@ -40,7 +58,8 @@ struct pool_buffer {
     _Atomic uint32_t ref_count;
     uint32_t bytes; /* Size charged to the pool. */
     uint32_t class; /* Size class; POOL_CLASSES for an oversized buffer, which is not cached. */
-    bool is_received;
+    uint8_t share;  /* An enum pool_share_kind. */
+    bool is_provisional;
 };
 
 struct pool_class {
@@ -51,11 +70,11 @@ struct pool_class {
 struct pool {
     struct io *io;
     uint64_t bytes_max;
-    uint64_t received_bytes_max;
     _Atomic uint64_t bytes; /* Total size of all buffers, in use or cached. */
     _Atomic uint64_t bytes_peak;
     _Atomic uint64_t cached_bytes;
-    _Atomic uint64_t received_bytes; /* Total size of the receive buffers in use. */
+    _Atomic uint64_t provisional_bytes; /* See pool_acquire_provisional. */
+    struct pool_share shares[POOL_SHARES];
     _Atomic uint64_t refused;
     _Atomic uint64_t in_use_count; /* Number of buffers in use. */
     struct pool_class classes[POOL_CLASSES];
@@ -69,7 +88,19 @@ void pool_deinit(struct pool *pool);
 
 /** Return an uninitialized buffer of @count bytes, or NULL at the limit. The caller must release it
  * with pool_release. */
-struct transport_buffer *pool_acquire(struct pool *pool, size_t count, bool is_received);
+struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool_share_kind share);
+
+/** Acquire a POOL_REQUESTS buffer that a slow client may hold without completing a request. Return
+ * NULL if all such buffers together would exceed @bytes_max. */
+struct transport_buffer *pool_acquire_provisional(struct pool *pool,
+                                                  size_t count,
+                                                  uint64_t bytes_max);
+
+/** Stop counting @buffer as provisional, if it was. The caller must hold the only reference. */
+void pool_confirm(struct transport_buffer *buffer);
+
+/** Return whether more than seven eighths of @share are in use. */
+bool pool_is_nearly_full(const struct pool *pool, enum pool_share_kind share);
 
 /** Return the pool_buffer that contains @buffer. */
 static inline struct pool_buffer *pool_buffer_of(struct transport_buffer *buffer)

@@ -53,6 +53,17 @@ static bool connection_can_finish(const struct connection *connection)
            !connection->is_writing && !connection->is_finishing;
 }
 
+/* Release everything that has been received but not delivered. The caller must be the thread that
+ * reads or finishes @connection, and must not hold the lock. */
+static void connection_drop_input(struct connection *connection)
+{
+    struct transport_buffer *postponed = connection->postponed;
+
+    connection->postponed = NULL;
+    transport_buffer_release(postponed);
+    frame_reader_deinit(&connection->reader);
+}
+
 /* Report the close and release all resources. The caller has set is_finishing. */
 static void connection_finish(struct connection *connection)
 {
@@ -64,11 +75,11 @@ static void connection_finish(struct connection *connection)
 
     uint64_t lost = send_queue_drop(&connection->send_queue, &connection->batch);
     connection->bytes_in_flight = 0;
-    frame_reader_deinit(&connection->reader);
+    connection_drop_input(connection);
     if (connection->link) {
         (void)atomic_fetch_add(&connection->link->counters.frames_lost, lost);
     }
-    transport_uncount(transport, connection->kind);
+    transport_uncount(transport, connection);
     if (connection->is_established && callbacks->on_closed) {
         callbacks->on_closed(callbacks->ctx, &from, connection->reason);
     } else if (!connection->is_established && callbacks->on_connect_failed) {
@@ -168,10 +179,11 @@ static bool connection_refill(struct connection *connection, bool may_call)
     connection->bytes_in_flight =
         is_closed ? 0 : send_queue_fill(&connection->send_queue, &connection->batch);
     if (connection->bytes_in_flight > 0) {
+        connection->batch_count++;
         connection_unlock(connection);
         return true;
     }
-    if (connection->state == CONNECTION_ENDING) {
+    if (connection->state == CONNECTION_ENDING && !connection->is_lingering) {
         connection_shut(connection, "");
     }
     connection_end_activity(connection, &connection->is_writing, may_call);
@@ -181,7 +193,7 @@ static bool connection_refill(struct connection *connection, bool may_call)
 static void connection_wrote(struct connection *connection, size_t bytes)
 {
     ASSERT(bytes > 0);
-    (void)atomic_fetch_add_explicit(&connection->writes, 1, memory_order_relaxed);
+    (void)atomic_fetch_add_explicit(&connection->bytes_written, bytes, memory_order_relaxed);
     (void)atomic_fetch_add_explicit(&connection->transport->counters.bytes_sent, bytes,
                                     memory_order_relaxed);
     if (connection->link) {
@@ -258,10 +270,16 @@ static enum pyr_err connection_push(struct connection *connection,
                                     struct transport_buffer *frame)
 {
     uint64_t bytes_max = connection->transport->limits.pending_bytes_max;
+    if (connection->kind == TRANSPORT_CLIENT && connection->is_writing &&
+        pool_is_nearly_full(&connection->transport->pool, POOL_RESPONSES)) {
+        /* Keep the last of the memory for the clients that read their responses. */
+        bytes_max = connection->bytes_in_flight + TRANSPORT_LARGE_BYTES;
+    }
     enum pyr_err err = send_queue_push(&connection->send_queue, connection->transport->io, priority,
                                        frame, connection->bytes_in_flight, bytes_max);
     ASSERT(connection->state == CONNECTION_OPEN);
 
+    connection->has_sent = true;
     if (err == PYR_ERR_BUSY && connection->kind == TRANSPORT_CLIENT) {
         char reason[CONNECTION_REASON_BYTES];
         uint64_t bytes = connection->send_queue.bytes + connection->bytes_in_flight;
@@ -334,6 +352,70 @@ uint64_t connection_bytes_queued(struct connection *connection, uint64_t id)
 
 /* -- Reading -- */
 
+/* Return whether the socket of @connection should be read. Called under the lock. */
+static bool connection_may_read(const struct connection *connection)
+{
+    return connection->state == CONNECTION_OPEN ||
+           (connection->state == CONNECTION_ENDING && connection->is_lingering);
+}
+
+/* Resume reading, unless a read is already active. */
+static void connection_resume(struct connection *connection)
+{
+    struct bytes_mut spans[FRAME_READER_SPANS_MAX];
+
+    connection_lock(connection);
+    bool must_read = connection_may_read(connection) && !connection->is_reading;
+    if (must_read) {
+        connection->is_reading = true;
+    }
+    connection_unlock(connection);
+    if (must_read) {
+        uint32_t span_count = frame_reader_spans(&connection->reader, spans);
+        stream_read(&connection->stream, spans, span_count);
+    }
+}
+
+void connection_reject(struct connection *connection,
+                       uint64_t id,
+                       const struct pyr_error *error,
+                       bool may_linger)
+{
+    const struct transport_callbacks *callbacks = &connection->transport->callbacks;
+
+    connection_lock(connection);
+    bool is_open = connection->id == id && connection->state == CONNECTION_OPEN;
+    bool must_send = is_open && connection->kind == TRANSPORT_CLIENT && callbacks->encode_error;
+    if (is_open) {
+        (void)snprintf(connection->reason, sizeof connection->reason, "%.*s",
+                       CONNECTION_REASON_BYTES - 1,
+                       error->message[0] != 0 ? error->message : err_text(error->code));
+    }
+    connection_unlock(connection);
+
+    struct transport_buffer *frame =
+        must_send ? callbacks->encode_error(callbacks->ctx, error) : NULL;
+    if (frame) {
+        /* The lowest priority keeps the error behind the responses that are already queued. */
+        may_linger &= connection_send(connection, id, TRANSPORT_BULK, frame, false) == PYR_OK;
+        transport_buffer_release(frame);
+    }
+
+    connection_lock(connection);
+    is_open = connection->id == id && connection->state == CONNECTION_OPEN;
+    bool must_linger = is_open && may_linger && connection->has_sent;
+    if (must_linger) {
+        connection->state = CONNECTION_ENDING;
+        connection->is_lingering = true;
+    }
+    connection_unlock(connection);
+    if (must_linger) {
+        connection_resume(connection);
+    } else if (is_open) {
+        connection_close(connection, id, "", true);
+    }
+}
+
 /* Handle a peer's first frame, which identifies it, and accept or reject the peer. */
 static void connection_on_handshake(struct connection *connection, struct transport_buffer *frame)
 {
@@ -346,8 +428,8 @@ static void connection_on_handshake(struct connection *connection, struct transp
 
     if (err != PYR_OK) {
         (void)atomic_fetch_add(&connection->transport->counters.refused, 1);
-        connection_close(connection, from.connection.value,
-                         error.message[0] != 0 ? error.message : err_text(err), false);
+        error.code = err;
+        connection_reject(connection, from.connection.value, &error, true);
         return;
     }
     connection->node = node;
@@ -359,12 +441,21 @@ static void connection_on_handshake(struct connection *connection, struct transp
     }
 }
 
-static void connection_deliver(struct connection *connection, struct transport_buffer *frame)
+static void connection_call_on_frame(struct connection *connection, struct transport_buffer *frame)
 {
     const struct transport_callbacks *callbacks = &connection->transport->callbacks;
+    struct transport_from from = connection_from(connection);
+
+    connection->postponed = NULL;
+    callbacks->on_frame(callbacks->ctx, &from, frame); /* TRP-1 */
+}
+
+static void connection_deliver(struct connection *connection, struct transport_buffer *frame)
+{
     ASSERT(connection->is_reading); /* TRP-1 */
     ASSERT(!pool_buffer_of(frame)->origin);
 
+    connection->frame_count++;
     pool_buffer_of(frame)->origin = connection;
     (void)atomic_fetch_add_explicit(&connection->window_used, pool_buffer_of(frame)->bytes,
                                     memory_order_relaxed);
@@ -375,25 +466,7 @@ static void connection_deliver(struct connection *connection, struct transport_b
         transport_buffer_release(frame);
         return;
     }
-    struct transport_from from = connection_from(connection);
-    callbacks->on_frame(callbacks->ctx, &from, frame); /* TRP-1 */
-}
-
-/* Resume reading, unless a read is already active. */
-static void connection_resume(struct connection *connection)
-{
-    struct bytes_mut spans[FRAME_READER_SPANS_MAX];
-
-    connection_lock(connection);
-    bool must_read = connection->state == CONNECTION_OPEN && !connection->is_reading;
-    if (must_read) {
-        connection->is_reading = true;
-    }
-    connection_unlock(connection);
-    if (must_read) {
-        uint32_t span_count = frame_reader_spans(&connection->reader, spans);
-        stream_read(&connection->stream, spans, span_count);
-    }
+    connection_call_on_frame(connection, frame);
 }
 
 void connection_on_buffer_released(struct connection *connection, uint32_t bytes)
@@ -418,7 +491,8 @@ static void connection_read(struct connection *connection)
 
     connection_lock(connection);
     bool is_open = connection->state == CONNECTION_OPEN;
-    if (!is_open || atomic_load(&connection->window_used) >= window) {
+    bool is_lingering = !is_open && connection_may_read(connection);
+    if (!is_lingering && (!is_open || atomic_load(&connection->window_used) >= window)) {
         connection_end_activity(connection, &connection->is_reading, true);
         if (is_open && atomic_load(&connection->window_used) <= window / 2) {
             /* Space in the receive window was freed in the meantime. */
@@ -427,6 +501,9 @@ static void connection_read(struct connection *connection)
         return;
     }
     connection_unlock(connection);
+    if (is_lingering) {
+        connection_drop_input(connection);
+    }
     uint32_t span_count = frame_reader_spans(&connection->reader, spans);
     stream_read(&connection->stream, spans, span_count);
 }
@@ -438,11 +515,15 @@ static void connection_receive(struct connection *connection)
     const struct transport_limits *limits = &connection->transport->limits;
     struct transport_buffer *frame = NULL;
     uint64_t bytes = 0;
+    uint32_t bytes_max = 0;
     enum frame_reader_result outcome = FRAME_READER_EMPTY;
     ASSERT(connection->is_reading); /* CON-2 */
 
-    while (connection->state == CONNECTION_OPEN) {
-        uint32_t bytes_max =
+    if (connection->postponed && connection->state == CONNECTION_OPEN) {
+        connection_call_on_frame(connection, connection->postponed);
+    }
+    while (connection->state == CONNECTION_OPEN && !connection->postponed) {
+        bytes_max =
             connection->is_established ? limits->frame_bytes_max : TRANSPORT_HANDSHAKE_BYTES_MAX;
         outcome = frame_reader_next(&connection->reader, bytes_max, &frame, &bytes);
         if (outcome != FRAME_READER_FRAME) {
@@ -450,20 +531,26 @@ static void connection_receive(struct connection *connection)
         }
         connection_deliver(connection, frame);
     }
+    atomic_store_explicit(&connection->partial_frame,
+                          connection->reader.frame ? connection->frame_count + 1 : 0,
+                          memory_order_relaxed);
 
-    if (outcome == FRAME_READER_NO_MEMORY) {
+    if (outcome == FRAME_READER_NO_MEMORY ||
+        (connection->postponed && connection->state == CONNECTION_OPEN)) {
         connection_lock(connection);
         connection->is_starved = true;
         connection_unlock(connection);
         atomic_store(&connection->transport->is_starved, true);
-    } else if (outcome == FRAME_READER_TOO_LONG) {
-        char reason[CONNECTION_REASON_BYTES];
-        (void)snprintf(reason, sizeof reason, "announced a frame of %llu bytes, which is too long",
-                       (unsigned long long)bytes);
-        connection_fail(connection, reason, &connection->is_reading, true);
-    } else {
-        connection_read(connection);
+        return;
     }
+    if (outcome == FRAME_READER_TOO_LONG) {
+        struct pyr_error error;
+        (void)err_set(&error, PYR_ERR_TOO_LARGE,
+                      "announced a frame of %llu bytes, which is too long (maximum %u)",
+                      (unsigned long long)bytes, bytes_max);
+        connection_reject(connection, connection->id, &error, connection->kind == TRANSPORT_CLIENT);
+    }
+    connection_read(connection);
 }
 
 /* Backend callback: @count bytes were read. */
@@ -477,7 +564,7 @@ static void connection_on_read(void *ctx, int error, size_t count)
                         &connection->is_reading, true);
         return;
     }
-    (void)atomic_fetch_add_explicit(&connection->reads, 1, memory_order_relaxed);
+    (void)atomic_fetch_add_explicit(&connection->bytes_read, count, memory_order_relaxed);
     (void)atomic_fetch_add_explicit(&connection->transport->counters.bytes_received, count,
                                     memory_order_relaxed);
     frame_reader_advance(&connection->reader, count);
@@ -518,12 +605,16 @@ void connection_open(struct connection *connection,
     connection->kind = options->kind;
     connection->node = options->node;
     connection->link = options->link;
-    connection->is_established = options->kind != TRANSPORT_PEER_IN;
+    connection->is_established = options->kind != TRANSPORT_PEER_IN && !options->refusal;
+    connection->is_lingering = false;
+    connection->has_sent = false;
     connection->reason[0] = 0;
     connection->bytes_in_flight = 0;
     stream_address(&connection->stream, connection->address, sizeof connection->address);
-    frame_reader_init(&connection->reader, &transport->pool);
+    frame_reader_init(&connection->reader, &transport->pool, options->kind == TRANSPORT_CLIENT);
     connection->opened_ns = 0;
+    connection->frame_count++; /* The previous connection may have ended within a frame. */
+    connection->partial_frame = 0;
 
     connection_lock(connection);
     atomic_store(&connection->id, id);
@@ -539,6 +630,9 @@ void connection_open(struct connection *connection,
             connection_close(connection, id, "out of memory for the handshake", true);
         }
     }
+    if (options->refusal) {
+        connection_reject(connection, id, options->refusal, options->may_linger);
+    }
     if (options->link) {
         atomic_store(&options->link->connection, id);
     }
@@ -549,22 +643,23 @@ void connection_open(struct connection *connection,
     connection_receive(connection);
 }
 
-void connection_check(struct connection *connection, uint64_t now_ns)
+uint64_t connection_check(struct connection *connection, uint64_t now_ns)
 {
     struct transport *transport = connection->transport;
     uint64_t heartbeat_ns = transport->limits.idle_ms * (uint64_t)NS_PER_MS / TRANSPORT_HEARTBEATS;
+    struct pyr_error error;
 
     connection_lock(connection);
-    uint64_t id = connection->id;
-    if (connection->state == CONNECTION_FREE || connection->is_finishing) {
-        connection_unlock(connection);
-        return;
-    }
     if (connection->is_starved) {
         connection->is_starved = false;
         connection_unlock(connection);
         connection_receive(connection);
-        return;
+        connection_lock(connection);
+    }
+    uint64_t id = connection->id;
+    if (connection->state == CONNECTION_FREE || connection->is_finishing) {
+        connection_unlock(connection);
+        return 0;
     }
     const char *reason = connection->state != CONNECTION_CLOSED
                              ? connection_check_timeouts(connection, now_ns)
@@ -576,16 +671,23 @@ void connection_check(struct connection *connection, uint64_t now_ns)
     }
     bool can_finish = connection_can_finish(connection);
     connection->is_finishing = can_finish;
-    bool must_heartbeat = connection->state == CONNECTION_OPEN && !connection->is_writing &&
-                          now_ns - connection->written_ns >= heartbeat_ns;
+    bool is_open = connection->state == CONNECTION_OPEN;
+    bool is_slow = is_open && connection->kind == TRANSPORT_CLIENT &&
+                   connection_check_speed(connection, now_ns, &error) != PYR_OK;
+    bool must_heartbeat =
+        is_open && !connection->is_writing && now_ns - connection->written_ns >= heartbeat_ns;
+    uint64_t starved_ns = is_open ? now_ns - connection->fed_ns : 0;
     connection_unlock(connection);
 
     if (can_finish) {
         connection_finish(connection);
+    } else if (is_slow) {
+        connection_reject(connection, id, &error, false); /* Free its memory at once. */
     } else if (must_heartbeat) {
         /* If the connection is closed or its queue is full, no heartbeat is needed. */
         enum pyr_err err =
             connection_send(connection, id, TRANSPORT_URGENT, transport->heartbeat, false);
         ASSERT(err == PYR_OK || err == PYR_ERR_CLOSED || err == PYR_ERR_BUSY);
     }
+    return starved_ns;
 }

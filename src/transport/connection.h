@@ -13,6 +13,9 @@
  *                                                                                      |
  *   FREE <--- on_closed called, resources released <--- no read or write is active <---+
  *
+ * After an error frame, a connection lingers: it stays in ENDING and drops its input until the
+ * other end closes, or for one second (see transport_reject).
+ *
  * The structs are reused and freed only with the transport, so lookup by ID needs no reference
  * count: the caller compares the ID under the connection's lock.
  *
@@ -36,7 +39,7 @@
 #include "transport/send_queue.h"
 #include "transport/stream.h"
 
-#define CONNECTION_REASON_BYTES 128
+#define CONNECTION_REASON_BYTES 256
 
 struct link;
 
@@ -45,6 +48,14 @@ enum connection_state {
     CONNECTION_OPEN,   /* Sending and receiving. */
     CONNECTION_ENDING, /* Draining the send queue; accepts no new frames. */
     CONNECTION_CLOSED, /* The stream is closed; waiting for pending callbacks. */
+};
+
+/* The housekeeper's view of a request that a client is sending, or responses that it is reading. */
+struct transfer {
+    uint64_t number; /* Changes with each transfer; 0 if there is none. */
+    uint64_t start_ns;
+    uint64_t progress_ns;    /* When it last advanced by TRANSPORT_PROGRESS_BYTES. */
+    uint64_t progress_bytes; /* The connection's byte count at that time. */
 };
 
 struct connection {
@@ -59,8 +70,9 @@ struct connection {
     struct stream stream;
 
     _Atomic uint64_t window_used; /* Bytes of received buffers not yet released. */
-    _Atomic uint64_t reads;       /* Number of successful reads. */
-    _Atomic uint64_t writes;
+    _Atomic uint64_t bytes_read;
+    _Atomic uint64_t bytes_written;
+    _Atomic uint64_t partial_frame; /* Number of the partly received frame, or 0. */
 
     /* The connection is in the list that transport_flush must write. */
     _Atomic bool is_listed;
@@ -72,16 +84,21 @@ struct connection {
     _Atomic enum connection_state state;
     bool is_reading;
     bool is_writing;
-    bool is_starved;   /* Reading is paused for lack of memory; a background thread retries. */
-    bool is_finishing; /* A thread is releasing the closed connection's resources. */
+    bool is_starved; /* Reading waits for memory or for on_frame; the housekeeper retries. */
+    bool is_lingering;
+    bool has_sent;            /* A frame was queued. */
+    bool is_finishing;        /* A thread is releasing the closed connection's resources. */
     uint64_t bytes_in_flight; /* Bytes in `batch`. */
+    uint64_t batch_count;     /* Times that `batch` was filled. */
     struct send_queue send_queue;
     char reason[CONNECTION_REASON_BYTES];
 
-    /* The next two fields belong to the thread that is reading the connection. */
+    /* The next four fields belong to the thread that is reading the connection. */
     /* The handshake has succeeded or is not needed. on_open is called once this is set. */
     _Atomic bool is_established;
     struct frame_reader reader;
+    uint64_t frame_count;               /* Numbers the received frames. */
+    struct transport_buffer *postponed; /* See transport_postpone. */
 
     /* The frames being written; owned by the writing thread. */
     struct batch batch;
@@ -93,6 +110,9 @@ struct connection {
     uint64_t read_ns;
     uint64_t written_ns;
     uint64_t write_progress_ns; /* Last time that writing made progress or was not needed. */
+    uint64_t fed_ns;            /* Last time that reading made progress or was not starved. */
+    struct transfer request;
+    struct transfer response;
     uint64_t ending_ns; /* Approximate time at which the connection entered CONNECTION_ENDING. */
 };
 
@@ -104,6 +124,9 @@ struct connection_options {
     struct stream_socket socket; /* Ownership passes to the connection. */
     /* First frame to send, or NULL. The connection takes its own reference. */
     struct transport_buffer *handshake;
+    /* If set, the connection is never established, and is closed with connection_reject. */
+    const struct pyr_error *refusal;
+    bool may_linger;
 };
 
 /** Initialize the zeroed @connection as slot @index of @transport. */
@@ -136,6 +159,13 @@ void connection_close(struct connection *connection,
                       const char *reason,
                       bool is_immediate);
 
+/** Close @connection for @error if it still has @id, sending the error first if it is a client's.
+ * Unless @may_linger, the close is immediate and the error frame may be lost. */
+void connection_reject(struct connection *connection,
+                       uint64_t id,
+                       const struct pyr_error *error,
+                       bool may_linger);
+
 /** Return the unsent bytes of @connection, or 0 if it no longer has @id. */
 uint64_t connection_bytes_queued(struct connection *connection, uint64_t id);
 
@@ -146,8 +176,15 @@ void connection_on_buffer_released(struct connection *connection, uint32_t bytes
  * must hold its lock. */
 const char *connection_check_timeouts(struct connection *connection, uint64_t now_ns);
 
+/** Fail with PYR_ERR_TIMEOUT if the client on @connection sends or reads too slowly. The caller
+ * must hold its lock. */
+MUST_CHECK enum pyr_err connection_check_speed(struct connection *connection,
+                                               uint64_t now_ns,
+                                               struct pyr_error *reterr);
+
 /** Do the housekeeper thread's periodic work for @connection: finalize it if closed, resume reading
- * if it was waiting for memory, apply timeouts and send heartbeats. May run callbacks. */
-void connection_check(struct connection *connection, uint64_t now_ns);
+ * if it was waiting for memory, apply timeouts and send heartbeats. May run callbacks. Return
+ * how long it has been waiting for memory. */
+uint64_t connection_check(struct connection *connection, uint64_t now_ns);
 
 #endif /* TRANSPORT_CONNECTION_H */

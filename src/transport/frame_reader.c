@@ -7,16 +7,17 @@
 #include "base/endian.h"
 #include "transport/buffer_pool.h"
 
-/* After a frame this large, read only a little ahead: the next frame is probably large too, and
- * whatever is read ahead must be copied. */
-#define LARGE_FRAME_BYTES (16 * KIB)
+/* Minimum size of a buffer that grows, and the factor by which it grows. */
+#define GROWTH_BYTES_MIN 128
+#define GROWTH_FACTOR    4
 
 /* Release the large read buffer after this many consecutive small reads. */
 #define QUIET_READS_MAX 64
 
-void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool)
+void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool, bool is_client)
 {
     frame_reader->pool = pool;
+    frame_reader->is_client = is_client;
     frame_reader->frame = NULL;
     frame_reader->frame_filled = 0;
     frame_reader->first = 0;
@@ -29,8 +30,24 @@ void frame_reader_deinit(struct frame_reader *frame_reader)
 {
     transport_buffer_release(frame_reader->frame);
     transport_buffer_release(frame_reader->large);
-    frame_reader->frame = NULL;
-    frame_reader->large = NULL;
+    frame_reader_init(frame_reader, frame_reader->pool, frame_reader->is_client);
+}
+
+/* Return the limit for provisional buffers that leaves space for a frame of the maximum size. */
+static uint64_t growth_bytes_max(const struct pool *pool)
+{
+    uint64_t share = pool->shares[POOL_REQUESTS].large_bytes_max;
+    uint64_t reserve = FRAME_BYTES_MAX + sizeof(struct pool_buffer);
+    return share > reserve ? share - reserve : 0;
+}
+
+/* Acquire a buffer for @count bytes that have not arrived yet. Clients may use half of the limit
+ * for provisional buffers this way; the other half is for buffers that grow. */
+static struct transport_buffer *acquire_ahead(struct frame_reader *inbox, size_t count)
+{
+    return inbox->is_client
+               ? pool_acquire_provisional(inbox->pool, count, growth_bytes_max(inbox->pool) / 2)
+               : pool_acquire(inbox->pool, count, POOL_RECEIVED);
 }
 
 static struct bytes_mut read_buffer_of(struct frame_reader *inbox)
@@ -51,7 +68,7 @@ static void read_buffer_adapt(struct frame_reader *inbox)
     uint8_t rest[FRAME_READER_PREFIX_BYTES];
     memcpy(rest, read_buffer_of(inbox).data + inbox->first, count);
     if (!inbox->large && inbox->end == sizeof inbox->small) {
-        inbox->large = pool_acquire(inbox->pool, TRANSPORT_READ_BYTES, true);
+        inbox->large = acquire_ahead(inbox, TRANSPORT_READ_BYTES);
         inbox->quiet_reads = 0;
     } else if (inbox->large && inbox->quiet_reads >= QUIET_READS_MAX) {
         transport_buffer_release(inbox->large);
@@ -77,7 +94,10 @@ uint32_t frame_reader_spans(struct frame_reader *frame_reader,
             .data = frame->data + frame_reader->frame_filled,
             .count = frame->count - frame_reader->frame_filled,
         };
-        if (frame->count >= LARGE_FRAME_BYTES && read_buffer.count > TRANSPORT_READ_BYTES_QUIET) {
+        /* After a large frame, read only a little ahead: the next frame is probably large too, and
+         * whatever is read ahead must be copied. */
+        if (frame->count >= TRANSPORT_LARGE_BYTES &&
+            read_buffer.count > TRANSPORT_READ_BYTES_QUIET) {
             read_buffer.count = TRANSPORT_READ_BYTES_QUIET;
         }
     }
@@ -101,22 +121,49 @@ void frame_reader_advance(struct frame_reader *frame_reader, size_t count)
     ASSERT(frame_reader->end <= read_buffer_of(frame_reader).count); /* INB-1 */
 }
 
-/* Allocate a frame of @bytes and copy its already buffered part. Return false if out of memory. */
-static bool frame_start(struct frame_reader *inbox, uint32_t bytes)
+/* Acquire a buffer for the current frame, of which @arrived bytes are here. It holds the whole
+ * frame, or at least more than has arrived. */
+static struct transport_buffer *frame_acquire(struct frame_reader *inbox, uint32_t arrived)
 {
-    struct transport_buffer *frame = pool_acquire(inbox->pool, bytes, true);
-    ASSERT(!inbox->frame);
-    ASSERT(bytes > FRAME_READER_PREFIX_BYTES);
+    uint32_t bytes = inbox->frame_bytes;
+    uint32_t step = bytes;
+    struct transport_buffer *frame = NULL;
+
+    if (!inbox->is_client) {
+        return pool_acquire(inbox->pool, bytes, POOL_RECEIVED);
+    }
+    while (step / GROWTH_FACTOR > arrived && step / GROWTH_FACTOR >= GROWTH_BYTES_MIN) {
+        step /= GROWTH_FACTOR;
+    }
+    if (step < bytes) {
+        frame = acquire_ahead(inbox, bytes);
+    }
+    if (step < bytes && !frame) {
+        frame = pool_acquire_provisional(inbox->pool, step, growth_bytes_max(inbox->pool));
+    }
+    return frame ? frame : pool_acquire(inbox->pool, bytes, POOL_REQUESTS);
+}
+
+/* Allocate or enlarge the buffer of the current frame, and copy the part that has arrived into it.
+ * Return false if out of memory. */
+static bool frame_grow(struct frame_reader *inbox)
+{
+    uint32_t filled = inbox->frame_filled;
+    uint32_t count = inbox->end - inbox->first;
+    struct transport_buffer *frame = frame_acquire(inbox, filled + count);
 
     if (!frame) {
         return false;
     }
-    uint32_t count = inbox->end - inbox->first;
-    uint32_t taken = count < bytes ? count : bytes;
-    memcpy(frame->data, read_buffer_of(inbox).data + inbox->first, taken);
+    if (inbox->frame) {
+        memcpy(frame->data, inbox->frame->data, filled);
+        transport_buffer_release(inbox->frame);
+    }
+    uint32_t taken = count < frame->count - filled ? count : frame->count - filled;
+    memcpy(frame->data + filled, read_buffer_of(inbox).data + inbox->first, taken);
     inbox->first += taken;
     inbox->frame = frame;
-    inbox->frame_filled = taken;
+    inbox->frame_filled += taken;
     return true;
 }
 
@@ -140,16 +187,24 @@ enum frame_reader_result frame_reader_next(struct frame_reader *frame_reader,
             *ret_bytes = bytes;
             return FRAME_READER_TOO_LONG;
         }
-        if (!frame_start(frame_reader, (uint32_t)bytes)) { /* INB-2 TRP-2 */
+        frame_reader->frame_bytes = (uint32_t)bytes;
+        if (!frame_grow(frame_reader)) { /* INB-2 TRP-2 */
             return FRAME_READER_NO_MEMORY;
         }
     }
 
-    if (frame_reader->frame_filled < frame_reader->frame->count) {
+    bool is_too_small = frame_reader->frame_filled == frame_reader->frame->count &&
+                        frame_reader->frame_filled < frame_reader->frame_bytes;
+    if (is_too_small && !frame_grow(frame_reader)) {
+        return FRAME_READER_NO_MEMORY;
+    }
+    if (frame_reader->frame_filled < frame_reader->frame_bytes) {
         ASSERT(frame_reader->first == frame_reader->end);
         return FRAME_READER_EMPTY;
     }
+    pool_confirm(frame_reader->frame);
     *ret_frame = frame_reader->frame;
     frame_reader->frame = NULL;
+    frame_reader->frame_filled = 0;
     return FRAME_READER_FRAME;
 }

@@ -11,6 +11,11 @@
  * A quiet connection uses a small inline read buffer. When a read fills it, a large one is taken
  * from the pool until reads become small again.
  *
+ * A client can announce a long frame and never send it, so its word is trusted only within a
+ * budget. While the budget lasts, which is the normal case, a frame gets its whole buffer at once.
+ * Beyond it, the buffer grows fourfold whenever the bytes that have arrived fill it. Buffers that
+ * are still growing always leave space for one frame of the maximum size, so some frame can finish.
+ *
  * Invariants:
  *   INB-1  the frame reader neither loses nor reorders bytes: the frames that it returns, together
  *          with the heartbeats between them, are exactly the bytes that it received
@@ -33,7 +38,9 @@ struct pool;
 
 struct frame_reader {
     struct pool *pool;
+    bool is_client;                 /* The other end is a client. */
     struct transport_buffer *frame; /* The partly received frame, or NULL. */
+    uint32_t frame_bytes;           /* Its announced size. The buffer may still be smaller. */
     uint32_t frame_filled;          /* Bytes of the partial frame received so far. */
     uint32_t first;                 /* Start of the unparsed bytes in the read buffer. */
     uint32_t end;                   /* End of the unparsed bytes. */
@@ -49,10 +56,10 @@ enum frame_reader_result {
     FRAME_READER_TOO_LONG,  /* The next frame is too long; the stream cannot be recovered. */
 };
 
-/** Reset @frame_reader for a new connection. @pool must outlive it. */
-void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool);
+/** Reset @frame_reader for a new connection, from a client if @is_client. @pool must outlive it. */
+void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool, bool is_client);
 
-/** Release the buffers of @frame_reader. */
+/** Release the buffers of @frame_reader and discard the bytes in them. It can then read again. */
 void frame_reader_deinit(struct frame_reader *frame_reader);
 
 /** Fill @spans with the destination of the next read, and return their count. Call only after

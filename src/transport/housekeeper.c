@@ -22,8 +22,8 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
     ASSERT(connection->state != CONNECTION_FREE);
     ASSERT(connection->state != CONNECTION_CLOSED);
     uint64_t idle_ns = connection->transport->limits.idle_ms * (uint64_t)NS_PER_MS;
-    uint64_t reads = atomic_load_explicit(&connection->reads, memory_order_relaxed);
-    uint64_t writes = atomic_load_explicit(&connection->writes, memory_order_relaxed);
+    uint64_t reads = atomic_load_explicit(&connection->bytes_read, memory_order_relaxed);
+    uint64_t writes = atomic_load_explicit(&connection->bytes_written, memory_order_relaxed);
     ASSERT(now_ns >= connection->read_ns);
     ASSERT(now_ns >= connection->write_progress_ns);
 
@@ -32,9 +32,14 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
         connection->read_ns = now_ns;
         connection->written_ns = now_ns;
         connection->write_progress_ns = now_ns;
+        connection->ending_ns = now_ns;
+        connection->fed_ns = now_ns;
     }
     if (connection->state == CONNECTION_OPEN) {
         connection->ending_ns = now_ns;
+    }
+    if (reads != connection->reads_seen || !connection->is_starved) {
+        connection->fed_ns = now_ns;
     }
     if (reads != connection->reads_seen || !connection->is_reading || connection->is_starved) {
         connection->reads_seen = reads;
@@ -63,6 +68,75 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
     return NULL;
 }
 
+/* -- Slow clients -- */
+
+/* Return the time in which a client must make progress while memory is short. */
+static uint64_t progress_span_ns(const struct transport *transport)
+{
+    return transport->limits.idle_ms * (uint64_t)NS_PER_MS / TRANSPORT_PROGRESS_PER_IDLE;
+}
+
+/* Record that transfer @number is under way, and that its connection has moved @bytes in all. */
+static void transfer_update(struct transfer *transfer,
+                            uint64_t number,
+                            uint64_t bytes,
+                            uint64_t now_ns)
+{
+    bool is_new = number == 0 || number != transfer->number;
+
+    transfer->number = number;
+    transfer->start_ns = is_new ? now_ns : transfer->start_ns;
+    if (is_new || bytes - transfer->progress_bytes >= TRANSPORT_PROGRESS_BYTES) {
+        transfer->progress_ns = now_ns;
+        transfer->progress_bytes = bytes;
+    }
+}
+
+/* Fail if @transfer, whose memory comes from @share, is too slow. */
+static enum pyr_err transfer_check(const struct transport *transport,
+                                   const struct transfer *transfer,
+                                   enum pool_share_kind share,
+                                   uint64_t now_ns,
+                                   struct pyr_error *reterr)
+{
+    const char *action = share == POOL_REQUESTS ? "send its request" : "read its response";
+    unsigned long long deadline_ms = (uint64_t)transport->limits.idle_ms * TRANSPORT_FRAME_IDLES;
+    unsigned long long span_ms = progress_span_ns(transport) / NS_PER_MS;
+
+    if (now_ns - transfer->start_ns > deadline_ms * NS_PER_MS) {
+        return err_set(reterr, PYR_ERR_TIMEOUT, "the client did not %s within %llu ms", action,
+                       deadline_ms);
+    }
+    if (now_ns < transport->short_until_ns[share] &&
+        now_ns - transfer->progress_ns > span_ms * NS_PER_MS) {
+        return err_set(reterr, PYR_ERR_TIMEOUT,
+                       "the node is short of memory and the client is too slow to %s: less than "
+                       "%llu bytes in %llu ms",
+                       action, (unsigned long long)TRANSPORT_PROGRESS_BYTES, span_ms);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err connection_check_speed(struct connection *connection,
+                                    uint64_t now_ns,
+                                    struct pyr_error *reterr)
+{
+    const struct transport *transport = connection->transport;
+    /* It is not the client's fault if the node does not read. */
+    bool is_paused = !connection->is_reading || connection->is_starved;
+
+    transfer_update(&connection->request, is_paused ? 0 : atomic_load(&connection->partial_frame),
+                    connection->reads_seen, now_ns);
+    transfer_update(&connection->response,
+                    connection->bytes_in_flight > 0 ? connection->batch_count : 0,
+                    connection->writes_seen, now_ns);
+    enum pyr_err err =
+        transfer_check(transport, &connection->request, POOL_REQUESTS, now_ns, reterr);
+    return err != PYR_OK
+               ? err
+               : transfer_check(transport, &connection->response, POOL_RESPONSES, now_ns, reterr);
+}
+
 /* -- The thread -- */
 
 /* How many times the background thread checks the connections per idle timeout. */
@@ -78,9 +152,20 @@ void transport_check_connections(struct transport *transport, uint64_t now_ns)
     (void)pthread_mutex_unlock(&transport->lock);
     ASSERT(slot_count <= transport->slots_max);
 
-    for (uint32_t i = 0; i < slot_count; i++) {
-        connection_check(transport->slots[i].connection, now_ns);
+    for (uint32_t share = 0; share < POOL_SHARES; share++) {
+        if (atomic_exchange(&transport->pool.shares[share].was_refused, false)) {
+            transport->short_until_ns[share] = now_ns + 2 * progress_span_ns(transport);
+        }
     }
+    /* Start at a random connection, so that the same ones do not always get the free memory. */
+    uint32_t first = slot_count > 0 ? (uint32_t)prng_below(&transport->prng, slot_count) : 0;
+    bool is_stalled = false;
+    for (uint32_t i = 0; i < slot_count; i++) {
+        uint64_t starved_ns =
+            connection_check(transport->slots[(first + i) % slot_count].connection, now_ns);
+        is_stalled |= starved_ns > transport->limits.idle_ms * (uint64_t)NS_PER_MS / 2;
+    }
+    atomic_store(&transport->is_stalled, is_stalled);
 }
 
 void *transport_housekeeper_run(void *arg)

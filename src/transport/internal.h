@@ -24,6 +24,9 @@
 
 #define CONNECTION_INDEX_BITS 16
 
+/* The index in open_counts for connections that are being refused. It follows the kinds. */
+#define COUNT_REFUSED (TRANSPORT_SERVER + 1)
+
 /* One attempt to connect. */
 struct dial {
     struct transport *transport;
@@ -95,6 +98,10 @@ struct listener {
 /* An entry in the connection table. */
 struct slot {
     _Atomic(struct connection *) connection; /* NULL until first used. */
+    /* The remaining fields are guarded by the transport's lock. */
+    uint64_t id;      /* ID of the latest connection in this slot. */
+    uint32_t counted; /* The index in open_counts that counts the connection. */
+    uint32_t host;    /* Hash of an admitted client's IP address; otherwise 0. */
 };
 
 struct transport {
@@ -110,7 +117,12 @@ struct transport {
     const struct stream_ops *backends[2];
     struct poller *poller; /* NULL if only nng is used. */
     pthread_t housekeeper;
-    struct prng prng; /* Used only by the housekeeper. */
+    _Atomic bool is_stalled; /* See struct transport_counters. */
+
+    /* Used only by the housekeeper. */
+    struct prng prng;
+    /* Until when the memory of each share counts as short, because an allocation failed. */
+    uint64_t short_until_ns[POOL_SHARES];
 
     pthread_mutex_t lock;
     pthread_cond_t wakeup; /* Wakes the housekeeper, transport_connect and transport_stop. */
@@ -120,11 +132,11 @@ struct transport {
         /* A connection is waiting for memory, so releasing a buffer must wake the background
          * thread. */
         is_starved;
-    uint32_t connecting;     /* Number of threads in transport_connect. */
-    uint64_t serial;         /* Serial number of the newest connection. */
-    uint32_t open_count;     /* Connections in use. */
-    uint32_t open_counts[4]; /* Connections in use, indexed by enum transport_kind. */
-    uint32_t slot_count;     /* Connection structs allocated. */
+    uint32_t connecting;                     /* Number of threads in transport_connect. */
+    uint64_t serial;                         /* Serial number of the newest connection. */
+    uint32_t open_count;                     /* Connections in use. */
+    uint32_t open_counts[COUNT_REFUSED + 1]; /* Connections in use, by enum transport_kind. */
+    uint32_t slot_count;                     /* Connection structs allocated. */
     uint32_t slots_max;
     uint32_t free_count;
     uint32_t *free_slots; /* Indexes of the free slots. */
@@ -156,9 +168,9 @@ struct connection *transport_find(const struct transport *transport, uint64_t id
  * the connection limit, if out of memory, or while stopping. May run callbacks. */
 uint64_t transport_open(struct transport *transport, const struct connection_options *options);
 
-/** Decrement the count of connections of @kind. Called before on_closed, so that the callback sees
+/** Stop counting @connection against its limit. Called before on_closed, so that the callback sees
  * the freed capacity. */
-void transport_uncount(struct transport *transport, enum transport_kind kind);
+void transport_uncount(struct transport *transport, const struct connection *connection);
 
 /** Add @connection to the list for the next transport_flush. */
 void transport_defer_flush(struct transport *transport, struct connection *connection);

@@ -10,6 +10,7 @@
  *   Nagle's algorithm is on                   disabled on each listener and dialer
  *   a timeout can hit the next operation      no timeouts; close the stream instead
  *   a write on a closed stream hangs          stream_cancel until the callback runs
+ *   loopback addresses may not resolve        url_for_nng
  *   freeing waits for nng's own threads       only streams are freed on those threads
  *
  * nng runs completion callbacks on a task thread even if the operation finished immediately, which
@@ -20,11 +21,14 @@
  * See src/platform/posix/posix_tcpconn.c and src/core/aio.c in nng 1.5.2, 1.10 and 1.12.
  */
 #include <arpa/inet.h>
+#include <netdb.h>
 #include <nng/nng.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "transport/stream.h"
+#include "transport/transport.h"
 
 /* -- Streams -- */
 
@@ -168,6 +172,53 @@ static bool error_is_refusal(int error)
     return error == NNG_ECONNREFUSED;
 }
 
+/* -- URLs -- */
+
+#define SCHEME_BYTES (sizeof "tcp4://" - 1)
+#define URL_BYTES    (TRANSPORT_ADDRESS_BYTES_MAX + 64)
+
+/* Return whether this machine has an address of @family other than the loopback address. */
+static bool family_is_configured(int family)
+{
+    const struct addrinfo hints = {.ai_family = family, .ai_flags = AI_ADDRCONFIG};
+    struct addrinfo *found = NULL;
+
+    if (getaddrinfo(NULL, "0", &hints, &found) != 0) {
+        return false;
+    }
+    freeaddrinfo(found);
+    return true;
+}
+
+/* Return @url, or an equivalent written to @buffer that nng can resolve. nng passes AI_ADDRCONFIG
+ * to getaddrinfo, which then rejects a family of which the machine has only the loopback address.
+ * If that is true of both families, a URL that names no family works. If it is true only of IPv4,
+ * an IPv4-mapped IPv6 address works. */
+static const char *url_for_nng(const char *url, char buffer[URL_BYTES])
+{
+    bool is_four = strncmp(url, "tcp4://", SCHEME_BYTES) == 0;
+    bool is_six = strncmp(url, "tcp6://", SCHEME_BYTES) == 0;
+
+    if ((!is_four && !is_six) || family_is_configured(AF_INET)) {
+        return url;
+    }
+    const char *host = url + SCHEME_BYTES;
+    const char *port = strrchr(host, ':');
+    int host_bytes = (int)(port - host);
+    if (is_four && strncmp(host, "localhost:", strlen("localhost:")) == 0) {
+        host = "127.0.0.1";
+        host_bytes = (int)strlen(host);
+    }
+    if (!family_is_configured(AF_INET6)) {
+        (void)snprintf(buffer, URL_BYTES, "tcp://%.*s%s", host_bytes, host, port);
+    } else if (is_four && strspn(host, "0123456789.") == (size_t)host_bytes) {
+        (void)snprintf(buffer, URL_BYTES, "tcp6://[::ffff:%.*s]%s", host_bytes, host, port);
+    } else {
+        return url;
+    }
+    return buffer;
+}
+
 /* -- Listening -- */
 
 /* Return the socket that @aio opened. On failure, its `ops` field is NULL. */
@@ -204,9 +255,10 @@ static enum pyr_err listen_at(struct stream_listener *listener,
                               const char *url,
                               struct pyr_error *reterr)
 {
+    char buffer[URL_BYTES];
     int error = nng_aio_alloc(&listener->accept, listener_accepted, listener);
     if (error == 0) {
-        error = nng_stream_listener_alloc(&listener->nng, url);
+        error = nng_stream_listener_alloc(&listener->nng, url_for_nng(url, buffer));
     }
     if (error == 0) {
         /* Each option applies to only some stream types. */
@@ -266,9 +318,10 @@ static void dialer_close(struct stream_dialer *dialer)
 
 static enum pyr_err dial(struct stream_dialer *dialer, const char *url)
 {
+    char buffer[URL_BYTES];
     int error = nng_aio_alloc(&dialer->dial, dialer_dialed, dialer);
     if (error == 0) {
-        error = nng_stream_dialer_alloc(&dialer->nng, url);
+        error = nng_stream_dialer_alloc(&dialer->nng, url_for_nng(url, buffer));
     }
     if (error != 0) {
         dialer_close(dialer);

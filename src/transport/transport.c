@@ -9,9 +9,11 @@
 
 #include <errno.h>
 #include <signal.h>
+#include <string.h>
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/checksum.h"
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "io/io.h"
@@ -24,7 +26,13 @@
 
 struct transport_buffer *transport_buffer_acquire(struct transport *transport, size_t count)
 {
-    return pool_acquire(&transport->pool, count, false);
+    return pool_acquire(&transport->pool, count, POOL_SENT);
+}
+
+struct transport_buffer *transport_buffer_acquire_response(struct transport *transport,
+                                                           size_t count)
+{
+    return pool_acquire(&transport->pool, count, POOL_RESPONSES);
 }
 
 struct transport_buffer *transport_buffer_retain(struct transport_buffer *buffer)
@@ -101,57 +109,139 @@ static struct connection *slot_create(struct transport *transport)
     return connection;
 }
 
-/* Return a free connection and its new ID, or NULL if @kind is at its limit. */
-static struct connection *slot_acquire(struct transport *transport,
-                                       enum transport_kind kind,
-                                       uint64_t *ret_id)
+/* Return a nonzero hash of the IP address at the other end of @socket. */
+static uint32_t host_of(const struct stream_socket *socket)
+{
+    char address[TRANSPORT_ADDRESS_BYTES_MAX];
+
+    socket->ops->address(socket, address, sizeof address);
+    const char *colon = strrchr(address, ':');
+    size_t count = colon ? (size_t)(colon - address) : 0;
+    return checksum_crc32c(0, (struct bytes){(const uint8_t *)address, count}) | 1U;
+}
+
+/* If one address other than @host has more than half of the client connections, choose its newest
+ * one to free a slot, and return its ID. Otherwise return 0. Called under the lock. */
+static uint64_t slot_evict(struct transport *transport, uint32_t host)
+{
+    uint32_t majority = 0;
+    uint32_t count = 0;
+    struct slot *newest = NULL;
+
+    /* The Boyer-Moore majority vote finds the only address that can have more than half. */
+    for (uint32_t i = 0; i < transport->slot_count; i++) {
+        if (transport->slots[i].host != 0) {
+            majority = count == 0 ? transport->slots[i].host : majority;
+            count = transport->slots[i].host == majority ? count + 1 : count - 1;
+        }
+    }
+    count = 0;
+    for (uint32_t i = 0; i < transport->slot_count && majority != 0 && majority != host; i++) {
+        struct slot *slot = &transport->slots[i];
+        if (slot->host == majority) {
+            count++;
+            newest = newest && newest->id > slot->id ? newest : slot;
+        }
+    }
+    if (!newest || count < 2 || count <= transport->limits.connections_max / 2) {
+        return 0;
+    }
+    transport->open_counts[TRANSPORT_CLIENT]--;
+    transport->open_counts[COUNT_REFUSED]++;
+    newest->counted = COUNT_REFUSED;
+    newest->host = 0;
+    return newest->id;
+}
+
+/* What slot_acquire decided about a new connection. */
+struct admission {
+    struct connection *connection; /* NULL: close the socket without an error frame. */
+    uint64_t id;
+    uint64_t evicted; /* ID of a connection that must be closed to free a slot, or 0. */
+    bool is_refused;  /* The client is above the limit, and must be told so. */
+    bool may_linger;  /* Few clients are being refused, so this one may have time to read. */
+};
+
+/* Find a slot for a connection of @kind. @host identifies a client's address. */
+static struct admission slot_acquire(struct transport *transport,
+                                     enum transport_kind kind,
+                                     uint32_t host)
 {
     bool is_outgoing = kind == TRANSPORT_PEER_OUT || kind == TRANSPORT_SERVER;
     uint32_t count_max =
         is_outgoing ? TRANSPORT_OUTBOUND_MAX / 2 : transport->limits.connections_max;
-    struct connection *connection = NULL;
+    struct admission admission = {.connection = NULL};
 
     (void)pthread_mutex_lock(&transport->lock);
-    if (!transport->is_stopping && transport->open_counts[kind] < count_max) {
-        connection =
+    uint32_t refused_count = transport->open_counts[COUNT_REFUSED];
+    bool is_full = transport->open_counts[kind] >= count_max;
+    bool may_refuse = kind == TRANSPORT_CLIENT && refused_count < TRANSPORT_REFUSED_MAX;
+    if (!transport->is_stopping && (!is_full || may_refuse)) {
+        admission.connection =
             transport->free_count > 0
                 ? transport->slots[transport->free_slots[--transport->free_count]].connection
                 : slot_create(transport);
     }
-    if (connection) {
+    if (admission.connection) {
+        struct slot *slot = &transport->slots[admission.connection->index];
+        admission.evicted = is_full ? slot_evict(transport, host) : 0;
+        admission.is_refused = is_full && admission.evicted == 0;
+        admission.may_linger = refused_count < TRANSPORT_REFUSED_MAX / 2;
+        admission.id = ++transport->serial << CONNECTION_INDEX_BITS | admission.connection->index;
+        slot->id = admission.id;
+        slot->counted = admission.is_refused ? COUNT_REFUSED : (uint32_t)kind;
+        slot->host = admission.is_refused ? 0 : host;
         transport->open_count++;
-        transport->open_counts[kind]++;
-        transport->serial++;
-        *ret_id = transport->serial << CONNECTION_INDEX_BITS | connection->index;
+        transport->open_counts[slot->counted]++;
     }
     (void)pthread_mutex_unlock(&transport->lock);
-    return connection;
+    return admission;
 }
 
 uint64_t transport_open(struct transport *transport, const struct connection_options *options)
 {
-    uint64_t id = 0;
-    struct connection *connection = slot_acquire(transport, options->kind, &id);
+    uint32_t host = options->kind == TRANSPORT_CLIENT ? host_of(&options->socket) : 0;
+    struct admission admission = slot_acquire(transport, options->kind, host);
+    struct connection *connection = admission.connection;
+    struct connection_options chosen = *options;
+    struct pyr_error error;
 
+    if (admission.evicted != 0 || admission.is_refused) {
+        (void)err_set(&error, PYR_ERR_BUSY,
+                      "too many client connections: the limit is %u; close some, or raise "
+                      "limits.connections",
+                      transport->limits.connections_max);
+        chosen.refusal = admission.is_refused ? &error : NULL;
+        chosen.may_linger = admission.may_linger;
+    }
+    if (admission.evicted != 0) {
+        connection_reject(transport_find(transport, admission.evicted), admission.evicted, &error,
+                          admission.may_linger);
+    }
     if (connection && stream_open(&connection->stream, options->socket) != PYR_OK) {
-        transport_uncount(transport, options->kind);
+        transport_uncount(transport, connection);
         transport_free_slot(transport, connection);
         connection = NULL;
     }
-    if (!connection) {
+    if (!connection || admission.is_refused) {
         (void)atomic_fetch_add(&transport->counters.refused, 1);
+    }
+    if (!connection) {
         stream_socket_free(options->socket);
         return 0;
     }
-    connection_open(connection, id, options);
-    return id;
+    connection_open(connection, admission.id, &chosen);
+    return admission.is_refused ? 0 : admission.id;
 }
 
-void transport_uncount(struct transport *transport, enum transport_kind kind)
+void transport_uncount(struct transport *transport, const struct connection *connection)
 {
+    struct slot *slot = &transport->slots[connection->index];
+
     (void)pthread_mutex_lock(&transport->lock);
-    ASSERT(transport->open_counts[kind] > 0);
-    transport->open_counts[kind]--;
+    ASSERT(transport->open_counts[slot->counted] > 0);
+    transport->open_counts[slot->counted]--;
+    slot->host = 0;
     (void)pthread_mutex_unlock(&transport->lock);
 }
 
@@ -341,13 +431,14 @@ enum pyr_err transport_create(const struct transport_options *options,
     transport->limits = limits;
     transport->callbacks = options->callbacks;
     transport->prng = prng_of(io_random_seed(io), 0);
-    transport->slots_max = 2 * limits.connections_max + TRANSPORT_OUTBOUND_MAX;
+    transport->slots_max =
+        2 * limits.connections_max + TRANSPORT_OUTBOUND_MAX + TRANSPORT_REFUSED_MAX;
     pool_init(&transport->pool, io, limits.buffer_bytes_max);
     transport->slots =
         io_alloc(io, transport->slots_max * sizeof *transport->slots, _Alignof(struct slot));
     transport->free_slots =
         io_alloc(io, transport->slots_max * sizeof *transport->free_slots, _Alignof(uint32_t));
-    transport->heartbeat = pool_acquire(&transport->pool, FRAME_READER_PREFIX_BYTES, false);
+    transport->heartbeat = pool_acquire(&transport->pool, FRAME_READER_PREFIX_BYTES, POOL_SENT);
     if (!transport->slots || !transport->free_slots || !transport->heartbeat) {
         transport_free(transport);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a transport");
@@ -490,6 +581,24 @@ void transport_close(struct transport *transport,
     }
 }
 
+void transport_reject(struct transport *transport,
+                      struct connection_id connection,
+                      const struct pyr_error *error)
+{
+    struct connection *found = transport_find(transport, connection.value);
+    if (found && connection.value != 0) {
+        connection_reject(found, connection.value, error, true);
+    }
+}
+
+void transport_postpone(struct transport_buffer *frame)
+{
+    struct connection *connection = pool_buffer_of(frame)->origin;
+    ASSERT(connection && connection->is_reading && !connection->postponed);
+
+    connection->postponed = frame;
+}
+
 struct transport_counters transport_read_counters(struct transport *transport)
 {
     (void)pthread_mutex_lock(&transport->lock);
@@ -508,5 +617,6 @@ struct transport_counters transport_read_counters(struct transport *transport)
         .bytes_received = transport->counters.bytes_received,
         .frames_sent = transport->counters.frames_sent,
         .bytes_sent = transport->counters.bytes_sent,
+        .is_stalled = transport->is_stalled,
     };
 }

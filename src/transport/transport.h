@@ -25,6 +25,10 @@
  * connection is closed if reading or writing makes no progress for `idle_ms`, which detects
  * failures even if the network silently drops packets.
  *
+ * A client must send each request, and read each response, within a deadline. While memory is
+ * short, clients that hold memory and transfer almost nothing are disconnected much sooner. A
+ * client that is refused or disconnected first gets an error frame (encode_error).
+ *
  * Addresses are "host:port", "192.0.2.7:9193" or "[::1]:9193", and for one machine
  * "ipc:///dir/name" or "inproc://name". If a name resolves to several addresses, they are tried in
  * order.
@@ -91,6 +95,10 @@ struct transport_buffer {
  */
 struct transport_buffer *transport_buffer_acquire(struct transport *transport, size_t count);
 
+/** Allocate a buffer like transport_buffer_acquire, from the share for responses to clients. */
+struct transport_buffer *transport_buffer_acquire_response(struct transport *transport,
+                                                           size_t count);
+
 /** Take another reference to @buffer and return it. */
 struct transport_buffer *transport_buffer_retain(struct transport_buffer *buffer);
 
@@ -133,15 +141,16 @@ struct transport_callbacks {
     /* A connection was not established: a peer is unreachable (reported once per outage) or was
      * rejected. For logging. */
     void (*on_connect_failed)(void *ctx, const struct transport_from *from, const char *reason);
+
+    /* Return a new frame that tells a client why it is disconnected, or NULL. */
+    struct transport_buffer *(*encode_error)(void *ctx, const struct pyr_error *error);
 };
 
 /* -- The transport -- */
 
 /* Zero selects the default from base/limits.h. */
 struct transport_limits {
-    /* Limit for all buffers. Received frames may use three quarters, which leaves memory for
-     * responses. */
-    uint64_t buffer_bytes_max;
+    uint64_t buffer_bytes_max; /* Limit for all buffers; buffer_pool.h explains its shares. */
     uint64_t window_bytes; /* Unreleased received bytes per connection; one frame may exceed it. */
     /* Send queue limit per connection. A client that exceeds it is disconnected. */
     uint64_t pending_bytes_max;
@@ -260,6 +269,17 @@ void transport_close(struct transport *transport,
                      struct connection_id connection,
                      const char *reason);
 
+/** Send @error to the client on @connection, and close it. Closing a socket with unread input
+ * resets the connection, which can discard the error frame, so input is read and dropped until the
+ * client closes its end, or for one second. */
+void transport_reject(struct transport *transport,
+                      struct connection_id connection,
+                      const struct pyr_error *error);
+
+/** Give @frame back from within on_frame, because there is no space for it. Reading pauses, and
+ * on_frame is called with @frame again after some buffer has been released. */
+void transport_postpone(struct transport_buffer *frame);
+
 /* -- Coalescing writes -- */
 
 /** Send like transport_send, but allow the write to be deferred until transport_flush, so that
@@ -321,6 +341,7 @@ struct transport_counters {
     uint64_t bytes_received;
     uint64_t frames_sent;
     uint64_t bytes_sent;
+    bool is_stalled; /* A connection has been waiting for memory for half of the idle timeout. */
 };
 
 /** Read the counters of the peer @node. Return false if it was not added. */

@@ -17,6 +17,37 @@
 
 /* -- Responses -- */
 
+/* Acquire a buffer for @response. If memory is short, the client must not be left to time out: a
+ * fetch response is changed into an error that the client retries, and as a last resort the client
+ * is disconnected and false is returned. */
+static bool response_buffer_acquire(struct broker_shard *broker,
+                                    uint64_t connection,
+                                    struct wire_message *response,
+                                    struct send_buffer *ret_buffer)
+{
+    static const struct pyr_error error = {
+        .code = PYR_ERR_BUSY,
+        .message = "the node has no memory for the response; retry, or raise limits.network_bytes"};
+    const struct broker_env *env = &broker->env;
+    size_t bytes = wire_head_bytes(response) + response->payload.count;
+
+    if (env->buffer_acquire(env->ctx, bytes, true, ret_buffer)) {
+        return true;
+    }
+    if (response->kind == WIRE_FETCH_RESPONSE && response->payload.count > 0) {
+        response->payload = (struct bytes){0};
+        response->as.fetch_response.error = error.code;
+        response->as.fetch_response.message = string_bytes(error.message);
+        if (env->buffer_acquire(env->ctx, wire_head_bytes(response), true, ret_buffer)) {
+            return true;
+        }
+    }
+    if (env->client_reject) {
+        env->client_reject(env->ctx, connection, &error);
+    }
+    return false;
+}
+
 static void send_response(struct broker_shard *broker,
                           uint64_t connection,
                           struct wire_message *response)
@@ -24,9 +55,9 @@ static void send_response(struct broker_shard *broker,
     ASSERT(!wire_is_peer(response->kind));
 
     struct send_buffer buffer;
-    size_t head = wire_head_bytes(response);
-    if (!broker->env.buffer_acquire(broker->env.ctx, head + response->payload.count, &buffer)) {
-        return; /* No send buffer: drop the response. The client will time out and retry. */
+    size_t head = 0;
+    if (!response_buffer_acquire(broker, connection, response, &buffer)) {
+        return;
     }
     struct pyr_error error;
     enum pyr_err err = wire_encode(response, buffer.bytes, &head, &error);

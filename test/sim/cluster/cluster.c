@@ -19,8 +19,9 @@ enum { LOOP_OPS = 64 };
 
 /* -- Broker callbacks -- */
 
-static bool buffer_acquire(void *ctx, size_t bytes, struct send_buffer *ret_space)
+static bool buffer_acquire(void *ctx, size_t bytes, bool is_response, struct send_buffer *ret_space)
 {
+    (void)is_response;
     (void)ctx;
     uint8_t *data = malloc(bytes);
     *ret_space = (struct send_buffer){.bytes = {data, bytes}, .handle = data};

@@ -87,6 +87,11 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
 {
     struct endpoint *endpoint = ctx;
 
+    if (endpoint->postpone_count > 0) {
+        endpoint->postpone_count--;
+        transport_postpone(frame);
+        return;
+    }
     if (endpoint->is_echo) {
         enum pyr_err err =
             transport_send_on(endpoint->transport, from->connection, TRANSPORT_BULK, frame);
@@ -125,6 +130,20 @@ static void on_connect_failed(void *ctx, const struct transport_from *from, cons
     (void)snprintf(endpoint->reason, sizeof endpoint->reason, "%s", reason);
     record_event(endpoint, ENDPOINT_FAILURES);
     (void)pthread_mutex_unlock(&endpoint->lock);
+}
+
+/* The error frame holds only the message. */
+static struct transport_buffer *encode_error(void *ctx, const struct pyr_error *error)
+{
+    const struct endpoint *endpoint = ctx;
+    size_t count = strlen(error->message);
+    struct transport_buffer *frame = transport_buffer_acquire(endpoint->transport, 4 + count);
+
+    if (frame) {
+        put_le32(frame->data, (uint32_t)count);
+        memcpy(frame->data + 4, error->message, count);
+    }
+    return frame;
 }
 
 enum transport_backend endpoint_backend(void)
@@ -167,6 +186,7 @@ struct endpoint *endpoint_create(const struct transport_limits *limits)
                 .on_frame = on_frame,
                 .on_closed = on_closed,
                 .on_connect_failed = on_connect_failed,
+                .encode_error = encode_error,
             },
     };
     enum pyr_err err = transport_create(&options, &endpoint->transport, &error);

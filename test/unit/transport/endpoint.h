@@ -31,9 +31,10 @@ struct endpoint {
     struct transport *transport;
 
     /* Set before the first connection. */
-    bool is_echo;    /* Send each frame back to its sender. */
-    bool is_holding; /* Keep the frames until endpoint_release_held. */
-    bool refuses;    /* Reject every handshake. */
+    bool is_echo;                    /* Send each frame back to its sender. */
+    bool is_holding;                 /* Keep the frames until endpoint_release_held. */
+    bool refuses;                    /* Reject every handshake. */
+    _Atomic uint32_t postpone_count; /* Postpone this many deliveries. */
 
     pthread_mutex_t lock;
     pthread_cond_t changed;

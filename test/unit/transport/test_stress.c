@@ -134,9 +134,11 @@ TEST(stress, oversized_frame_allocates_nothing)
     plain_send_length(fd, UINT32_MAX);
     endpoint_wait(node, ENDPOINT_CLOSED, 1);
     CHECK(strstr(endpoint_reason(node), "announced a frame of 4294967299 bytes"));
-    CHECK_INT(transport_read_counters(node->transport).buffer_bytes, before); /* TRP-2 */
-    char msg;
-    CHECK(recv(fd, &msg, 1, 0) <= 0);
+    /* The error frame is the only allocation. */
+    CHECK(transport_read_counters(node->transport).buffer_bytes_peak < before + 1024); /* TRP-2 */
+    char reply[256];
+    CHECK(recv(fd, reply, sizeof reply, MSG_WAITALL) > 0);
+    CHECK(recv(fd, reply, sizeof reply, 0) <= 0);
     (void)close(fd);
     endpoint_destroy(node);
 }
