@@ -149,7 +149,9 @@ static void report_repairs(struct hosted_partition *hosted)
     ASSERT(counts->repairs >= hosted->repairs);
 
     if (counts->repairs > hosted->repairs) {
-        hosted->broker->counters->repairs += counts->repairs - hosted->repairs;
+        if (hosted->broker->counters) {
+            hosted->broker->counters->repairs += counts->repairs - hosted->repairs;
+        }
         hosted->repairs = counts->repairs;
         broker_log(hosted->broker, "log_repaired",
                    "log '%s': corrupt data on this disk was repaired from another replica; "
