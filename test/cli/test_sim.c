@@ -97,7 +97,11 @@ static char *file_read(const char *path)
 
 TEST(sim, rejects_invalid_arguments)
 {
-    check_end(PROGRAM("pyralog-sim"), 2, "--seed=N or --seeds=A-B is missing");
+    check_end(PROGRAM("pyralog-sim"), 2, "--seed=N, --seeds=A-B or --duration=TIME is missing");
+    check_end(PROGRAM("pyralog-sim", "--seed=1", "--duration=1s"), 2, "are mutually exclusive");
+    check_end(PROGRAM("pyralog-sim", "--duration=1s", "--resume=x"), 2, "requires --seeds");
+    check_end(PROGRAM("pyralog-sim", "--seed=1", "--simulator=cluster", "--nodes=3"), 2,
+              "draws all its settings from the seed");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--seeds=1-2"), 2, "are mutually exclusive");
     check_end(PROGRAM("pyralog-sim", "--sed=1"), 2,
               "pyralog-sim: unknown option '--sed', did you mean '--seed'?\n");
@@ -166,6 +170,22 @@ TEST(sim_one, prints_a_command_that_repeats_the_run)
     free(text);
 }
 
+/* A sweep over both simulators names only the seed, so the seed alone must select the simulator. */
+TEST(sim_one, replays_a_seed_of_the_cluster_simulator)
+{
+    char hash[64];
+    char again[64];
+
+    struct program *first = PROGRAM("pyralog-sim", "--seed=3");
+    struct program *second = PROGRAM("pyralog-sim", "--simulator=cluster", "--seed=3");
+
+    check_contains(first->out, "\npyralog-sim --simulator=cluster --seed=3\n");
+    CHECK_TEXT(value_after(second->out, "\nhash ", again, sizeof again),
+               value_after(first->out, "\nhash ", hash, sizeof hash));
+    check_end(first, 0, "");
+    check_end(second, 0, "");
+}
+
 /* A failing run prints its history even without --history. */
 TEST(sim_one, prints_the_history)
 {
@@ -230,11 +250,28 @@ TEST(sim_sweep, ends_with_its_verdict)
     check_end(program, 0, "");
     char *page = file_read("page.md");
     check_contains(page, "| verdict | **6 seeds, 0 counted, no violation** |\n");
-    check_contains(page, "| command | `pyralog-sim --seeds=98-103 --acknowledged-wanted=50 "
-                         "--faults-wanted=2 --fault-phase-max=2s` |\n");
+    check_contains(page, "| command | `pyralog-sim --seeds=98-103 --simulator=replica "
+                         "--acknowledged-wanted=50 --faults-wanted=2 --fault-phase-max=2s` |\n");
     check_contains(page, "| seeds done | 98-103 |\n");
     check_contains(page, "## Events per seed\n");
     free(page);
+}
+
+TEST(sim_sweep, runs_both_simulators)
+{
+    struct program *program = PROGRAM("pyralog-sim", "--seeds=2-4", "--duration=1h", "--quiet");
+
+    check_contains(program->out, "\nreplica simulator: 2 seeds; cluster simulator: 1 seeds\n");
+    check_end(program, 0, "");
+}
+
+TEST(sim_sweep, stops_after_its_duration)
+{
+    struct program *program = PROGRAM("pyralog-sim", "--duration=100ms", "--quiet", LIGHT);
+
+    check_contains(program->out, "000000 and up ");
+    check_contains(program->out, " counted, no violation\n");
+    check_end(program, 0, "");
 }
 
 TEST(sim_sweep, names_the_seeds_that_violate)

@@ -3,6 +3,7 @@
 sim_lib = static_library('sim',
   'io/file_content.c',
   'io/crash.c',
+  'io/damage.c',
   'io/disk.c',
   'io/file_ops.c',
   'io/io.c',

@@ -19,6 +19,9 @@
 
 enum { READ_BYTES = 1024 * 1024, LOG_BYTES_MAX = 64 * 1024 * 1024 };
 
+/* Time allowed for repairs. A failed repair is retried after ten seconds. */
+#define REPAIR_NS (30 * NS_PER_S)
+
 /* -- Convergence -- */
 
 /* Return a description of the pending work of @broker, or NULL. */
@@ -279,6 +282,7 @@ bool checker_read_log(struct fuzz *fuzz,
     bool is_metadata = log_id_equal(log, &manager->log->partition->id);
     size_t capacity = READ_BYTES;
     int64_t committed = offset + 1;
+    uint64_t end_ns = cluster_sim_now_ns(fuzz->cluster) + REPAIR_NS;
     while (offset < committed) {
         struct wire_message request = {
             .kind = WIRE_FETCH,
@@ -292,6 +296,11 @@ bool checker_read_log(struct fuzz *fuzz,
             offset < manager->log->partition->offset_start) {
             free(batches.data);
             return false;
+        }
+        if (is_answered && fetch->error == PYR_ERR_CORRUPT && fuzz->disks.is_damaged[number] &&
+            cluster_sim_now_ns(fuzz->cluster) < end_ns) {
+            cluster_sim_run(fuzz->cluster, NS_PER_S / 10);
+            continue;
         }
         if (!is_answered || fetch->error != PYR_OK || response.payload.count == 0) {
             fuzz_violate(fuzz, "node %d: fetch from offset %lld failed: %s", number + 1,
@@ -318,6 +327,32 @@ bool checker_read_log(struct fuzz *fuzz,
     }
     *ret_batches = batches;
     return true;
+}
+
+/* Return log @place of @broker, or NULL. */
+static const struct hosted_partition *hosted_nth(const struct broker_shard *broker, uint32_t place)
+{
+    const struct hosted_partition *hosted = broker->all;
+    for (; hosted && place > 0; place--) {
+        hosted = hosted->all_next;
+    }
+    return hosted;
+}
+
+void checker_verify_readable(struct fuzz *fuzz, int32_t number)
+{
+    for (uint32_t index = 0; index < cluster_sim_shard_count(fuzz->cluster, number); index++) {
+        const struct broker_shard *broker = cluster_sim_broker(fuzz->cluster, number, index);
+        /* The list may change during a read, so no pointer into it is kept. */
+        for (uint32_t place = 0; !fuzz->result->is_violated && hosted_nth(broker, place); place++) {
+            const struct hosted_partition *hosted = hosted_nth(broker, place);
+            const struct log_id log = hosted->id;
+            struct bytes_mut batches = {0};
+            (void)checker_read_log(fuzz, number, &log, hosted->key, hosted->partition->offset_start,
+                                   &batches);
+            free(batches.data);
+        }
+    }
 }
 
 /* -- Records -- */

@@ -57,7 +57,7 @@ static void client_send(void *ctx, uint64_t connection, const struct send_buffer
 static void frame_release(void *ctx, void *handle)
 {
     (void)ctx;
-    links_free(handle);
+    links_frame_free(handle);
 }
 
 static bool shard_msg_post(void *ctx, uint32_t index, struct shard_msg *note)
@@ -106,6 +106,7 @@ struct cluster_sim *cluster_sim_create(const struct cluster_sim_options *options
     cluster->options.grace_ns = options->grace_ns > 0 ? options->grace_ns : 3600 * NS_PER_S;
     cluster->prng = prng_of(options->seed, 0);
     cluster->now_ns = NS_PER_S;
+    cluster->seed_count = (uint32_t)options->nodes;
     links_init(cluster);
     for (int32_t number = 0; number < options->nodes; number++) {
         struct cluster_sim_node *node = &cluster->nodes[number];
@@ -130,9 +131,10 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
     struct cluster_sim *cluster = node->cluster;
     struct io_loop *loop = node->brokers[0].loop;
     const struct dir_options options = {.path = DIR, .shards = node->broker_count};
+    node->dir = (struct dir){0};
     enum pyr_err err = dir_open(loop, &options, &node->dir, reterr);
     if (err == PYR_OK) {
-        err = identity_start(&node->dir, (uint32_t)cluster->options.nodes, &node->identity, reterr);
+        err = identity_start(&node->dir, cluster->seed_count, &node->identity, reterr);
     }
     node->node =
         (struct broker_node){.dir = &node->dir,
@@ -147,11 +149,11 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .client_address = node->address,
                              .rack = "",
                              .seeds = cluster->seats,
-                             .seed_count = (uint32_t)cluster->options.nodes,
+                             .seed_count = cluster->seed_count,
                              .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
                              .requests_max = cluster->options.requests_max};
     memcpy(node->node.self.storage.value, node->dir.storage_id, STORAGE_ID_BYTES);
-    return err;
+    return err == PYR_OK ? identity_check(&node->identity, &node->node.self, reterr) : err;
 }
 
 static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_error *reterr)
@@ -160,6 +162,7 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
     struct shard_report report = {0};
     uint64_t cache_bytes = node->cluster->options.cache_bytes;
     cache_bytes = cache_bytes > 0 ? cache_bytes : 4 * MIB;
+    uint64_t scrub_ns = node->cluster->options.scrub_interval_ns;
     const struct broker_options options = {.node = &node->node,
                                            .env = {.ctx = broker,
                                                    .buffer_acquire = buffer_acquire,
@@ -175,49 +178,11 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
                                                      .buffer_time_ns = NS_PER_S,
                                                      .wal_file_bytes = cache_bytes / 16,
                                                      .wal_files_max = 16,
+                                                     .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
+                                                     .scrub_interval_ns = scrub_ns,
                                                      .delete_grace_ns = node->node.delete_grace_ns},
                                            .seed = prng_next(&node->cluster->prng)};
     return broker_open(broker->loop, &options, &broker->broker, &report, reterr);
-}
-
-void cluster_sim_start(struct cluster_sim *cluster, int32_t number)
-{
-    struct cluster_sim_node *node = &cluster->nodes[number];
-    struct pyr_error error = {0};
-    ASSERT(!node->is_up);
-    node->sim = sim_create(&(struct sim_options){.disk = node->disk,
-                                                 .seed = prng_next(&cluster->prng),
-                                                 .now_ns = cluster->now_ns});
-    sim_step_wall(node->sim, node->wall_ms);
-    for (uint32_t index = 0; index < node->broker_count; index++) {
-        struct cluster_sim_broker *broker = &node->brokers[index];
-        *broker = (struct cluster_sim_broker){.node = node, .index = index};
-        int errnum = io_loop_create(sim_io(node->sim),
-                                    &(struct io_loop_options){.ops_max = LOOP_OPS}, &broker->loop);
-        ASSERT(errnum == 0);
-    }
-    enum pyr_err err = node_begin(node, &error);
-    for (uint32_t index = 0; index < node->broker_count && err == PYR_OK; index++) {
-        err = broker_begin(&node->brokers[index], &error);
-    }
-    if (err == PYR_OK) {
-        err = dir_set_ready(&node->dir, &error);
-    }
-    if (err != PYR_OK) {
-        (void)fprintf(stderr, "# node %d failed to start: %s\n", number + 1, error.message);
-    }
-    ASSERT(err == PYR_OK);
-    node->is_up = true;
-    node->is_stopping = false;
-    node->is_crashed = false;
-    node->is_paused = false;
-    node->is_stale = true;
-    for (int32_t other = 0; other < cluster->options.nodes; other++) {
-        if (!cluster->is_cut[number][other]) {
-            links_handshake(cluster, other, number);
-            links_handshake(cluster, number, other);
-        }
-    }
 }
 
 static void node_close(struct cluster_sim_node *node)
@@ -233,7 +198,9 @@ static void node_close(struct cluster_sim_node *node)
     for (uint32_t index = node->broker_count; index > 0; index--) {
         broker_close(node->brokers[index - 1].broker);
     }
-    dir_close(&node->dir);
+    if (node->dir.lock) {
+        dir_close(&node->dir);
+    }
     for (uint32_t index = 0; index < node->broker_count; index++) {
         io_loop_destroy(node->brokers[index].loop);
     }
@@ -242,6 +209,64 @@ static void node_close(struct cluster_sim_node *node)
     for (int32_t other = CLUSTER_SIM_CLIENT; other < node->cluster->options.nodes; other++) {
         links_drop(node->cluster, other, node->number); /* Frames that it sent may still arrive. */
     }
+}
+
+enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
+                                   int32_t number,
+                                   struct pyr_error *reterr)
+{
+    struct cluster_sim_node *node = &cluster->nodes[number];
+    ASSERT(!node->is_up);
+    node->sim = sim_create(&(struct sim_options){.disk = node->disk,
+                                                 .seed = prng_next(&cluster->prng),
+                                                 .now_ns = cluster->now_ns});
+    sim_step_wall(node->sim, node->wall_ms);
+    for (uint32_t index = 0; index < node->broker_count; index++) {
+        struct cluster_sim_broker *broker = &node->brokers[index];
+        *broker = (struct cluster_sim_broker){.node = node, .index = index};
+        int errnum = io_loop_create(sim_io(node->sim),
+                                    &(struct io_loop_options){.ops_max = LOOP_OPS}, &broker->loop);
+        ASSERT(errnum == 0);
+    }
+    enum pyr_err err = node_begin(node, reterr);
+    for (uint32_t index = 0; index < node->broker_count && err == PYR_OK; index++) {
+        err = broker_begin(&node->brokers[index], reterr);
+    }
+    if (err == PYR_OK) {
+        err = dir_set_ready(&node->dir, reterr);
+    }
+    if (err != PYR_OK) {
+        node_close(node);
+        return err;
+    }
+    node->is_up = true;
+    node->is_stopping = false;
+    node->is_crashed = false;
+    node->is_paused = false;
+    node->is_stale = true;
+    for (int32_t other = 0; other < cluster->options.nodes; other++) {
+        if (!cluster->is_cut[number][other]) {
+            links_handshake(cluster, other, number);
+            links_handshake(cluster, number, other);
+        }
+    }
+    return PYR_OK;
+}
+
+void cluster_sim_start(struct cluster_sim *cluster, int32_t number)
+{
+    struct pyr_error error = {0};
+    enum pyr_err err = cluster_sim_try_start(cluster, number, &error);
+    if (err != PYR_OK) {
+        (void)fprintf(stderr, "# node %d failed to start: %s\n", number + 1, error.message);
+    }
+    ASSERT(err == PYR_OK);
+}
+
+void cluster_sim_configure(struct cluster_sim *cluster, int32_t count)
+{
+    ASSERT(count > 0 && count <= cluster->options.nodes);
+    cluster->seed_count = (uint32_t)count;
 }
 
 /* Close @node without writing to its disk. */
@@ -273,6 +298,45 @@ void cluster_sim_disk_replace(struct cluster_sim *cluster, int32_t number)
     ASSERT(!node->is_up);
     sim_disk_destroy(node->disk);
     node->disk = sim_disk_create();
+}
+
+struct sim_disk *cluster_sim_disk(struct cluster_sim *cluster, int32_t number)
+{
+    return cluster->nodes[number].disk;
+}
+
+void cluster_sim_disk_restore(struct cluster_sim *cluster,
+                              int32_t number,
+                              const struct sim_disk *backup)
+{
+    struct cluster_sim_node *node = &cluster->nodes[number];
+    ASSERT(!node->is_up);
+    sim_disk_destroy(node->disk);
+    node->disk = sim_disk_copy(backup);
+}
+
+void cluster_sim_disk_swap(struct cluster_sim *cluster, int32_t left, int32_t right)
+{
+    struct cluster_sim_node *one = &cluster->nodes[left];
+    struct cluster_sim_node *other = &cluster->nodes[right];
+    struct sim_disk *disk = one->disk;
+    uint32_t broker_count = one->broker_count; /* A data directory has a fixed number of shards. */
+    ASSERT(!one->is_up && !other->is_up);
+    one->disk = other->disk;
+    one->broker_count = other->broker_count;
+    other->disk = disk;
+    other->broker_count = broker_count;
+}
+
+void cluster_sim_disk_fault(struct cluster_sim *cluster,
+                            int32_t number,
+                            const struct sim_fault *fault)
+{
+    ASSERT(cluster->nodes[number].is_up);
+    sim_faults_clear(cluster->nodes[number].sim);
+    if (fault) {
+        sim_fault_add(cluster->nodes[number].sim, fault);
+    }
 }
 
 void cluster_sim_stop(struct cluster_sim *cluster, int32_t number)
@@ -373,6 +437,11 @@ uint64_t cluster_sim_hash(const struct cluster_sim *cluster)
     return cluster->hash;
 }
 
+uint64_t cluster_sim_event_count(const struct cluster_sim *cluster)
+{
+    return cluster->event_count;
+}
+
 /* -- Time -- */
 
 /* Find the shard of @node with the earliest event. */
@@ -440,8 +509,14 @@ static void node_step(struct cluster_sim_node *node)
         broker_on_shard_msg(broker->broker, note);
     }
     broker_step(broker->broker);
-    enum pyr_err err = broker_health(broker->broker, &error);
-    ASSERT(err == PYR_OK);
+    if (broker_health(broker->broker, &error) != PYR_OK) {
+        /* Only the process ends, so the page cache keeps its contents. */
+        const struct cluster_sim_options *options = &node->cluster->options;
+        ASSERT(options->on_exit);
+        node_abort(node);
+        options->on_exit(options->ctx, node->number, &error);
+        return;
+    }
     node->is_stale = true;
     node_end(node);
 }
@@ -457,6 +532,7 @@ bool cluster_sim_step(struct cluster_sim *cluster, uint64_t end_ns)
         return false;
     }
     cluster->now_ns = next_ns > cluster->now_ns ? next_ns : cluster->now_ns;
+    cluster->event_count++;
     if (frame_ns <= node_ns) {
         links_deliver(cluster);
     } else {

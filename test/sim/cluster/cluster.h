@@ -42,13 +42,16 @@ struct cluster_sim_options {
     uint64_t cache_bytes;                   /* Per shard; 0: 4 MiB. */
     uint64_t metadata_segment_bytes;        /* This and the next: see struct broker_node. */
     uint32_t requests_max;
-    bool is_verbose; /* Print the nodes' log messages. */
+    uint64_t scrub_interval_ns; /* Time between two scrub passes; 0: no scrub. */
+    bool is_verbose;            /* Print the nodes' log messages. */
 
     /** Receives the response to a cluster_sim_post() request, valid only during the call. Must not
      * run the simulation. */
     void (*on_response)(void *ctx, const struct wire_message *response);
     /** Receives the nodes' log messages. May be NULL. */
     void (*on_log)(void *ctx, int32_t number, const char *event, const char *text);
+    /** Reports that node @number has exited because of a disk error. If NULL, that aborts. */
+    void (*on_exit)(void *ctx, int32_t number, const struct pyr_error *error);
     void *ctx;
 };
 
@@ -60,11 +63,35 @@ void cluster_sim_destroy(struct cluster_sim *cluster);
 /** Start node @number (0-based). */
 void cluster_sim_start(struct cluster_sim *cluster, int32_t number);
 
+/** Start node @number. If the node refuses its disk, it stays down and the reason is returned. */
+MUST_CHECK enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
+                                              int32_t number,
+                                              struct pyr_error *reterr);
+
+/** List only the first @count nodes in the configuration of nodes that start from now on. */
+void cluster_sim_configure(struct cluster_sim *cluster, int32_t count);
+
 /** Crash node @number. Its disk keeps only what would survive a power failure. */
 void cluster_sim_crash(struct cluster_sim *cluster, int32_t number);
 
 /** Give node @number, which is down, an empty disk. */
 void cluster_sim_disk_replace(struct cluster_sim *cluster, int32_t number);
+
+/** Return the disk of node @number. It is valid until the node crashes or gets another disk. */
+struct sim_disk *cluster_sim_disk(struct cluster_sim *cluster, int32_t number);
+
+/** Give node @number, which is down, a copy of @backup, an earlier image of its disk. */
+void cluster_sim_disk_restore(struct cluster_sim *cluster,
+                              int32_t number,
+                              const struct sim_disk *backup);
+
+/** Swap the disks of nodes @left and @right, which are down. */
+void cluster_sim_disk_swap(struct cluster_sim *cluster, int32_t left, int32_t right);
+
+/** Make @fault, or nothing if NULL, the fault rule of the running node @number until it stops. */
+void cluster_sim_disk_fault(struct cluster_sim *cluster,
+                            int32_t number,
+                            const struct sim_fault *fault);
 
 /** Shut node @number down cleanly. It stays up until it has transferred its leaderships. */
 void cluster_sim_stop(struct cluster_sim *cluster, int32_t number);
@@ -103,6 +130,9 @@ uint64_t cluster_sim_now_ns(const struct cluster_sim *cluster);
 
 /** Return a hash of all delivered frames and their arrival times. */
 uint64_t cluster_sim_hash(const struct cluster_sim *cluster);
+
+/** Return the number of events that have run. */
+uint64_t cluster_sim_event_count(const struct cluster_sim *cluster);
 
 /** Run the simulation for @ns of virtual time. */
 void cluster_sim_run(struct cluster_sim *cluster, uint64_t ns);

@@ -13,6 +13,7 @@ enum {
     SLOW_START_TIMEOUTS = 6,
     FULL_DISK_BLOCKS = 200,
     MOVERS_NODES_MIN = 4,
+    DAMAGES_MAX = 3, /* Per run. */
 };
 
 #define JUMP_MS_MAX INT64_C(315360000000)
@@ -23,6 +24,12 @@ enum {
  * latter move one at a time, and only to nodes that have been up for a while. */
 #define RESPONSES_NS         (90 * NS_PER_S)
 #define PREFERRED_LEADERS_NS (240 * NS_PER_S)
+
+/* Damage that is still beyond the budget after this long without other faults is skipped. */
+#define DAMAGE_WAIT_NS (6 * NS_PER_S)
+
+/* How long a node may run on a damaged disk before the faults end. */
+#define DAMAGE_NS (6 * NS_PER_S)
 
 /* -- Options -- */
 
@@ -71,6 +78,19 @@ static void versions_draw(struct fuzz_options *options)
     }
 }
 
+/* Enable I/O errors in some runs, and damage in most runs that have enough nodes to survive it. */
+static void disks_draw(struct fuzz_options *options)
+{
+    struct prng prng = prng_of(options->seed, 13);
+    options->weights[FUZZ_FAULT_io_error] =
+        is_chosen(&prng, 4) ? 1 + (uint32_t)prng_below(&prng, 20) : 0;
+    options->scrub_interval_ns = is_chosen(&prng, 4) ? (1 + prng_below(&prng, 8)) * NS_PER_S : 0;
+    bool has_damage = options->nodes >= 3 && is_chosen(&prng, 7);
+    for (int fault = FUZZ_FAULT_bit_flip; has_damage && fault < FUZZ_FAULT_END; fault++) {
+        options->weights[fault] = is_chosen(&prng, 5) ? 1 + (uint32_t)prng_below(&prng, 8) : 0;
+    }
+}
+
 void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
 {
     static const int32_t sizes[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5};
@@ -111,6 +131,7 @@ void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
     moves_draw(&options);
     metadata_draw(&options);
     versions_draw(&options);
+    disks_draw(&options);
     *ret_options = options;
 }
 
@@ -132,6 +153,18 @@ const char *fuzz_count_name(enum fuzz_count count)
 #undef X
             [FUZZ_COUNT_END] = "none"};
     return names[count];
+}
+
+bool fuzz_result_is_counted(const struct fuzz_result *result)
+{
+    const uint64_t *counts = result->counts;
+    uint64_t faults = 0;
+    for (int fault = 0; fault < FUZZ_FAULT_END; fault++) {
+        faults += result->faults[fault];
+    }
+    uint64_t changes = counts[FUZZ_COUNT_created] + counts[FUZZ_COUNT_altered] +
+                       counts[FUZZ_COUNT_deleted] + counts[FUZZ_COUNT_restored];
+    return faults >= 3 && counts[FUZZ_COUNT_written] + changes >= 20;
 }
 
 /* -- Tracing and callbacks -- */
@@ -167,6 +200,19 @@ void fuzz_violate(struct fuzz *fuzz, const char *format, ...)
 static void on_log(void *ctx, int32_t number, const char *event, const char *text)
 {
     fuzz_trace(ctx, "node %d: %s: %s", number + 1, event, text);
+    disks_on_log(ctx, number, event);
+}
+
+static void on_node_exit(void *ctx, int32_t number, const struct pyr_error *error)
+{
+    struct fuzz *fuzz = ctx;
+    fuzz_trace(fuzz, "node %d exits: %s", number + 1, error->message);
+    fuzz_count(fuzz, FUZZ_COUNT_exits);
+    if (fuzz->result->faults[FUZZ_FAULT_io_error] == 0 && !fuzz->disks.is_damaged[number]) {
+        fuzz_violate(fuzz, "node %d exits although its disk works: %s", number + 1, error->message);
+    }
+    relaxed_ack_on_crash(fuzz, number);
+    fuzz->down_ns[number] = cluster_sim_now_ns(fuzz->cluster) + prng_below(&fuzz->prng, NS_PER_S);
 }
 
 static void on_response(void *ctx, const struct wire_message *response)
@@ -235,7 +281,7 @@ static void cut(struct fuzz *fuzz, int32_t number, bool is_one, uint64_t end_ns)
     }
 }
 
-static void crash(struct fuzz *fuzz, int32_t number, uint64_t end_ns)
+void fuzz_crash(struct fuzz *fuzz, int32_t number, uint64_t end_ns)
 {
     if (cluster_sim_is_up(fuzz->cluster, number)) {
         cluster_sim_crash(fuzz->cluster, number);
@@ -248,17 +294,17 @@ static void crash(struct fuzz *fuzz, int32_t number, uint64_t end_ns)
 static void fault_begin(struct fuzz *fuzz, enum fuzz_fault fault, int32_t number, uint64_t end_ns)
 {
     uint64_t timeout_ns = fuzz->options->timeout_ns;
-    switch (fault) {
+    switch ((int)fault) {
     case FUZZ_FAULT_crash:
     case FUZZ_FAULT_crash_controller:
-        crash(fuzz, number, end_ns);
+        fuzz_crash(fuzz, number, end_ns);
         break;
     case FUZZ_FAULT_quick_restart:
-        crash(fuzz, number, cluster_sim_now_ns(fuzz->cluster));
+        fuzz_crash(fuzz, number, cluster_sim_now_ns(fuzz->cluster));
         break;
     case FUZZ_FAULT_crash_all:
         for (int32_t other = 0; other < fuzz->options->nodes; other++) {
-            crash(fuzz, other, end_ns - prng_below(&fuzz->prng, fuzz->options->life_ns) / 2);
+            fuzz_crash(fuzz, other, end_ns - prng_below(&fuzz->prng, fuzz->options->life_ns) / 2);
         }
         break;
     case FUZZ_FAULT_stop:
@@ -282,12 +328,11 @@ static void fault_begin(struct fuzz *fuzz, enum fuzz_fault fault, int32_t number
         fuzz->disk_ns[number] = end_ns;
         break;
     case FUZZ_FAULT_slow_start:
-        crash(fuzz, number, end_ns);
+        fuzz_crash(fuzz, number, end_ns);
         fuzz->start_ns[number] = prng_below(&fuzz->prng, timeout_ns * SLOW_START_TIMEOUTS);
         break;
     case FUZZ_FAULT_lost_disk:
-        crash(fuzz, number, end_ns);
-        cluster_sim_disk_replace(fuzz->cluster, number);
+        disks_lose(fuzz, number, end_ns);
         break;
     case FUZZ_FAULT_full_disk:
         cluster_sim_fill_disk(fuzz->cluster, number, prng_below(&fuzz->prng, FULL_DISK_BLOCKS));
@@ -297,9 +342,20 @@ static void fault_begin(struct fuzz *fuzz, enum fuzz_fault fault, int32_t number
         cluster_sim_step_clock(fuzz->cluster, number,
                                prng_between(&fuzz->prng, -JUMP_MS_MAX, JUMP_MS_MAX));
         break;
-    case FUZZ_FAULT_END:
+    case FUZZ_FAULT_io_error:
+        disks_inject_errors(fuzz, number);
+        fuzz->error_ns[number] = end_ns;
         break;
+    default:
+        ASSERT(false); /* Damage goes through run_damage(). */
     }
+}
+
+/* Return whether @fault may hit a node whose damaged disk is not repaired yet. */
+static bool suits_victim(enum fuzz_fault fault)
+{
+    return fault != FUZZ_FAULT_crash_all && fault != FUZZ_FAULT_cut_link &&
+           fault != FUZZ_FAULT_lost_disk && fault < FUZZ_FAULT_bit_flip;
 }
 
 /* Inject the next fault if it is due. */
@@ -315,6 +371,15 @@ static void faults_step(struct fuzz *fuzz)
     uint64_t end_ns = now_ns + prng_below(&fuzz->prng, fuzz->options->life_ns);
     if (fault == FUZZ_FAULT_crash_controller || fault == FUZZ_FAULT_isolate_controller) {
         number = fuzz_controller(fuzz);
+    }
+    if (fuzz->disks.victim != NO_NODE) {
+        number = suits_victim(fault) ? fuzz->disks.victim : NO_NODE;
+    } else if (fault >= FUZZ_FAULT_bit_flip) {
+        bool is_due = fuzz->disks.damage_count < DAMAGES_MAX && !fuzz->has_lost_quorum;
+        fuzz->disks.damage = is_due ? fault : FUZZ_FAULT_END;
+        return;
+    } else if (fuzz->options->weights[FUZZ_FAULT_roll_back] > 0 && number != NO_NODE) {
+        disks_back_up(fuzz, number);
     }
     if (number == NO_NODE || !cluster_sim_is_up(fuzz->cluster, number) ||
         (fault == FUZZ_FAULT_lost_disk && !disks_may_be_lost(fuzz))) {
@@ -338,20 +403,38 @@ static void node_upgrade(struct fuzz *fuzz, int32_t number)
     }
 }
 
+static void node_start(struct fuzz *fuzz, int32_t number)
+{
+    uint64_t now_ns = cluster_sim_now_ns(fuzz->cluster);
+    struct pyr_error error = {0};
+    node_upgrade(fuzz, number);
+    fuzz_trace(fuzz, "node %d starts", number + 1);
+    cluster_sim_fill_disk(fuzz->cluster, number, UINT64_MAX); /* Startup may need free space. */
+    if (cluster_sim_try_start(fuzz->cluster, number, &error) != PYR_OK) {
+        fuzz->retry_ns[number] = now_ns + NS_PER_S;
+        disks_on_failed_start(fuzz, number, &error);
+        return;
+    }
+    fuzz->disk_ns[number] = 0;
+    if (fuzz->start_ns[number] > 0 && !fuzz->is_calm) {
+        cluster_sim_slow_disk(fuzz->cluster, number, fuzz->start_ns[number]);
+        fuzz->disk_ns[number] = now_ns + prng_below(&fuzz->prng, fuzz->options->life_ns);
+    }
+    fuzz->start_ns[number] = 0;
+}
+
 /* End the faults on node @number that expire by @now_ns. */
 static void node_end_faults(struct fuzz *fuzz, int32_t number, uint64_t now_ns)
 {
-    if (!cluster_sim_is_up(fuzz->cluster, number) && fuzz->down_ns[number] <= now_ns) {
-        node_upgrade(fuzz, number);
-        fuzz_trace(fuzz, "node %d starts", number + 1);
-        cluster_sim_fill_disk(fuzz->cluster, number, UINT64_MAX); /* Startup may need free space. */
-        cluster_sim_start(fuzz->cluster, number);
-        fuzz->disk_ns[number] = 0;
-        if (fuzz->start_ns[number] > 0 && !fuzz->is_draining) {
-            cluster_sim_slow_disk(fuzz->cluster, number, fuzz->start_ns[number]);
-            fuzz->disk_ns[number] = now_ns + prng_below(&fuzz->prng, fuzz->options->life_ns);
+    if (!cluster_sim_is_up(fuzz->cluster, number) && fuzz->down_ns[number] <= now_ns &&
+        fuzz->retry_ns[number] <= cluster_sim_now_ns(fuzz->cluster)) {
+        node_start(fuzz, number);
+    }
+    if (fuzz->error_ns[number] > 0 && fuzz->error_ns[number] <= now_ns) {
+        fuzz->error_ns[number] = 0;
+        if (cluster_sim_is_up(fuzz->cluster, number)) {
+            cluster_sim_disk_fault(fuzz->cluster, number, NULL);
         }
-        fuzz->start_ns[number] = 0;
     }
     if (fuzz->slow_ns[number] > 0 && fuzz->slow_ns[number] <= now_ns) {
         cluster_sim_slow(fuzz->cluster, number, 0);
@@ -376,15 +459,16 @@ static void node_end_faults(struct fuzz *fuzz, int32_t number, uint64_t now_ns)
 
 /* -- The run -- */
 
-/* Run one tick. No new faults start once is_draining is set. */
+/* Run one tick. No new faults start while is_calm is set. */
 static void fuzz_tick(struct fuzz *fuzz)
 {
     uint64_t now_ns = cluster_sim_now_ns(fuzz->cluster);
-    if (!fuzz->is_draining) {
+    if (!fuzz->is_calm) {
         faults_step(fuzz);
     }
+    disks_step(fuzz);
     for (int32_t number = 0; number < fuzz->options->nodes; number++) {
-        node_end_faults(fuzz, number, fuzz->is_draining ? UINT64_MAX : now_ns);
+        node_end_faults(fuzz, number, fuzz->is_calm ? UINT64_MAX : now_ns);
     }
     admins_step(fuzz);
     writers_step(fuzz);
@@ -409,6 +493,7 @@ static void await_convergence(struct fuzz *fuzz, bool is_late, uint64_t ns)
         fuzz_tick(fuzz);
         bool is_done = admins_are_done(fuzz) && writers_are_done(fuzz) && mover_is_done(fuzz);
         reason = is_done ? checker_why_not_converged(fuzz, is_late) : "a request has no response";
+        reason = fuzz->disks.replace_ns > 0 ? "a disk has not been replaced yet" : reason;
         if (reason && cluster_sim_now_ns(fuzz->cluster) > end_ns) {
             fuzz_violate(fuzz, "%.0f s after the faults ended: %s", (double)ns / 1e9, reason);
         }
@@ -426,12 +511,16 @@ static void fuzz_begin(struct fuzz *fuzz)
                                           .mailbox_max = options->mailbox_max,
                                           .metadata_segment_bytes = options->metadata_segment_bytes,
                                           .requests_max = options->requests_max,
+                                          .scrub_interval_ns = options->scrub_interval_ns,
                                           .on_response = on_response,
                                           .on_log = on_log,
+                                          .on_exit = on_node_exit,
                                           .ctx = fuzz};
     memcpy(cluster.shards, options->shards, sizeof cluster.shards);
     fuzz->cluster = cluster_sim_create(&cluster);
     fuzz->controller = NO_NODE;
+    fuzz->disks =
+        (struct fuzz_disks){.damage = FUZZ_FAULT_END, .victim = NO_NODE, .partner = NO_NODE};
     for (int32_t number = 0; number < options->nodes; number++) {
         fuzz->down_ns[number] = NS_PER_S + prng_below(&fuzz->prng, NS_PER_S);
         fuzz->is_old[number] = options->versions[number] > 0;
@@ -444,28 +533,86 @@ static void fuzz_begin(struct fuzz *fuzz)
     mover_init(fuzz);
 }
 
-/* Inject faults until @end_ns, then wait for convergence. */
-static void run_fault_phase(struct fuzz *fuzz, uint64_t end_ns)
+/* Inject faults until @end_ns, or until damage is due. */
+static void run_faults(struct fuzz *fuzz, uint64_t end_ns)
 {
-    const struct fuzz_options *options = fuzz->options;
+    enum fuzz_fault damage = fuzz->disks.damage;
     fuzz->is_draining = false;
-    while (cluster_sim_now_ns(fuzz->cluster) < end_ns && !fuzz->result->is_violated) {
+    fuzz->is_calm = false;
+    while (cluster_sim_now_ns(fuzz->cluster) < end_ns && fuzz->disks.damage == damage &&
+           !fuzz->result->is_violated) {
         fuzz_tick(fuzz);
     }
-    fuzz->is_draining = true;
+}
+
+/* End all faults and wait for convergence, including the preferred leaders if @is_long. */
+static void run_recovery(struct fuzz *fuzz, bool is_long)
+{
     uint64_t calm_ns = cluster_sim_now_ns(fuzz->cluster);
+    fuzz->is_draining = true;
+    fuzz->is_calm = true;
     fuzz_trace(fuzz, "all faults end");
-    for (int32_t number = 0; number < options->nodes; number++) {
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
         if (fuzz->is_old[number]) {
             /* Restart it to upgrade; reassignment and log reset need that. */
-            crash(fuzz, number, calm_ns);
+            fuzz_crash(fuzz, number, calm_ns);
         }
     }
     await_convergence(fuzz, false, RESPONSES_NS);
-    if (options->is_long) {
+    if (is_long) {
         await_convergence(fuzz, true, PREFERRED_LEADERS_NS);
     }
-    fuzz->result->heal_ns = cluster_sim_now_ns(fuzz->cluster) - calm_ns;
+    uint64_t heal_ns = cluster_sim_now_ns(fuzz->cluster) - calm_ns;
+    fuzz->result->heal_ns = heal_ns > fuzz->result->heal_ns ? heal_ns : fuzz->result->heal_ns;
+    fuzz->disks.has_lost_one = false; /* The topics that are still deleted are never restored. */
+}
+
+/* Inject the damage that is due, if the budget allows it, and check that the cluster recovers. */
+static void run_damage(struct fuzz *fuzz)
+{
+    struct fuzz_disks *disks = &fuzz->disks;
+    int32_t victim = (int32_t)prng_below(&fuzz->prng, (uint64_t)fuzz->options->nodes);
+    uint64_t first_ns = cluster_sim_now_ns(fuzz->cluster) + prng_below(&fuzz->prng, NS_PER_S);
+    bool may_begin = false;
+    disks->damage_count++;
+    if (!disks->backups[victim] || is_chosen(&fuzz->prng, 3)) {
+        disks_back_up(fuzz, victim);
+    }
+    fuzz->is_calm = true;
+    while (!may_begin && cluster_sim_now_ns(fuzz->cluster) < first_ns + DAMAGE_WAIT_NS &&
+           !fuzz->result->is_violated) {
+        fuzz_tick(fuzz);
+        may_begin = cluster_sim_now_ns(fuzz->cluster) >= first_ns && disks_may_be_lost(fuzz);
+    }
+    if (may_begin) {
+        fuzz->result->faults[disks->damage]++;
+        fuzz_trace(fuzz, "%s: node %d", fuzz_fault_name(disks->damage), victim + 1);
+        disks_damage(fuzz, victim);
+        run_faults(fuzz, cluster_sim_now_ns(fuzz->cluster) + prng_below(&fuzz->prng, DAMAGE_NS));
+        disks_damage_end(fuzz);
+        run_recovery(fuzz, false);
+    }
+    for (int32_t number = 0; may_begin && number < fuzz->options->nodes; number++) {
+        if (disks->is_damaged[number] && !fuzz->result->is_violated) {
+            checker_verify_readable(fuzz, number);
+        }
+    }
+    disks->damage = FUZZ_FAULT_END;
+    disks->victim = NO_NODE;
+    disks->replace_ns = 0;
+}
+
+/* Inject faults until @end_ns, not counting the time spent on damage. Then wait for convergence. */
+static void run_fault_phase(struct fuzz *fuzz, uint64_t end_ns)
+{
+    run_faults(fuzz, end_ns);
+    while (fuzz->disks.damage != FUZZ_FAULT_END && !fuzz->result->is_violated) {
+        uint64_t begin_ns = cluster_sim_now_ns(fuzz->cluster);
+        run_damage(fuzz);
+        end_ns += cluster_sim_now_ns(fuzz->cluster) - begin_ns;
+        run_faults(fuzz, end_ns);
+    }
+    run_recovery(fuzz, fuzz->options->is_long);
 }
 
 /* Wipe the disks of the nodes in the bitmask @victims at once, then run another fault phase. */
@@ -475,8 +622,7 @@ static void run_quorum_loss(struct fuzz *fuzz, uint32_t victims)
     for (int32_t number = 0; number < fuzz->options->nodes; number++) {
         if ((victims >> number & 1) != 0) {
             fuzz_trace(fuzz, "quorum loss: node %d", number + 1);
-            fault_begin(fuzz, FUZZ_FAULT_lost_disk, number,
-                        now_ns + prng_below(&fuzz->prng, fuzz->options->life_ns));
+            disks_lose(fuzz, number, now_ns + prng_below(&fuzz->prng, fuzz->options->life_ns));
         }
     }
     fuzz->has_lost_quorum = true;
@@ -493,6 +639,9 @@ void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result
     fuzz->result = ret_result;
     fuzz->prng = prng_of(options->seed, 1);
     fuzz_begin(fuzz);
+    fuzz_trace(fuzz, "%d nodes, election timeout %.0f ms, %u admins, %u writers%s", options->nodes,
+               (double)options->timeout_ns / (double)NS_PER_MS, options->admins, options->writers,
+               options->is_relaxed ? ", relaxed acknowledgement" : "");
     run_fault_phase(fuzz, fuzz->fault_ns + options->fault_phase_ns);
     uint32_t victims =
         options->has_quorum_loss && !ret_result->is_violated ? quorum_loss_draw(fuzz) : 0;
@@ -504,6 +653,10 @@ void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result
     }
     ret_result->virtual_ns = cluster_sim_now_ns(fuzz->cluster);
     ret_result->hash = cluster_sim_hash(fuzz->cluster);
+    ret_result->events = cluster_sim_event_count(fuzz->cluster);
     cluster_sim_destroy(fuzz->cluster);
+    for (int32_t number = 0; number < options->nodes; number++) {
+        sim_disk_destroy(fuzz->disks.backups[number]);
+    }
     free(fuzz);
 }

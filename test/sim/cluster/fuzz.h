@@ -13,18 +13,21 @@
  *   2. Faults end, and every pending request must get a response.
  *   3. Clients stop, and check_final.c verifies the metadata, replicas and records.
  *
- * test/sim/replica tests the logs alone, with harsher faults and no topics. A run uses one thread.
+ * Disk damage interrupts the first phase until the cluster has recovered from it (fault_disk.c).
+ *
+ * test/sim/replica tests the logs alone, with harsher network faults and no topics.
+ * A run uses one thread.
  */
 #ifndef SIM_CLUSTER_FUZZ_H
 #define SIM_CLUSTER_FUZZ_H
 
+#include <stdbool.h>
+#include <stdint.h>
 #include <stdio.h>
 
-#include "sim/cluster/cluster.h"
+enum { FUZZ_NODES_MAX = 7, FUZZ_VIOLATION_BYTES = 512 };
 
-enum { FUZZ_VIOLATION_BYTES = 512 };
-
-/* The injectable faults: X(name, description). */
+/* The injectable faults: X(name, description). Those from bit_flip on are disk damage. */
 #define FUZZ_FAULTS(X)                                                         \
     X(crash, "crash a node")                                                   \
     X(crash_controller, "crash the controller")                                \
@@ -39,7 +42,14 @@ enum { FUZZ_VIOLATION_BYTES = 512 };
     X(slow_start, "crash a node and restart it with a very slow disk")         \
     X(lost_disk, "crash a node and restart it with an empty disk")             \
     X(full_disk, "fill a node's disk almost completely")                       \
-    X(clock_jump, "step a node's wall clock by up to ten years")
+    X(clock_jump, "step a node's wall clock by up to ten years")               \
+    X(io_error, "fail some of a node's disk operations")                       \
+    X(bit_flip, "flip bits on a node's disk")                                  \
+    X(lost_write, "make a disk acknowledge a write without storing it")        \
+    X(misdirected_write, "make a write land on the wrong block of its file")   \
+    X(roll_back, "restart a node with an older copy of its disk")              \
+    X(swap_disks, "swap the disks of two nodes temporarily")                   \
+    X(disjoint_corruption, "corrupt a different log on every node")
 
 enum fuzz_fault {
 
@@ -65,6 +75,10 @@ enum fuzz_fault {
     X(relaxed_acks)    /* Of those, acknowledged before fsync. */                \
     X(exposed)         /* Streams that may have lost unsynced batches. */        \
     X(holes)           /* Streams that were notified of such a loss. */          \
+    X(exits)           /* Nodes that exited after a disk error. */               \
+    X(failed_starts)   /* Starts that a node refused because of its disk. */     \
+    X(repairs)         /* Corrupt ranges that were repaired from a peer. */      \
+    X(disks_replaced)  /* Damaged disks that the operator replaced. */           \
     X(quorum_losses)                                                             \
     X(forced_reconfigs)                                                          \
     X(read) /* Leader or quorum fetches. */                                      \
@@ -87,7 +101,7 @@ enum fuzz_count {
 struct fuzz_options {
     uint64_t seed;
     int32_t nodes;
-    uint32_t shards[CLUSTER_SIM_NODES_MAX];
+    uint32_t shards[FUZZ_NODES_MAX];
     uint32_t mailbox_max; /* This and the next three: see struct cluster_sim_options. */
     uint64_t link_ns;
     uint64_t timeout_ns;
@@ -101,8 +115,9 @@ struct fuzz_options {
     uint64_t move_ns;                /* Interval between partition reassignments; 0: none. */
     uint64_t metadata_segment_bytes; /* This and the next: see struct broker_node. */
     uint32_t requests_max;
-    uint8_t versions[CLUSTER_SIM_NODES_MAX]; /* Protocol version until upgraded; 0: newest. */
-    bool is_early;                           /* Faults start before the cluster has formed. */
+    uint64_t scrub_interval_ns;       /* 0: no scrub. */
+    uint8_t versions[FUZZ_NODES_MAX]; /* Protocol version until upgraded; 0: newest. */
+    bool is_early;                    /* Faults start before the cluster has formed. */
     bool is_relaxed;      /* Topics use relaxed acknowledgement, at least temporarily. */
     bool has_quorum_loss; /* After converging, lose too many disks and run again. */
     bool is_long;         /* Run until every partition has its preferred leader. */
@@ -115,6 +130,7 @@ struct fuzz_result {
     bool is_violated;
     char violation[FUZZ_VIOLATION_BYTES]; /* Empty if the run passed. */
     uint64_t hash;                        /* Hash of all frames. */
+    uint64_t events;
     uint64_t virtual_ns;
     uint64_t heal_ns; /* Time to converge after the faults ended. */
     uint64_t faults[FUZZ_FAULT_END];
@@ -132,5 +148,9 @@ const char *fuzz_count_name(enum fuzz_count count);
 
 /** Run the fuzzer until it ends or finds a violation. */
 void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result);
+
+/** Return whether the run was demanding enough to be counted: at least 3 faults, and 20
+ * acknowledged batches or topic changes. */
+bool fuzz_result_is_counted(const struct fuzz_result *result);
 
 #endif /* SIM_CLUSTER_FUZZ_H */

@@ -8,7 +8,10 @@
 
 #include "base/time_units.h"
 #include "metadata/records.h"
+#include "sim/cluster/cluster.h"
 #include "sim/cluster/fuzz.h"
+
+ASSERT_STATIC((int)FUZZ_NODES_MAX == CLUSTER_SIM_NODES_MAX, "the options cover every node");
 
 enum {
     ADMINS_MAX = 3,
@@ -146,12 +149,25 @@ struct fuzz_mover {
     bool is_back;           /* Cancel the decommissioning instead. */
 };
 
+/* The state of the disk faults. */
+struct fuzz_disks {
+    enum fuzz_fault damage; /* The damage that is due or being repaired; FUZZ_FAULT_END: none. */
+    uint32_t damage_count;
+    int32_t victim;      /* The node whose disk may need to be replaced, or NO_NODE. */
+    int32_t partner;     /* The node that has the victim's disk at the moment, or NO_NODE. */
+    uint64_t replace_ns; /* When the operator replaces the victim's disk; 0: not planned. */
+    bool has_lost_one;   /* A disk was lost since the cluster last converged. */
+    bool is_damaged[CLUSTER_SIM_NODES_MAX];          /* The node's disk has been damaged. */
+    struct sim_disk *backups[CLUSTER_SIM_NODES_MAX]; /* Earlier images, or NULL. */
+};
+
 struct fuzz {
     const struct fuzz_options *options;
     struct fuzz_result *result;
     struct cluster_sim *cluster;
     struct prng prng;
     bool is_draining;     /* Clients start only the work needed to finish the run. */
+    bool is_calm;         /* All faults end, and none starts. */
     bool has_lost_quorum; /* More disks were lost than the quorums tolerate. */
 
     struct fuzz_admin admins[ADMINS_MAX];
@@ -169,11 +185,14 @@ struct fuzz {
     uint64_t slow_ns[CLUSTER_SIM_NODES_MAX];
     uint64_t disk_ns[CLUSTER_SIM_NODES_MAX];
     uint64_t full_ns[CLUSTER_SIM_NODES_MAX];
+    uint64_t error_ns[CLUSTER_SIM_NODES_MAX];
+    uint64_t retry_ns[CLUSTER_SIM_NODES_MAX]; /* Next start after a refused one. */
     uint64_t start_ns[CLUSTER_SIM_NODES_MAX]; /* Disk latency from the next start on. */
     uint64_t cut_ns[CLUSTER_SIM_NODES_MAX][CLUSTER_SIM_NODES_MAX];
     uint64_t fault_ns; /* Time of the next fault. */
     uint64_t order_ns; /* When the operator next checks for stuck replicas. */
     int32_t controller;
+    struct fuzz_disks disks;
 };
 
 /** Report a violation. Only the first one is kept. */
@@ -191,6 +210,9 @@ static inline void fuzz_count(struct fuzz *fuzz, enum fuzz_count count)
 /** Return a node that considers itself leader of the metadata log, or NO_NODE. */
 int32_t fuzz_controller(const struct fuzz *fuzz);
 
+/** Crash node @number if it is up, and keep it down until @end_ns. */
+void fuzz_crash(struct fuzz *fuzz, int32_t number, uint64_t end_ns);
+
 /* -- retry.c -- */
 
 /** Start @call; its first attempt is due now. */
@@ -206,7 +228,7 @@ bool call_matches(struct fuzz_call *call, const struct wire_message *response);
 void call_retry(struct fuzz *fuzz, struct fuzz_call *call, struct node_id hint);
 
 /** Return whether a retry, later or on another node, may resolve @error. */
-bool call_is_retriable(enum pyr_err error);
+bool call_is_retriable(const struct fuzz *fuzz, enum pyr_err error);
 
 /* -- workload_admin.c -- */
 
@@ -267,7 +289,7 @@ void mover_step(struct fuzz *fuzz);
 void mover_on_response(struct fuzz *fuzz, const struct wire_message *message);
 bool mover_is_done(const struct fuzz *fuzz);
 
-/* -- fault_disk_loss.c -- */
+/* -- fault_disk.c -- */
 
 /** Return whether a disk may be lost now: only one may be lost until the cluster has fully
  * recovered. */
@@ -275,6 +297,30 @@ bool disks_may_be_lost(struct fuzz *fuzz);
 
 /** Return whether the node of @member is up with a different disk. */
 bool disks_is_gone(struct fuzz *fuzz, const struct replica_id *member);
+
+/** Crash node @number, and restart it at @end_ns with an empty disk. */
+void disks_lose(struct fuzz *fuzz, int32_t number, uint64_t end_ns);
+
+/** Make some of the next disk operations of the running node @number fail. */
+void disks_inject_errors(struct fuzz *fuzz, int32_t number);
+
+/** Save an image of the disk of node @number for a later rollback. */
+void disks_back_up(struct fuzz *fuzz, int32_t number);
+
+/** Inject the damage that is due, with node @victim as its victim. Requires disks_may_be_lost(). */
+void disks_damage(struct fuzz *fuzz, int32_t victim);
+
+/** Stop injecting damage, and restart the victim so that it depends on what its disk holds. */
+void disks_damage_end(struct fuzz *fuzz);
+
+/** Handle a start that node @number refused with @error. */
+void disks_on_failed_start(struct fuzz *fuzz, int32_t number, const struct pyr_error *error);
+
+/** Handle the log message @event of node @number. */
+void disks_on_log(struct fuzz *fuzz, int32_t number, const char *event);
+
+/** Replace the victim's disk if that is due. */
+void disks_step(struct fuzz *fuzz);
 
 /* -- check_final.c -- */
 
@@ -284,6 +330,9 @@ const char *checker_why_not_converged(struct fuzz *fuzz, bool is_late);
 
 /** Check the metadata log, all metadata images, all replicas and all records. */
 void checker_verify_all(struct fuzz *fuzz);
+
+/** Check that node @number can read all of its logs, waiting for repairs if necessary. */
+void checker_verify_readable(struct fuzz *fuzz, int32_t number);
 
 /** Check the metadata log against the model in model_metadata.c. */
 void checker_verify_metadata(struct fuzz *fuzz);

@@ -64,6 +64,8 @@ struct cluster_sim {
     struct prng prng;
     uint64_t now_ns;
     uint64_t hash;
+    uint64_t event_count;
+    uint32_t seed_count; /* Nodes in the configuration. */
     struct cluster_sim_node nodes[CLUSTER_SIM_NODES_MAX];
     struct seed_node seats[CLUSTER_SIM_NODES_MAX];
     bool is_cut[CLUSTER_SIM_NODES_MAX][CLUSTER_SIM_NODES_MAX];
@@ -111,6 +113,6 @@ uint64_t links_next_ns(const struct cluster_sim *cluster);
 void links_deliver(struct cluster_sim *cluster);
 
 /** Free @frame, which may be NULL. */
-void links_free(struct cluster_sim_frame *frame);
+void links_frame_free(struct cluster_sim_frame *frame);
 
 #endif /* SIM_CLUSTER_INTERNAL_H */

@@ -7,7 +7,7 @@ cluster_fuzz_lib = static_library('cluster_fuzz',
   'fuzz.c',
   'workload_admin.c',
   'retry.c',
-  'fault_disk_loss.c',
+  'fault_disk.c',
   'check_relaxed_ack.c',
   'check_final.c',
   'model_metadata.c',
@@ -16,7 +16,6 @@ cluster_fuzz_lib = static_library('cluster_fuzz',
   'workload_produce.c',
   implicit_include_directories: false, dependencies: cluster_sim_dep)
 cluster_fuzz_dep = declare_dependency(link_with: cluster_fuzz_lib, dependencies: cluster_sim_dep)
-executable('cluster_fuzz', 'main.c', dependencies: cluster_fuzz_dep)
 if dep_cmocka.found()
   test('groups', executable('test_groups', 'client.c', 'group_clients.c', 'test_groups.c', 'test_group_fuzz.c', 'test_long_poll.c',
     dependencies: [cluster_sim_dep, case_dep]),

@@ -18,7 +18,7 @@ enum { BURST_FRAMES_MAX = 20000 };
 
 /* -- The heap -- */
 
-void links_free(struct cluster_sim_frame *frame)
+void links_frame_free(struct cluster_sim_frame *frame)
 {
     if (frame) {
         free(frame->data);
@@ -73,9 +73,9 @@ void links_init(struct cluster_sim *cluster)
 void links_deinit(struct cluster_sim *cluster)
 {
     while (cluster->frame_count > 0) {
-        links_free(cluster->frames[--cluster->frame_count]);
+        links_frame_free(cluster->frames[--cluster->frame_count]);
     }
-    links_free(cluster->response);
+    links_frame_free(cluster->response);
     free(cluster->decode_buffer);
     free(cluster->posted_buffer);
 }
@@ -87,7 +87,7 @@ void links_drop(struct cluster_sim *cluster, int32_t from, int32_t to)
     for (size_t index = 0; index < count; index++) {
         struct cluster_sim_frame *frame = cluster->frames[index];
         if (frame->from == from && frame->to == to) {
-            links_free(frame);
+            links_frame_free(frame);
         } else {
             frames_push(cluster, frame);
         }
@@ -224,7 +224,7 @@ static void deliver_response(struct cluster_sim *cluster,
                              uint64_t correlation)
 {
     if (correlation == cluster->correlation) {
-        links_free(cluster->response);
+        links_frame_free(cluster->response);
         cluster->response = frame;
         return;
     }
@@ -236,7 +236,7 @@ static void deliver_response(struct cluster_sim *cluster,
         ASSERT(err == PYR_OK);
         cluster->options.on_response(cluster->options.ctx, &response);
     }
-    links_free(frame);
+    links_frame_free(frame);
 }
 
 /* Deliver @frame to shard @index of @node. */
@@ -291,7 +291,7 @@ void links_deliver(struct cluster_sim *cluster)
     }
     struct cluster_sim_node *node = &cluster->nodes[frame->to];
     if (!node->is_up) {
-        links_free(frame);
+        links_frame_free(frame);
         return;
     }
     sim_set_now(node->sim, cluster->now_ns);
@@ -316,7 +316,7 @@ bool cluster_sim_request(struct cluster_sim *cluster,
 {
     request->version = WIRE_VERSION;
     request->correlation = ++cluster->request_count;
-    links_free(cluster->response);
+    links_frame_free(cluster->response);
     cluster->response = NULL;
     cluster->correlation = request->correlation;
     request_send(cluster, number, request);

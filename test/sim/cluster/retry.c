@@ -77,8 +77,14 @@ void call_retry(struct fuzz *fuzz, struct fuzz_call *call, struct node_id hint)
     call->retry_ns = cluster_sim_now_ns(fuzz->cluster) + prng_below(&fuzz->prng, RETRY_NS);
 }
 
-bool call_is_retriable(enum pyr_err error)
+bool call_is_retriable(const struct fuzz *fuzz, enum pyr_err error)
 {
+    if (error == PYR_ERR_IO) {
+        return fuzz->result->faults[FUZZ_FAULT_io_error] > 0;
+    }
+    if (error == PYR_ERR_CORRUPT) {
+        return fuzz->disks.damage != FUZZ_FAULT_END;
+    }
     return error == PYR_ERR_NOT_LEADER || error == PYR_ERR_BUSY || error == PYR_ERR_TIMEOUT ||
            error == PYR_ERR_DISK_FULL;
 }

@@ -3,7 +3,7 @@
  * Runs the cluster fuzzer on random and regression seeds, and checks that it is deterministic.
  *
  * Covers src/node and src/metadata together. To see the history of a failing seed, run
- * `cluster_fuzz SEED`.
+ * `pyralog-sim --simulator=cluster --seed=SEED`.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -60,6 +60,8 @@ TEST(fuzz, passes_regression_seeds)
         fuzz_options_draw(rows[row].seed, &options);
         options.is_relaxed = false; /* As when the bugs were found. */
         options.has_quorum_loss = false;
+        memset(&options.weights[FUZZ_FAULT_io_error], 0,
+               (FUZZ_FAULT_END - FUZZ_FAULT_io_error) * sizeof *options.weights);
         print_message("%s\n", rows[row].reason);
         run_fuzz(&options);
     }

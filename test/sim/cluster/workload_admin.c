@@ -333,7 +333,7 @@ void admin_on_response(struct fuzz *fuzz, uint32_t index, const struct wire_mess
     if (!call_matches(&admin->call, message)) {
         return;
     }
-    if (call_is_retriable(response->error)) {
+    if (call_is_retriable(fuzz, response->error)) {
         call_retry(fuzz, &admin->call, response->controller);
         return;
     }

@@ -237,7 +237,7 @@ static bool on_produce_response(struct fuzz *fuzz,
                                 struct fuzz_stream *stream,
                                 const struct wire_produce_response *response)
 {
-    if (response->error == PYR_ERR_NOT_FOUND || call_is_retriable(response->error)) {
+    if (response->error == PYR_ERR_NOT_FOUND || call_is_retriable(fuzz, response->error)) {
         stream->leader = response->leader;
         return false;
     }
@@ -273,7 +273,7 @@ static bool on_fetch_response(struct fuzz *fuzz,
                               const struct fuzz_writer *writer,
                               const struct wire_fetch_response *response)
 {
-    if (call_is_retriable(response->error)) {
+    if (call_is_retriable(fuzz, response->error)) {
         return false;
     }
     fuzz_count(fuzz, FUZZ_COUNT_read);

@@ -73,7 +73,11 @@ static bool move_draw(struct fuzz *fuzz, const struct wire_metadata_response *re
     bool is_node = prng_below(&mover->prng, 100) < LEAVE_PERCENT;
     /* If disks can be lost, only node 1 is ever decommissioned. New topics then still get three
      * replicas; two would not survive a lost disk. */
-    int32_t leaving = fuzz->options->weights[FUZZ_FAULT_lost_disk] > 0 ? 1 : nodes[0];
+    bool may_lose = fuzz->options->weights[FUZZ_FAULT_lost_disk] > 0;
+    for (int fault = FUZZ_FAULT_bit_flip; fault < FUZZ_FAULT_END; fault++) {
+        may_lose |= fuzz->options->weights[fault] > 0;
+    }
+    int32_t leaving = may_lose ? 1 : nodes[0];
     mover->leaving.value = is_node ? leaving : 0;
     mover->is_back = prng_below(&mover->prng, 2) == 0;
     mover->log = partition->log;

@@ -28,6 +28,7 @@
 
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
+#include "sim/io/damage.h"
 #include "sim/replica/internal.h"
 
 enum {
@@ -36,7 +37,6 @@ enum {
     POLLS_PER_TIMEOUT = 8,
     POLLS_ON_REMOVAL = 64, /* A removed leader steps down within a quarter timeout. */
     FLIPS_MAX = 4,
-    WRITES_MAX = 8,         /* The bad write is among this many. */
     BAD_WRITE_TIMEOUTS = 6, /* The node crashes within this time. */
     ON_REMOVAL_ONE_IN = 4,  /* One in this many rollbacks. */
 };
@@ -181,15 +181,10 @@ void rollback_damage(struct world *world, struct world_node *node)
 {
     uint64_t flips = 1 + prng_below(&world->fault_prng, FLIPS_MAX);
     for (uint64_t flip = 0; flip < flips; flip++) {
-        char path[PATH_BYTES_MAX];
-        size_t file = prng_below(&world->fault_prng, sim_disk_file_count(node->disk));
-        int64_t bytes =
-            sim_disk_file(node->disk, file, (struct bytes_mut){(uint8_t *)path, sizeof path});
-        int64_t position = bytes > 0 ? (int64_t)prng_below(&world->fault_prng, (uint64_t)bytes) : 0;
-        uint32_t bit = (uint32_t)prng_below(&world->fault_prng, 8);
-        bool has_flipped = bytes > 0 && sim_disk_flip(node->disk, path, position, bit);
-        HISTORY(world, node->number, WORLD_LOGS_MAX, "%s at %" PRId64 "%s", path, position,
-                has_flipped ? ": a bit flips" : "");
+        struct sim_flip place;
+        bool has_flipped = sim_damage_flip(node->disk, &world->fault_prng, &place);
+        HISTORY(world, node->number, WORLD_LOGS_MAX, "%s at %" PRId64 "%s", place.path,
+                place.position, has_flipped ? ": a bit flips" : "");
     }
     node->is_damaged = true;
 }
@@ -247,14 +242,10 @@ static void roll_back_disk(struct world *world, struct world_node *node)
 
 static void bad_write_start(struct world *world, struct world_node *node)
 {
-    /* Most writes go to the WAL, so other files must be targeted explicitly. */
-    static const char *const names[] = {NULL, "/wal/", "/log-", ".log", "checkpoint"};
     struct world_rollback *rollback = &world->rollback;
     struct prng *prng = &world->fault_prng;
-    struct sim_fault fault = {.kind = SIM_WRITE};
-    fault.effect = rollback->depth == ROLLBACK_WRITE_LOST ? SIM_LOST : SIM_MISDIRECTED;
-    fault.name = names[prng_below(prng, sizeof names / sizeof names[0])];
-    fault.nth = 1 + prng_below(prng, 1 + prng_below(prng, WRITES_MAX));
+    const struct sim_fault fault = sim_damage_bad_write(
+        prng, rollback->depth == ROLLBACK_WRITE_LOST ? SIM_LOST : SIM_MISDIRECTED, "/log-");
     sim_fault_add(node->sim, &fault);
     node->is_damaged = true;
     node->is_rolled_back = true;

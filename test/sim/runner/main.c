@@ -26,7 +26,8 @@ static int sim_start(const struct args_command *command, struct sim_options *opt
         return args_fail(command, &error);
     }
     ASSERT(options->seed_first <= options->seed_last);
-    int status = options->seeds ? sim_run_sweep(command, options) : sim_run_one(command, options);
+    int status = options->seed == SIM_UNSET ? sim_run_sweep(command, options)
+                                            : sim_run_one(command, options);
     return args_finish(command, status);
 }
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# pyralog-sim: runs the replica simulator over one seed or many.
+# pyralog-sim: runs both simulators over one seed or many.
 sim_runner_lib = static_library('sim_runner', embed_commit,
   'options.c',
   'report.c',
@@ -9,9 +9,10 @@ sim_runner_lib = static_library('sim_runner', embed_commit,
   'sweep.c',
   'totals.c',
   'workers.c',
-  implicit_include_directories: false, dependencies: [load_dep, config_dep, replica_sim_dep],
+  implicit_include_directories: false, dependencies: [load_dep, config_dep, replica_sim_dep, cluster_fuzz_dep],
   gnu_symbol_visibility: 'hidden')
-sim_runner_dep = declare_dependency(link_with: sim_runner_lib, dependencies: [load_dep, config_dep, replica_sim_dep])
+sim_runner_dep = declare_dependency(link_with: sim_runner_lib,
+  dependencies: [load_dep, config_dep, replica_sim_dep, cluster_fuzz_dep])
 sim_runner_main = files('main.c')
 if dep_cmocka.found()
   test('sim_runner', executable('test_sim_runner', 'test_resume.c', 'test_seed_options.c',

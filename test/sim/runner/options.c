@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/assert.h"
 #include "base/strbuf.h"
@@ -11,15 +12,27 @@
 enum { JOBS_MAX = 256, WEIGHT_MAX = 1000000, NAME_BYTES = 32 };
 
 #define SEEDS_MAX INT64_C(1000000000)
-#define HOUR_NS   INT64_C(3600000000000)
+/* New seeds start at the Unix time multiplied by this, so separate runs do not overlap. */
+#define SEEDS_PER_SECOND UINT64_C(1000000)
+#define HOUR_NS          INT64_C(3600000000000)
 
 #define FIELD(name) .field = offsetof(struct sim_options, name)
+
+static const char *const simulator_names[] =
+    {[SIM_BOTH] = "both", [SIM_REPLICA] = "replica", [SIM_CLUSTER] = "cluster"};
 
 /* The options that are not generated from the simulator's tables. */
 static const struct args_option own_table[] = {
     {"seed", "N", NULL, "run one seed; print its options and, after a violation, its history",
      ARGS_NUMBER, FIELD(seed), .range = {0, INT64_MAX}},
     {"seeds", "A-B", NULL, "run all seeds from A to B and print totals", ARGS_TEXT, FIELD(seeds)},
+    {"duration", "TIME", NULL,
+     "run seeds for this long; without --seeds, choose seeds that no earlier run has used",
+     ARGS_DURATION, FIELD(duration_ns), .range = {1000000, 1000 * HOUR_NS}},
+    {"simulator", "NAME", "both",
+     "replica, cluster, or both: every third seed runs the cluster simulator", ARGS_CHOICE,
+     FIELD(simulator), .names = simulator_names,
+     .name_count = sizeof simulator_names / sizeof *simulator_names},
     {"config", "FILE", NULL, "read N, W, R and unclean_election from this node configuration file",
      ARGS_TEXT, FIELD(config)},
     {"jobs", "N", "0", "number of worker processes; 0: one per core", ARGS_NUMBER, FIELD(jobs),
@@ -32,7 +45,8 @@ static const struct args_option own_table[] = {
      ARGS_DURATION, FIELD(seed_timeout_ns), .range = {1000000, HOUR_NS}},
     {"history", NULL, NULL, "with --seed: print the history even if there is no violation",
      ARGS_FLAG, FIELD(has_history)},
-    {"messages", NULL, NULL, "include every message between nodes in the history", ARGS_FLAG,
+    {"messages", NULL, NULL,
+     "include every message between nodes in the replica simulator's history", ARGS_FLAG,
      FIELD(has_messages)},
     {"quiet", NULL, NULL, "do not show progress", ARGS_FLAG, FIELD(is_quiet)},
 };
@@ -57,7 +71,8 @@ enum group {
 };
 
 static const char *const headings[] = {
-    [GROUP_CLUSTER] = "Cluster (here and below, values that you omit are drawn from the seed):",
+    [GROUP_CLUSTER] = "Replication (here and below, an option selects the replica simulator; "
+                      "values that you omit\nare drawn from the seed):",
     [GROUP_NODES] = "Nodes:",
     [GROUP_NETWORK] = "Network:",
     [GROUP_CLIENTS] = "Workload:",
@@ -129,12 +144,15 @@ static const char *value_name(enum args_kind kind)
 static const char *const sim_usage[] = {
     "pyralog-sim --seed=N [options]",
     "pyralog-sim --seeds=A-B [--resume=FILE] [--results=FILE] [options]",
+    "pyralog-sim --duration=TIME [--results=FILE] [options]",
     NULL,
 };
 
 static const char *const sim_about[] = {
     "Simulates clusters in virtual time, running the real code on simulated disks, clocks and",
     "links with crashes, partitions and delays. Safety guarantees are checked after every step.",
+    "The replica simulator runs replicated logs alone. The cluster simulator runs whole nodes,",
+    "with topics, the controller and consumer groups.",
     "With the same build, a seed always produces the same run.",
     "Sizes are written 100B, 64KiB, 1MiB; times 500us, 5ms, 10s, 1m.",
     NULL,
@@ -142,7 +160,9 @@ static const char *const sim_about[] = {
 
 static const char *const sim_examples[] = {
     "pyralog-sim --seeds=1-2000",
+    "pyralog-sim --duration=30m",
     "pyralog-sim --seed=4711 --history",
+    "pyralog-sim --simulator=cluster --seed=4711 --history",
     "pyralog-sim --seeds=1-100000 --resume=sweep.txt --results=sweep.md",
     "pyralog-sim --seeds=1-500 --nodes=5 --write-quorum=2 --weight-crash-leader=50",
     NULL,
@@ -306,13 +326,42 @@ static enum pyr_err numbers_check(const struct sim_options *options, struct pyr_
     return err;
 }
 
+/* Select the replica simulator if the user has set any of its options. */
+static enum pyr_err simulator_choose(struct sim_options *options, struct pyr_error *reterr)
+{
+    bool has_override = options->config || options->has_messages;
+    for (int number = 0; number < SIM_NUMBER_END; number++) {
+        has_override |= options->numbers[number] != SIM_UNSET;
+    }
+    for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
+        has_override |= options->weights[fault] != SIM_UNSET;
+    }
+    if (has_override && options->simulator == SIM_CLUSTER) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--simulator=cluster draws all its settings from the seed: omit --config, "
+                       "--messages and the options of the replica simulator");
+    }
+    options->simulator = has_override ? SIM_REPLICA : options->simulator;
+    return PYR_OK;
+}
+
+bool sim_options_is_cluster(const struct sim_options *options, uint64_t seed)
+{
+    return options->simulator == SIM_CLUSTER ||
+           (options->simulator == SIM_BOTH && seed % SIM_CLUSTER_EVERY == 0);
+}
+
 enum pyr_err sim_options_validate(struct sim_options *options, struct pyr_error *reterr)
 {
     bool has_seed = options->seed != SIM_UNSET;
-    if (has_seed == (options->seeds != NULL)) {
+    if (has_seed == (options->seeds || options->duration_ns > 0)) {
         return err_set(reterr, PYR_ERR_INVALID, "%s; see pyralog-sim --help",
-                       has_seed ? "--seed and --seeds are mutually exclusive"
-                                : "--seed=N or --seeds=A-B is missing");
+                       !has_seed        ? "--seed=N, --seeds=A-B or --duration=TIME is missing"
+                       : options->seeds ? "--seed and --seeds are mutually exclusive"
+                                        : "--seed and --duration are mutually exclusive");
+    }
+    if (!has_seed && !options->seeds && options->resume) {
+        return err_set(reterr, PYR_ERR_INVALID, "--resume requires --seeds");
     }
     if (has_seed && (options->resume || options->results || options->jobs > 0)) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -321,9 +370,10 @@ enum pyr_err sim_options_validate(struct sim_options *options, struct pyr_error 
     if (!has_seed && (options->has_history || options->has_messages)) {
         return err_set(reterr, PYR_ERR_INVALID, "--history and --messages require --seed");
     }
-    options->seed_first = (uint64_t)options->seed;
-    options->seed_last = (uint64_t)options->seed;
-    enum pyr_err err = has_seed ? PYR_OK : seeds_read(options, reterr);
-    ASSERT(err == PYR_OK || err == PYR_ERR_INVALID);
+    options->seed_first =
+        has_seed ? (uint64_t)options->seed : (uint64_t)time(NULL) * SEEDS_PER_SECOND;
+    options->seed_last = options->seed_first + (has_seed ? 0 : SEEDS_MAX - 1);
+    enum pyr_err err = options->seeds ? seeds_read(options, reterr) : PYR_OK;
+    err = err == PYR_OK ? simulator_choose(options, reterr) : err;
     return err == PYR_OK ? numbers_check(options, reterr) : err;
 }

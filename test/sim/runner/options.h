@@ -8,7 +8,8 @@
  *     WORLD_NUMBER(NETWORK, uint64_t, link_ns_max, DURATION, ...)  ->  --link-max=TIME
  *     X(crash_leader, "crash the leader of a log")                 ->  --weight-crash-leader=N
  *
- * Values that the user does not set are drawn from the seed. This file uses only the simulator's
+ * Those options apply to the replica simulator. Values that the user does not set are drawn from
+ * the seed, as are all values of the cluster simulator. This file uses only the simulator's
  * headers, so that shell completion and help can use the table without linking the simulator.
  */
 #ifndef SIM_RUNNER_OPTIONS_H
@@ -29,6 +30,12 @@ enum sim_number {
     SIM_NUMBER_END,
 };
 
+/* The values of --simulator. */
+enum sim_simulator { SIM_BOTH, SIM_REPLICA, SIM_CLUSTER };
+
+/* With both simulators, one seed in this many runs the cluster simulator. */
+enum { SIM_CLUSTER_EVERY = 3 };
+
 /* The parsed command line. */
 struct sim_options {
     int64_t seed;
@@ -36,6 +43,8 @@ struct sim_options {
     const char *config; /* File paths: this and the next two. */
     const char *resume;
     const char *results;
+    int64_t simulator;       /* An enum sim_simulator. */
+    int64_t duration_ns;     /* Real time after which no seed starts; 0: unlimited. */
     int64_t jobs;            /* Worker processes; 0: one per core. */
     int64_t seed_timeout_ns; /* Real-time limit per seed. */
     bool has_history;
@@ -43,7 +52,7 @@ struct sim_options {
     bool is_quiet;
     int64_t numbers[SIM_NUMBER_END]; /* Or SIM_UNSET. */
     int64_t weights[WORLD_FAULT_END];
-    /* The seed range, derived from seed or seeds. */
+    /* The seed range, derived from seed or seeds, or else from the time of day. */
     uint64_t seed_first;
     uint64_t seed_last;
 };
@@ -67,5 +76,8 @@ struct sim_options sim_options_unset(void);
 
 /** Validate @options and fill in the derived fields. */
 MUST_CHECK enum pyr_err sim_options_validate(struct sim_options *options, struct pyr_error *reterr);
+
+/** Return whether @seed runs the cluster simulator under the validated @options. */
+bool sim_options_is_cluster(const struct sim_options *options, uint64_t seed);
 
 #endif /* SIM_RUNNER_OPTIONS_H */

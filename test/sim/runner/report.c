@@ -18,7 +18,7 @@ enum { SEEDS_NAMED = 10, VERDICT_BYTES = 512, BAR_COLUMNS = 30 };
 static uint64_t seeds_asked(const struct sim_report *report)
 {
     ASSERT(report->seed_first <= report->seed_last);
-    return report->seed_last - report->seed_first + 1;
+    return report->is_timed ? report->tally->done : report->seed_last - report->seed_first + 1;
 }
 
 /* Append the list of failing seeds. */
@@ -85,6 +85,9 @@ void sim_report_print(const struct sim_report *report, FILE *out)
 {
     const struct sim_tally *tally = report->tally;
     ASSERT(tally->done <= seeds_asked(report));
+    (void)fprintf(out,
+                  "replica simulator: %" PRIu64 " seeds; cluster simulator: %" PRIu64 " seeds\n",
+                  tally->done - tally->cluster_done, tally->cluster_done);
     (void)fprintf(out, "%s events in %s of virtual time; ",
                   format_count(tally->counts[WORLD_COUNT_events]).text,
                   format_duration(tally->virtual_ns).text);
@@ -108,7 +111,8 @@ static void write_head(const struct sim_report *report, FILE *file)
                   "method and `test/sim/replica/check_logs.c`\n"
                   "for the checks. A seed is counted if it had at least 1,000 acknowledged "
                   "batches, 20 faults of 5 kinds, 2 crashes,\n"
-                  "2 leader changes and 1 log truncation.\n\n"
+                  "2 leader changes and 1 log truncation; in the cluster simulator, 3 faults and "
+                  "20 acknowledged writes.\n\n"
                   "| | |\n"
                   "|---|---|\n",
                   format_count(tally->done).text);
@@ -134,28 +138,43 @@ static void write_head(const struct sim_report *report, FILE *file)
                   format_duration(tally->heal_ns_max).text);
 }
 
-static void write_row(const char *name, uint64_t value, const struct sim_tally *tally, FILE *file)
+static void write_heading(const char *title, const char *column, FILE *file)
 {
-    ASSERT(name != NULL);
+    (void)fprintf(file, "\n## %s\n\n| %s | total | per seed |\n|---|---|---|\n", title, column);
+}
+
+static void write_row(const char *name, uint64_t value, uint64_t seeds, FILE *file)
+{
     (void)fprintf(file, "| %s | %s | %.2f |\n", name, format_count(value).text,
-                  per((double)value, (double)tally->done));
+                  per((double)value, (double)seeds));
 }
 
 static void write_counts(const struct sim_tally *tally, FILE *file)
 {
-    static const char *const texts[] = {
 #define X(name, text) text,
-        WORLD_FAULTS(X)
+    static const char *const texts[] = {WORLD_FAULTS(X)};
+    static const char *const cluster_texts[] = {FUZZ_FAULTS(X)};
 #undef X
-    };
-    (void)fprintf(file, "\n## Faults\n\n| fault | total | per seed |\n|---|---|---|\n");
+    uint64_t seeds = tally->done - tally->cluster_done;
+    write_heading("Faults in the replica simulator", "fault", file);
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
-        ASSERT(texts[fault] != NULL);
-        write_row(texts[fault], tally->faults[fault], tally, file);
+        write_row(texts[fault], tally->faults[fault], seeds, file);
     }
-    (void)fprintf(file, "\n## Counters\n\n| counter | total | per seed |\n|---|---|---|\n");
+    write_heading("Counters of the replica simulator", "counter", file);
     for (int count = 0; count < WORLD_COUNT_END; count++) {
-        write_row(world_count_name((enum world_count)count), tally->counts[count], tally, file);
+        if (count != WORLD_COUNT_events) { /* Includes the cluster simulator's events. */
+            write_row(world_count_name((enum world_count)count), tally->counts[count], seeds, file);
+        }
+    }
+    seeds = tally->cluster_done;
+    write_heading("Faults in the cluster simulator", "fault", file);
+    for (int fault = 0; fault < FUZZ_FAULT_END; fault++) {
+        write_row(cluster_texts[fault], tally->cluster_faults[fault], seeds, file);
+    }
+    write_heading("Counters of the cluster simulator", "counter", file);
+    for (int count = 0; count < FUZZ_COUNT_END; count++) {
+        write_row(fuzz_count_name((enum fuzz_count)count), tally->cluster_counts[count], seeds,
+                  file);
     }
 }
 

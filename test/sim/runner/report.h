@@ -21,6 +21,7 @@ struct sim_report {
     uint64_t seed_first;
     uint64_t seed_last;
     size_t jobs;
+    bool is_timed; /* The run had a time limit, so it was not expected to complete the range. */
     bool was_interrupted;
 };
 

@@ -19,6 +19,7 @@ enum { LINE_BYTES = 16384, NAME_BYTES = 48, PATH_BYTES = 4096, CHUNK_BYTES = 409
 
 /* The scalar totals. */
 #define SUMS(X)     \
+    X(cluster_done) \
     X(counted)      \
     X(repeated)     \
     X(violated)     \
@@ -82,6 +83,14 @@ static void lines_write(const struct sim_resume *resume, const struct sim_tally 
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
         (void)fprintf(file, "fault %s %" PRIu64 "\n", world_fault_name((enum world_fault)fault),
                       tally->faults[fault]);
+    }
+    for (int count = 0; count < FUZZ_COUNT_END; count++) {
+        (void)fprintf(file, "cluster %s %" PRIu64 "\n", fuzz_count_name((enum fuzz_count)count),
+                      tally->cluster_counts[count]);
+    }
+    for (int fault = 0; fault < FUZZ_FAULT_END; fault++) {
+        (void)fprintf(file, "cluster %s %" PRIu64 "\n", fuzz_fault_name((enum fuzz_fault)fault),
+                      tally->cluster_faults[fault]);
     }
     for (int bucket = 0; bucket < SIM_EVENT_BUCKETS; bucket++) {
         if (tally->events[bucket] > 0) {
@@ -196,6 +205,22 @@ static uint64_t *fault_find(struct sim_tally *tally, const char *name)
     return NULL;
 }
 
+/* Return the counter or fault of the cluster simulator that is called @name, or NULL. */
+static uint64_t *cluster_find(struct sim_tally *tally, const char *name)
+{
+    for (int count = 0; count < FUZZ_COUNT_END; count++) {
+        if (strcmp(name, fuzz_count_name((enum fuzz_count)count)) == 0) {
+            return &tally->cluster_counts[count];
+        }
+    }
+    for (int fault = 0; fault < FUZZ_FAULT_END; fault++) {
+        if (strcmp(name, fuzz_fault_name((enum fuzz_fault)fault)) == 0) {
+            return &tally->cluster_faults[fault];
+        }
+    }
+    return NULL;
+}
+
 /* Parse the rest of a "done FIRST LAST" line. */
 static bool parse_done(struct reader *reader)
 {
@@ -238,6 +263,8 @@ static bool parse_number_line(struct reader *reader, const char *kind)
         field = count_find(reader->tally, next_word(reader));
     } else if (strcmp(kind, "fault") == 0) {
         field = fault_find(reader->tally, next_word(reader));
+    } else if (strcmp(kind, "cluster") == 0) {
+        field = cluster_find(reader->tally, next_word(reader));
     } else if (strcmp(kind, "events") == 0 && next_number(reader, &bucket) &&
                bucket < SIM_EVENT_BUCKETS) {
         field = &reader->tally->events[bucket];

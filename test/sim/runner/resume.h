@@ -11,6 +11,7 @@
  *     sum counted 4690
  *     count acknowledged 7310022
  *     fault crash 13011
+ *     cluster bit_flip 212
  *     events 14 210
  *     end
  *

@@ -288,7 +288,10 @@ void sim_set_put_overrides(const struct args_command *command,
                            const struct sim_options *options,
                            struct strbuf *text)
 {
-    ASSERT(command->option_count > 0);
+    if (options->simulator != SIM_BOTH) {
+        strbuf_format(text, " --simulator=%s",
+                      options->simulator == SIM_CLUSTER ? "cluster" : "replica");
+    }
     for (int number = 0; number < SIM_NUMBER_END; number++) {
         if (options->numbers[number] != SIM_UNSET) {
             strbuf_put(text, " ");

@@ -24,36 +24,45 @@
 
 enum { VERDICT_BYTES = 512, WAIT_MS = 1000 };
 
-/* Run @world with its history on stdout, then exit. */
-static _Noreturn void history_child_main(const struct sim_options *options,
-                                         struct world_options *world)
+/* Run @seed with its history on stdout, then exit. */
+static _Noreturn void history_child_main(const struct sim_options *options, uint64_t seed)
 {
-    struct world_result result;
+    struct sim_outcome outcome;
     int64_t seconds = options->seed_timeout_ns / NS_PER_S + 1;
     ASSERT(seconds < UINT_MAX);
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)alarm((unsigned)seconds); /* A run that hung will hang here too. */
-    world->history = stdout;
-    world->has_messages = options->has_messages;
-    world_run(world, &result);
+    sim_workers_run_once(options, seed, stdout, &outcome);
     (void)fflush(stdout);
     _exit(0);
+}
+
+/* Print a command that replays @seed. */
+static void print_command(const struct args_command *command,
+                          const struct sim_options *options,
+                          uint64_t seed)
+{
+    struct world_options world;
+    if (sim_options_is_cluster(options, seed)) {
+        (void)printf("%s --simulator=cluster --seed=%" PRIu64 "\n", command->words, seed);
+        return;
+    }
+    enum pyr_err err = sim_set_expand(options, seed, &world, NULL);
+    ASSERT(err == PYR_OK); /* This already succeeded once. */
+    sim_set_print(command, &world, stdout);
 }
 
 void sim_print_history(const struct args_command *command,
                        const struct sim_options *options,
                        uint64_t seed)
 {
-    struct world_options world;
-    enum pyr_err err = sim_set_expand(options, seed, &world, NULL);
-    ASSERT(err == PYR_OK); /* This already succeeded once. */
-    sim_set_print(command, &world, stdout);
+    print_command(command, options, seed);
     (void)printf("\n");
     (void)fflush(stdout);
     (void)setvbuf(stdout, NULL, _IOLBF, BUFSIZ); /* Print complete lines even if the child dies. */
     pid_t pid = fork();
     if (pid == 0) {
-        history_child_main(options, &world);
+        history_child_main(options, seed);
     }
     while (pid > 0 && waitpid(pid, NULL, 0) < 0 && errno == EINTR) {
     }
@@ -77,6 +86,23 @@ static void print_result(const struct world_result *result)
                  format_duration(result->virtual_ns).text,
                  format_duration(result->fault_phase_ns).text,
                  format_duration(result->heal_ns).text);
+    (void)printf("hash %016" PRIx64 "\n", result->hash);
+}
+
+static void print_cluster_result(const struct fuzz_result *result)
+{
+    for (int count = 0; count < FUZZ_COUNT_END; count++) {
+        (void)printf("  %-26s %10s\n", fuzz_count_name((enum fuzz_count)count),
+                     format_count(result->counts[count]).text);
+    }
+    for (int fault = 0; fault < FUZZ_FAULT_END; fault++) {
+        if (result->faults[fault] > 0) {
+            (void)printf("  fault: %-19s %10s\n", fuzz_fault_name((enum fuzz_fault)fault),
+                         format_count(result->faults[fault]).text);
+        }
+    }
+    (void)printf("virtual time %s; the cluster converged after %s\n",
+                 format_duration(result->virtual_ns).text, format_duration(result->heal_ns).text);
     (void)printf("hash %016" PRIx64 "\n", result->hash);
 }
 
@@ -123,15 +149,16 @@ int sim_run_one(const struct args_command *command, const struct sim_options *op
     if (!was_interrupted && ((is_bad && !is_slow) || options->has_history)) {
         sim_print_history(command, options, outcome.seed);
     } else {
-        struct world_options world;
-        enum pyr_err err = sim_set_expand(options, outcome.seed, &world, NULL);
-        ASSERT(err == PYR_OK); /* This already succeeded once. */
-        sim_set_print(command, &world, stdout);
+        print_command(command, options, outcome.seed);
     }
     sim_tally_init(&tally);
     if (!was_interrupted) {
         sim_tally_add(&tally, &outcome);
-        print_result(&outcome.result);
+        if (sim_options_is_cluster(options, outcome.seed)) {
+            print_cluster_result(&outcome.cluster);
+        } else {
+            print_result(&outcome.result);
+        }
     }
     if (is_bad) {
         (void)printf("seed %" PRIu64 ": %s\n", outcome.seed, outcome.result.violation);

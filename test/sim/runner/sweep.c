@@ -56,11 +56,14 @@ static void progress_print(const struct sweep *sweep, uint64_t now_ns)
     double done_here = (double)(tally->done - sweep->done_before);
     double pace = seconds > 0 ? done_here / seconds : 0;
     ASSERT(tally->done <= asked);
-    (void)fprintf(stderr, "%s  %s of %s seeds  %.1f/s  %" PRIu64 " violated",
+    double limit = (double)sweep->options->duration_ns / (double)NS_PER_S;
+    (void)fprintf(stderr, "%s  %s%s%s seeds  %.1f/s  %" PRIu64 " violated",
                   sweep->is_terminal ? "\r\033[K" : "", format_count(tally->done).text,
-                  format_count(asked).text, pace, tally->violated);
-    if (pace > 0) {
-        unsigned left = (unsigned)((double)(asked - tally->done) / pace);
+                  limit > 0 ? "" : " of ", limit > 0 ? "" : format_count(asked).text, pace,
+                  tally->violated);
+    if (pace > 0 && (limit <= 0 || seconds < limit)) {
+        double rest = (double)(asked - tally->done) / pace;
+        unsigned left = (unsigned)(limit > 0 && limit - seconds < rest ? limit - seconds : rest);
         (void)fprintf(stderr, "  %um%02us left", left / 60, left % 60);
     }
     (void)fprintf(stderr, "%s", sweep->is_terminal ? "" : "\n");
@@ -99,6 +102,14 @@ static enum pyr_err sweep_tick(struct sweep *sweep, struct pyr_error *reterr)
 
 /* -- Seeds -- */
 
+/* Return whether --duration has passed. At least one seed always runs. */
+static bool is_out_of_time(const struct sweep *sweep)
+{
+    uint64_t duration_ns = (uint64_t)sweep->options->duration_ns;
+    return duration_ns > 0 && sweep->next > sweep->options->seed_first &&
+           load_now_ns() - sweep->begin_ns >= duration_ns;
+}
+
 /* Assign seeds to all idle workers. */
 static enum pyr_err assign_seeds(struct sweep *sweep, struct pyr_error *reterr)
 {
@@ -106,7 +117,7 @@ static enum pyr_err assign_seeds(struct sweep *sweep, struct pyr_error *reterr)
     struct sim_worker *worker = sim_workers_idle(&sweep->workers);
     while (err == PYR_OK && worker && sweep->is_handing_out) {
         sweep->next = sim_tally_next(&sweep->tally, sweep->next);
-        if (sweep->next > sweep->options->seed_last) {
+        if (sweep->next > sweep->options->seed_last || is_out_of_time(sweep)) {
             sweep->is_handing_out = false;
             break;
         }
@@ -118,9 +129,11 @@ static enum pyr_err assign_seeds(struct sweep *sweep, struct pyr_error *reterr)
     return err;
 }
 
-static void record_outcome(struct sweep *sweep, const struct sim_outcome *outcome)
+static void record_outcome(struct sweep *sweep, struct sim_outcome *outcome)
 {
     ASSERT(outcome->seed < sweep->next);
+    /* A worker that died has not said which simulator it ran. */
+    outcome->is_cluster = sim_options_is_cluster(sweep->options, outcome->seed);
     sim_tally_add(&sweep->tally, outcome);
     if (outcome->result.verdict != WORLD_GOOD && sweep->tally.violated <= SIM_VIOLATIONS_KEPT) {
         progress_clear(sweep);
@@ -178,7 +191,6 @@ static void sweep_init(struct sweep *sweep,
                        const struct args_command *command,
                        const struct sim_options *options)
 {
-    ASSERT(options->seeds != NULL);
     *sweep = (struct sweep){.command = command,
                             .options = options,
                             .next = options->seed_first,
@@ -208,9 +220,13 @@ static void sweep_deinit(struct sweep *sweep)
 static void print_begin(const struct sweep *sweep, size_t jobs)
 {
     ASSERT(jobs > 0);
-    (void)printf("pyralog-sim %s, seeds %" PRIu64 "-%" PRIu64 "%s, %zu process%s\n", sweep->build,
-                 sweep->options->seed_first, sweep->options->seed_last, sweep->overrides, jobs,
-                 jobs == 1 ? "" : "es");
+    (void)printf("pyralog-sim %s, seeds %" PRIu64, sweep->build, sweep->options->seed_first);
+    if (sweep->options->seeds) {
+        (void)printf("-%" PRIu64, sweep->options->seed_last);
+    } else {
+        (void)printf(" and up");
+    }
+    (void)printf("%s, %zu process%s\n", sweep->overrides, jobs, jobs == 1 ? "" : "es");
     if (sweep->done_before > 0) {
         (void)printf("%" PRIu64 " seeds were already completed\n", sweep->done_before);
     }
@@ -238,11 +254,16 @@ static void print_first_violation(const struct sweep *sweep)
 /* Print the results, write the report, and return the exit status. */
 static int sweep_end(struct sweep *sweep, size_t jobs)
 {
+    const struct sim_tally *tally = &sweep->tally;
+    bool is_timed = sweep->options->duration_ns > 0 && tally->range_count > 0;
     const struct sim_report report = {.tally = &sweep->tally,
                                       .build = sweep->build,
                                       .overrides = sweep->overrides,
                                       .seed_first = sweep->options->seed_first,
-                                      .seed_last = sweep->options->seed_last,
+                                      .seed_last = is_timed
+                                                       ? tally->ranges[tally->range_count - 1].last
+                                                       : sweep->options->seed_last,
+                                      .is_timed = is_timed,
                                       .jobs = jobs,
                                       .was_interrupted = sweep->was_interrupted};
     struct pyr_error error;

@@ -24,6 +24,9 @@ static struct sim_outcome outcome_of(uint64_t seed)
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
         outcome.result.faults[fault] = seed;
     }
+    outcome.is_cluster = seed % 3 == 0;
+    outcome.cluster.counts[seed % FUZZ_COUNT_END] = seed;
+    outcome.cluster.faults[seed % FUZZ_FAULT_END] = seed + 1;
     outcome.result.virtual_ns = 1000 * seed;
     outcome.result.heal_ns = seed;
     if (seed % 50 == 7) {
@@ -53,6 +56,9 @@ static void check_same(const struct sim_tally *left, const struct sim_tally *rig
     CHECK_INT(left->heal_ns_max, right->heal_ns_max);
     CHECK_BYTES(left->counts, right->counts, sizeof left->counts);
     CHECK_BYTES(left->faults, right->faults, sizeof left->faults);
+    CHECK_INT(left->cluster_done, right->cluster_done);
+    CHECK_BYTES(left->cluster_counts, right->cluster_counts, sizeof left->cluster_counts);
+    CHECK_BYTES(left->cluster_faults, right->cluster_faults, sizeof left->cluster_faults);
     CHECK_BYTES(left->events, right->events, sizeof left->events);
 }
 

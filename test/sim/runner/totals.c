@@ -125,7 +125,8 @@ void sim_tally_add(struct sim_tally *tally, const struct sim_outcome *outcome)
     ASSERT(!sim_tally_has(tally, outcome->seed)); /* SMP-2 */
     sim_tally_mark(tally, (struct sim_range){outcome->seed, outcome->seed});
     tally->repeated += outcome->was_repeated ? 1 : 0;
-    tally->counted += world_result_is_counted(result) ? 1 : 0;
+    tally->cluster_done += outcome->is_cluster ? 1 : 0;
+    tally->counted += world_result_is_counted(result) || fuzz_result_is_counted(&outcome->cluster);
     if (result->verdict != WORLD_GOOD) {
         tally->violated++;
         sim_tally_violation(tally, outcome->seed, result->violation);
@@ -139,6 +140,12 @@ void sim_tally_add(struct sim_tally *tally, const struct sim_outcome *outcome)
     }
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
         tally->faults[fault] += result->faults[fault];
+    }
+    for (int count = 0; count < FUZZ_COUNT_END; count++) {
+        tally->cluster_counts[count] += outcome->cluster.counts[count];
+    }
+    for (int fault = 0; fault < FUZZ_FAULT_END; fault++) {
+        tally->cluster_faults[fault] += outcome->cluster.faults[fault];
     }
     uint64_t events = result->counts[WORLD_COUNT_events];
     tally->events[bucket_of(events)] += events > 0 ? 1 : 0; /* 0: the worker died. */

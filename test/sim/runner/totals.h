@@ -15,6 +15,7 @@
 #define SIM_RUNNER_TOTALS_H
 
 #include "base/err.h"
+#include "sim/cluster/fuzz.h"
 #include "sim/replica/sim.h"
 
 enum {
@@ -25,7 +26,10 @@ enum {
 /* The result of one seed, as sent by its worker process. */
 struct sim_outcome {
     uint64_t seed;
+    /* Of its faults and counters, a seed of the cluster simulator sets only the event count. */
     struct world_result result;
+    bool is_cluster;
+    struct fuzz_result cluster; /* Set if is_cluster. */
     uint64_t processor_ns;
     bool was_repeated;    /* The seed was run twice. */
     bool is_unrepeatable; /* The two runs differed. */
@@ -48,7 +52,8 @@ struct sim_tally {
     size_t range_count;
     size_t range_capacity;
     uint64_t done;
-    uint64_t counted; /* Seeds that satisfy world_result_is_counted(). */
+    uint64_t cluster_done; /* Of those, seeds of the cluster simulator. */
+    uint64_t counted;      /* Seeds that were demanding enough to count. */
     uint64_t repeated;
     uint64_t violated;
     struct sim_violation *violations; /* The first SIM_VIOLATIONS_KEPT. */
@@ -59,6 +64,8 @@ struct sim_tally {
     uint64_t heal_ns_max;
     uint64_t counts[WORLD_COUNT_END];
     uint64_t faults[WORLD_FAULT_END];
+    uint64_t cluster_counts[FUZZ_COUNT_END];
+    uint64_t cluster_faults[FUZZ_FAULT_END];
     uint64_t events[SIM_EVENT_BUCKETS]; /* Seeds with 2^n to 2^(n+1) - 1 events. */
 };
 

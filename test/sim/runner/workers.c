@@ -42,25 +42,52 @@ size_t sim_workers_jobs(const struct sim_options *options)
 
 /* -- In the worker process -- */
 
+void sim_workers_run_once(const struct sim_options *options,
+                          uint64_t seed,
+                          FILE *history,
+                          struct sim_outcome *ret_outcome)
+{
+    struct world_result *result = &ret_outcome->result;
+    *ret_outcome =
+        (struct sim_outcome){.seed = seed, .is_cluster = sim_options_is_cluster(options, seed)};
+    if (!ret_outcome->is_cluster) {
+        struct world_options world;
+        enum pyr_err err = sim_set_expand(options, seed, &world, NULL);
+        ASSERT(err == PYR_OK); /* This already succeeded for the first seed. */
+        world.history = history;
+        world.has_messages = history && options->has_messages;
+        world_run(&world, result);
+        return;
+    }
+    struct fuzz_options fuzz;
+    const struct fuzz_result *cluster = &ret_outcome->cluster;
+    fuzz_options_draw(seed, &fuzz);
+    fuzz.history = history;
+    fuzz_run(&fuzz, &ret_outcome->cluster);
+    *result = (struct world_result){.verdict = cluster->is_violated ? WORLD_VIOLATED : WORLD_GOOD,
+                                    .hash = cluster->hash,
+                                    .virtual_ns = cluster->virtual_ns,
+                                    .heal_ns = cluster->heal_ns,
+                                    .counts[WORLD_COUNT_events] = cluster->events};
+    (void)snprintf(result->violation, sizeof result->violation, "%s", cluster->violation);
+}
+
 void sim_workers_run(const struct sim_options *options,
                      uint64_t seed,
                      struct sim_outcome *ret_outcome)
 {
-    struct world_options world;
-    struct sim_outcome outcome = {.seed = seed};
-    enum pyr_err err = sim_set_expand(options, seed, &world, NULL);
-    ASSERT(err == PYR_OK); /* This already succeeded for the first seed. */
+    struct sim_outcome outcome;
     uint64_t begin_ns = clock_ns(CLOCK_PROCESS_CPUTIME_ID);
-    world_run(&world, &outcome.result);
+    sim_workers_run_once(options, seed, NULL, &outcome);
     if (seed % SIM_REPEAT_EVERY == 0 && outcome.result.verdict == WORLD_GOOD) {
-        struct world_result again;
-        world_run(&world, &again);
+        struct sim_outcome again;
+        sim_workers_run_once(options, seed, NULL, &again);
         outcome.was_repeated = true;
-        if (again.hash != outcome.result.hash) {
+        if (again.result.hash != outcome.result.hash) {
             outcome.result.verdict = WORLD_VIOLATED;
             (void)snprintf(outcome.result.violation, sizeof outcome.result.violation,
                            "the run is not deterministic: hash %016" PRIx64 " and then %016" PRIx64,
-                           outcome.result.hash, again.hash);
+                           outcome.result.hash, again.result.hash);
         }
     }
     outcome.processor_ns = clock_ns(CLOCK_PROCESS_CPUTIME_ID) - begin_ns;

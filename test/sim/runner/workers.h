@@ -47,6 +47,13 @@ struct sim_workers {
 /** Return the number of workers to use for @options. */
 size_t sim_workers_jobs(const struct sim_options *options);
 
+/** Run @seed once in this process, print its history to @history unless that is NULL, and fill
+ * @ret_outcome. */
+void sim_workers_run_once(const struct sim_options *options,
+                          uint64_t seed,
+                          FILE *history,
+                          struct sim_outcome *ret_outcome);
+
 /** Run @seed in this process, once or twice, and fill @ret_outcome. */
 void sim_workers_run(const struct sim_options *options,
                      uint64_t seed,

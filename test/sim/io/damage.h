@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Random disk damage, shared by the replica simulator and the cluster simulator. Each simulator
+ * decides for itself when a cluster can survive the damage.
+ */
+#ifndef SIM_IO_DAMAGE_H
+#define SIM_IO_DAMAGE_H
+
+#include "base/limits.h"
+#include "base/prng.h"
+#include "sim/io/io.h"
+
+/* The place of a flipped bit. */
+struct sim_flip {
+    char path[PATH_BYTES_MAX];
+    int64_t position;
+};
+
+/** Flip a random bit in a random file of @disk, and store its place in @ret_flip. Returns false if
+ * the chosen file is empty. */
+bool sim_damage_flip(struct sim_disk *disk, struct prng *prng, struct sim_flip *ret_flip);
+
+/** Return a rule that gives one of the next few writes the @effect. @log_name is a part of the path
+ * of every log directory, and must stay valid as long as the rule. */
+struct sim_fault sim_damage_bad_write(struct prng *prng,
+                                      enum sim_effect effect,
+                                      const char *log_name);
+
+#endif /* SIM_IO_DAMAGE_H */
