@@ -154,7 +154,8 @@ enum pyr_err identity_start(const struct dir *dir,
     enum pyr_err err = identity_load(dir, &identity, reterr);
     if (err == PYR_OK) {
         identity.incarnation++; /* NID-2 */
-        identity.has_peers |= nodes > 1;
+        /* A cluster of one node gains its peers in bootstrap_step() (FRM-3). */
+        identity.has_peers |= nodes > 1 && identity.state != IDENTITY_FORMED;
         err = identity_save(dir, &identity, reterr);
     }
     if (err == PYR_OK) {

@@ -38,7 +38,7 @@ struct identity {
     /* This node's replica of the metadata log has halted, so its metadata is stale (NOD-6). Not
      * persisted. */
     _Atomic bool is_metadata_stale;
-    bool has_peers; /* The node has run in a multi-node configuration. */
+    bool has_peers; /* The node has been part of a cluster with other nodes. */
     struct cluster_id cluster;
     struct storage_id proposer; /* Storage id of the node that proposed the cluster. */
     uint32_t initial_voter_count;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/strbuf.h"
+#include "node/peer/heartbeat.h"
 
 #define REPEAT_NS UINT64_C(500000000)
 
@@ -183,19 +184,56 @@ static void broadcast_form_response(struct broker_shard *broker)
     }
 }
 
+/* Record that a node that has always been alone has peers, once it reaches all of them (FRM-3). */
+static void await_first_peers(struct bootstrap *bootstrap)
+{
+    struct broker_shard *broker = bootstrap->broker;
+    const struct broker_node *node = broker->node;
+    struct identity identity = *node->identity;
+    struct pyr_error error;
+    uint32_t missing = node->seed_count - 1;
+    for (uint32_t seed = 0; seed < node->seed_count; seed++) {
+        const struct peer *peer = broker_find_peer(broker, node->seeds[seed].node);
+        missing -= peer && peer_is_alive(peer);
+    }
+    identity.has_peers = true;
+    if (missing > 0 && missing != bootstrap->logged_missing) {
+        broker_log(broker, "bootstrap_waiting",
+                   "this data directory is from a single-node cluster, so all nodes must be up "
+                   "for this start; %" PRIu32 " of %" PRIu32 " have not connected yet",
+                   missing, node->seed_count);
+    } else if (missing == 0 && identity_save(node->dir, &identity, &error) != PYR_OK) {
+        broker_log(broker, "bootstrap_failed", "%s", error.message);
+    } else if (missing == 0) {
+        node->identity->has_peers = true;
+    }
+    bootstrap->logged_missing = missing;
+}
+
+bool bootstrap_is_pending(const struct broker_node *node)
+{
+    bool is_new_to_peers = node->seed_count > 1 && !node->identity->has_peers;
+    return node->identity->state != IDENTITY_FORMED ||
+           (is_new_to_peers && !MUTANT(single_node_backup_leads));
+}
+
 bool bootstrap_step(struct bootstrap *bootstrap)
 {
     struct broker_shard *broker = bootstrap->broker;
     const struct broker_node *node = broker->node;
     const struct identity *identity = node->identity;
 
-    if (identity->state == IDENTITY_FORMED) {
+    if (!bootstrap_is_pending(node)) {
         return true;
     }
     if (bootstrap->next_ns > broker->now_ns) {
         return false;
     }
     bootstrap->next_ns = broker->now_ns + REPEAT_NS;
+    if (identity->state == IDENTITY_FORMED) {
+        await_first_peers(bootstrap);
+        return !bootstrap_is_pending(node);
+    }
     bool is_lowest = node_id_equal(node->seeds[0].node, node->self.node);
     bool is_new = identity->state == IDENTITY_BLANK || proposal_is_old(bootstrap);
     if (is_lowest && is_new) {

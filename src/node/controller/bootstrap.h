@@ -24,11 +24,17 @@
  * proposal may also join this way if the reply comes from a voter of that proposal, which proves
  * that the proposal can never succeed.
  *
+ * A cluster of one node that finds more nodes in its configuration waits for all of them, too. It
+ * may be growing, or its directory may be a backup from before it grew, and only the other nodes
+ * can tell (replication/rollback_check.c).
+ *
  * Invariants:
  *   FRM-1  a new cluster is formed only from nodes whose data directories are empty, or hold
  *          nothing more than an earlier, unfinished attempt to form this cluster
  *   FRM-2  no node opens the metadata log before all initial voters have persisted the proposal to
  *          form the cluster
+ *   FRM-3  a node that has always been alone does not open the metadata log until it reaches every
+ *          other configured node
  *
  * Threads: shard 0's thread only. See docs/internals/node.md.
  */
@@ -45,9 +51,12 @@ struct bootstrap {
     uint32_t logged_missing; /* Number of missing nodes last logged. */
 };
 
-/** Advance the bootstrap. Return whether the cluster is formed. Blocks while writing the identity
- * file. */
+/** Advance the bootstrap. Return whether the metadata log may be opened. Blocks while writing
+ * the identity file. */
 bool bootstrap_step(struct bootstrap *bootstrap);
+
+/** Return whether @node still waits for other nodes before it opens the metadata log. */
+bool bootstrap_is_pending(const struct broker_node *node);
 
 /** Return the PYR_ERR_BUSY error that names the nodes an unformed cluster is waiting for. */
 struct pyr_error bootstrap_pending_error(const struct broker_shard *shard);

@@ -219,7 +219,7 @@ void handle_metadata(struct metadata_manager *manager,
         request_fail(broker, request, &error, (struct node_id){0});
         return;
     }
-    if (broker->node->identity->state != IDENTITY_FORMED) {
+    if (bootstrap_is_pending(broker->node)) {
         const struct pyr_error error = bootstrap_pending_error(broker);
         request_fail(broker, request, &error, (struct node_id){0});
         return;

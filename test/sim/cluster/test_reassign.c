@@ -324,6 +324,51 @@ TEST(cluster_sim, keeps_a_readded_replica_across_restarts)
     cluster_sim_destroy(cluster);
 }
 
+/* FRM-3: the backup shows node 1 as the only voter of every log, so nothing on the disk says that
+ * it needs a peer. Records that it acknowledged while it was cut off would be lost. */
+TEST(cluster_sim, refuses_writes_on_a_backup_of_a_single_node)
+{
+    const int32_t nodes = 3;
+    const int32_t other = 1;
+    struct cluster_sim *cluster =
+        cluster_sim_create(&(struct cluster_sim_options){.nodes = nodes, .seed = 5, .link_ns = MS});
+    char values[TEXT_BYTES];
+    cluster_sim_configure(cluster, 1);
+    cluster_sim_start(cluster, 0);
+    cluster_sim_run(cluster, 5 * S);
+    create(cluster, 1, &(struct wire_settings){.replication_factor = 1});
+    const struct log_id log = get_assignment(cluster, 0).log;
+    CHECK_INT(ask_produce(cluster, 0, &log, "a").error, PYR_OK);
+    cluster_sim_crash(cluster, 0);
+    struct sim_disk *backup = sim_disk_copy(cluster_sim_disk(cluster, 0));
+    cluster_sim_configure(cluster, nodes);
+    for (int32_t number = 0; number < nodes; number++) {
+        cluster_sim_start(cluster, number);
+    }
+    cluster_sim_run(cluster, 20 * S);
+    CHECK_INT(move(cluster, nodes, &other, 0), PYR_OK);
+    await_move(cluster, nodes, 0);
+
+    cluster_sim_crash(cluster, 0);
+    cluster_sim_disk_restore(cluster, 0, backup);
+    for (int32_t cuts = nodes - 1; cuts >= 0; cuts--) { /* The links heal one by one. */
+        cluster_sim_cut(cluster, 0, 1, cuts > 0);
+        cluster_sim_cut(cluster, 0, 2, cuts > 1);
+        if (!cluster_sim_is_up(cluster, 0)) {
+            cluster_sim_start(cluster, 0);
+        }
+        cluster_sim_run(cluster, 20 * S);
+        CHECK(ask_produce(cluster, 0, &log, "x").error != PYR_OK);
+    }
+
+    CHECK(cluster_sim_broker(cluster, 0, 0)->node->identity->is_metadata_stale);
+    CHECK_INT(ask_produce(cluster, other, &log, "b").error, PYR_OK);
+    ask_read(cluster, other, &log, values);
+    CHECK_TEXT(values, "ab");
+    sim_disk_destroy(backup);
+    cluster_sim_destroy(cluster);
+}
+
 /* Decommission node @number, or cancel that if @is_back. */
 static enum pyr_err leave(struct cluster_sim *cluster, int32_t nodes, int32_t number, bool is_back)
 {
