@@ -3,7 +3,7 @@
  * pyralog log verify DIR OTHER, on stores that were copied. A killed cluster is compared in
  * cluster/test_disk_replace.py.
  *
- * Covers cli/log/compare.c and cli/log/cursor.c.
+ * Covers cli/log/compare.c, cli/log/compare_keys.c and cli/log/cursor.c.
  */
 #include <fcntl.h>
 #include <stdio.h>
@@ -42,7 +42,7 @@ static void wait_compacted(off_t bytes)
 }
 
 /* Append RECORDS records with few distinct keys to a log with small segments. Each value starts
- * with @word. */
+ * with @word, and the first record has a key of its own. */
 static void log_fill(const char *dir, const char *word, bool is_compacted)
 {
     struct pyr_store_options store;
@@ -60,7 +60,7 @@ static void log_fill(const char *dir, const char *word, bool is_compacted)
     for (int number = 0; number < RECORDS; number++) {
         char key[16];
         char value[64];
-        (void)snprintf(key, sizeof key, "%d", number % KEYS);
+        (void)snprintf(key, sizeof key, "%d%s", number % KEYS, number == 0 ? word : "");
         (void)snprintf(value, sizeof value, "%s %040d", word, number);
         const struct pyr_record record = {.key = key,
                                           .key_bytes = strlen(key),
@@ -111,6 +111,19 @@ TEST(log_compare, accepts_a_compacted_replica)
         CHECK_TEXT(program->out, "");
     }
     free(program);
+}
+
+/* A compacted segment may have gaps, so only the keys reveal that a cleaner dropped too much. */
+TEST(log_compare, finds_a_key_that_only_one_replica_has)
+{
+    stores_make();
+    log_fill("one", "second", true);
+    CHECK_INT(system("rm -r two && cp -r one two"), 0);
+    check_compared(0, "they agree");
+
+    CHECK_INT(truncate("two/log-0/00000000000000000000.log", 0), 0);
+
+    check_compared(3, "only the first has the record at raw offset 0, which is the newest");
 }
 
 /* The first offset at which the logs diverge is reported. */

@@ -10,8 +10,8 @@
  * extend that guarantee to data that was already deleted. Uncommitted batches may differ, unless
  * they have the same epoch and hence the same leader.
  *
- * Compaction can rewrite an unreplicated log in place. In that case the surviving records are
- * compared by offset.
+ * Each replica compacts its own segments. In compacted segments, the records that survive in both
+ * replicas are compared by offset. The replicas are then also compared by key (compare_keys.c).
  */
 #include "cli/log/compare.h"
 
@@ -233,6 +233,21 @@ static void pairs_compare(struct comparison *comparison)
     }
 }
 
+/* If either replica is compacted and they agree so far, compare them by key. */
+static enum pyr_err keys_compare(struct comparison *comparison, struct pyr_error *reterr)
+{
+    struct cursor *cursors[SIDES] = {&comparison->sides[0].cursor, &comparison->sides[1].cursor};
+    struct result *result = &comparison->result;
+
+    if (result->finding_count > 0 || !(cursors[0]->was_cleaned || cursors[1]->was_cleaned)) {
+        return PYR_OK;
+    }
+    enum pyr_err err =
+        log_compare_keys(cursors, result->findings[0], sizeof result->findings[0], reterr);
+    result->finding_count = err == PYR_OK && result->findings[0][0] != '\0';
+    return err;
+}
+
 /* -- Output -- */
 
 static void range_json(const char *name, const struct side *side)
@@ -332,6 +347,7 @@ static enum pyr_err log_compare(struct comparison *comparison,
                                      "the directories belong to different clusters");
     } else if (err == PYR_OK) {
         pairs_compare(comparison);
+        err = keys_compare(comparison, reterr);
     }
     comparison->different += comparison->result.finding_count > 0 ? 1 : 0;
     if (err == PYR_OK && comparison->is_json) {

@@ -8,9 +8,17 @@
 #include <stdbool.h>
 
 #include "cli/common/args.h"
+#include "cli/log/cursor.h"
 
 /** Compare the two data directories in @paths and print the differences. Returns the exit status,
  * which is 3 (corrupt data) if they differ. */
 int log_compare_run(const struct args_command *command, const char *const *paths, bool is_json);
+
+/** Read the logs of the two @cursors again, and compare the newest record of each key. @ret_finding
+ * describes one difference, or is empty. Fails if a batch cannot be decoded or memory runs out. */
+MUST_CHECK enum pyr_err log_compare_keys(struct cursor *const *cursors,
+                                         char *ret_finding,
+                                         size_t finding_bytes,
+                                         struct pyr_error *reterr);
 
 #endif /* LOG_COMPARE_H */

@@ -106,6 +106,7 @@ static void digest_load(struct cursor *cursor, int64_t base)
     }
     /* A missing .digest file is not an error, because recovery rebuilds it. */
     cursor->is_cleaned = is_valid && header.is_cleaned;
+    cursor->was_cleaned = cursor->was_cleaned || cursor->is_cleaned;
     cursor->has_digest = is_valid && !header.is_cleaned;
     cursor->digest = is_valid ? first.digest : 0;
     file_unmap(cursor->offline->io, &file);
@@ -125,6 +126,8 @@ static bool segment_advance(struct cursor *cursor)
     }
     int64_t base = cursor->bases[cursor->base_next];
     if (base >= cursor->segments_end && cursor->log->batch_count > 0) {
+        /* Compaction may have removed the last batches of the previous segment. */
+        cursor->offset = cursor->is_cleaned ? base : cursor->offset;
         return false;
     }
     bool allows_gap = cursor->is_cleaned;

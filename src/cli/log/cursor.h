@@ -46,8 +46,9 @@ struct cursor {
     size_t batch_next; /* Index into log->batches. */
     bool is_past_segments;
     struct cursor_file file;
-    size_t position; /* Byte position in the current segment. */
-    bool is_cleaned; /* Compaction has rewritten the current segment. */
+    size_t position;  /* Byte position in the current segment. */
+    bool is_cleaned;  /* Compaction has rewritten the current segment. */
+    bool was_cleaned; /* Compaction has rewritten one of the segments so far. */
     bool has_digest;
     uint64_t digest;                  /* Running digest of all batches before `offset`. */
     int64_t offset;                   /* Offset of the next batch; -1 until it is known. */

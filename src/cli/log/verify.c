@@ -238,7 +238,8 @@ static const char *const verify_about[] = {
     "are any. The directory must not be in use, and is not modified.",
     "With OTHER, compares the replicas in two data directories. Batches present in both must",
     "be identical, as must the digests of earlier data. The logs may start or end at different",
-    "offsets, or be compacted. Uncommitted batches may differ.",
+    "offsets, and uncommitted batches may differ. Compacted replicas must agree on the records",
+    "that both still have, and on the newest record of each key.",
     NULL};
 static const char *const verify_examples[] = {"pyralog log verify ./data",
                                               "pyralog log verify --json ./data",

@@ -1,0 +1,127 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Compares two compacted replicas by key.
+ *
+ * Each replica compacts at its own pace, so either may lack a record that the other still has. They
+ * must nevertheless agree on the newest record of each key. Keys are identified by a 64-bit hash;
+ * a collision can hide a difference, but is very unlikely.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/checksum.h"
+#include "cli/log/compare.h"
+#include "kv/replay.h"
+
+/* What one replica has of a key. */
+struct newest {
+    int64_t offset_end; /* One past its newest record; 0 if it has none. */
+    bool is_tombstone;
+};
+
+/* One of the two replicas. */
+struct replica_keys {
+    const struct offline_log *log;
+    int64_t committed;
+    int64_t removed_end; /* Compaction has removed no record at or above this offset. */
+};
+
+/* Store the newest record of each key of @cursor as element @side of the values in @keys. */
+static enum pyr_err keys_collect(struct cursor *cursor,
+                                 struct kv_map *keys,
+                                 size_t side,
+                                 struct replica_keys *replica,
+                                 struct pyr_error *reterr)
+{
+    struct cursor_batch batch;
+    int64_t next = 0;
+    enum pyr_err err = PYR_OK;
+    while (err == PYR_OK && cursor_next(cursor, &batch)) {
+        struct kv_replay replay;
+        struct record_view record;
+        struct batch_header header;
+        int64_t offset_end = 0;
+        kv_replay_begin(&replay, keys->io, batch.data, 0);
+        while (err == PYR_OK && kv_replay_next(&replay, &record)) {
+            const uint64_t hash = checksum_hash64(0, record.key);
+            const struct bytes key = {(const uint8_t *)&hash, sizeof hash};
+            struct newest both[2] = {{0}, {0}};
+            struct kv_view view;
+            if (kv_map_get(keys, key, &view)) {
+                memcpy(both, view.value.data, sizeof both);
+            }
+            both[side] = (struct newest){record.offset + 1, record_is_null(record.value)};
+            if (!record_is_null(record.key)) {
+                err = kv_map_put(keys, key, (struct bytes){(const uint8_t *)both, sizeof both}, 0,
+                                 reterr);
+            }
+        }
+        enum pyr_err end_err = kv_replay_end(&replay, &offset_end, err == PYR_OK ? reterr : NULL);
+        err = err == PYR_OK ? end_err : err;
+        bool is_whole = batch_header_read(batch.data, &header, NULL) == PYR_OK &&
+                        header.record_count == batch.end - batch.offset;
+        replica->removed_end = !is_whole             ? batch.end
+                               : batch.offset > next ? batch.offset
+                                                     : replica->removed_end;
+        next = batch.end;
+    }
+    replica->removed_end = cursor->offset > next ? cursor->offset : replica->removed_end;
+    return err;
+}
+
+/* Return whether @other may lack @newest, the newest record of a key in @replica, and have @had
+ * instead. */
+static bool may_lack(const struct replica_keys *replica,
+                     struct newest newest,
+                     const struct replica_keys *other,
+                     struct newest had)
+{
+    if (newest.offset_end > replica->committed || newest.offset_end > other->committed ||
+        newest.offset_end <= other->log->offset_start) {
+        return true;
+    }
+    /* A key disappears with its tombstone, which @replica may be too far behind to have. */
+    return had.offset_end == 0 && (newest.is_tombstone || other->removed_end > replica->committed);
+}
+
+enum pyr_err log_compare_keys(struct cursor *const *cursors,
+                              char *ret_finding,
+                              size_t finding_bytes,
+                              struct pyr_error *reterr)
+{
+    struct replica_keys replicas[2];
+    struct kv_map keys;
+    struct kv_view view = {0};
+    enum pyr_err err = PYR_OK;
+
+    kv_map_init(&keys, cursors[0]->offline->io, 0, UINT64_MAX);
+    for (size_t side = 0; side < 2; side++) {
+        const struct offline_log *log = cursors[side]->log;
+        const struct offline *offline = cursors[side]->offline;
+        replicas[side] = (struct replica_keys){
+            .log = log,
+            .committed = log->is_replicated ? log->offset_committed : log->offset_end};
+        cursor_close(cursors[side]);
+        err = err == PYR_OK ? cursor_open(offline, log, cursors[side], reterr) : err;
+        err =
+            err == PYR_OK ? keys_collect(cursors[side], &keys, side, &replicas[side], reterr) : err;
+    }
+    ret_finding[0] = '\0';
+    while (err == PYR_OK && ret_finding[0] == '\0' && kv_map_after(&keys, view.key, &view)) {
+        struct newest both[2];
+        memcpy(both, view.value.data, sizeof both);
+        size_t side = both[1].offset_end > both[0].offset_end;
+        if (both[0].offset_end != both[1].offset_end &&
+            !may_lack(&replicas[side], both[side], &replicas[1 - side], both[1 - side])) {
+            (void)snprintf(
+                ret_finding, finding_bytes,
+                "only the %s has the %s at raw offset %" PRId64
+                ", which is the newest of its key; the other has %s record of that key",
+                side == 0 ? "first" : "second", both[side].is_tombstone ? "tombstone" : "record",
+                both[side].offset_end - 1, both[1 - side].offset_end > 0 ? "an older" : "no");
+        }
+    }
+    kv_map_clear(&keys);
+    return err;
+}
