@@ -100,8 +100,6 @@ static void reject_embedded_keys(const struct config_target *target,
          "false: a node syncs its WAL before it acknowledges, and writes segments later"},
         {config->topic.write_through, "topics.defaults.write_through",
          "false: only an embedded store supports this key"},
-        {config->topic.compression != PYR_COMPRESSION_NONE, "topics.defaults.compression",
-         "\"none\": a node stores batches as their producers compressed them"},
     };
 
     for (size_t index = 0; index < sizeof keys / sizeof *keys; index++) {

@@ -167,7 +167,7 @@ static void put_settings(struct writer *writer, const struct cluster_settings *s
     ASSERT(settings->policy <= PARTITION_POLICY_OS);
     put_8(writer, (uint8_t)settings->policy);
     put_32(writer, settings->interval_ms);
-    put_8(writer, settings->write_through);
+    put_8(writer, (uint8_t)settings->compression);
     put_8(writer, (uint8_t)settings->cleanup);
     put_64(writer, settings->segment_bytes);
     put_64(writer, settings->segment_age_ms);
@@ -184,7 +184,7 @@ static bool take_settings(struct reader *reader, struct cluster_settings *ret_se
     uint8_t policy = take_8(reader);
     ret_settings->policy = (enum partition_policy)policy;
     ret_settings->interval_ms = take_32(reader);
-    ret_settings->write_through = take_8(reader) != 0;
+    ret_settings->compression = (enum batch_codec)take_8(reader);
     ret_settings->cleanup = (enum pyr_cleanup)take_8(reader);
     ret_settings->segment_bytes = take_64(reader);
     ret_settings->segment_age_ms = take_64(reader);
@@ -194,7 +194,8 @@ static bool take_settings(struct reader *reader, struct cluster_settings *ret_se
     ret_settings->compaction.max_lag_ms = take_64(reader);
     ret_settings->compaction.tombstone_retention_ms = take_64(reader);
     ret_settings->compaction.dirty_percent = take_32(reader);
-    return policy <= PARTITION_POLICY_OS && ret_settings->cleanup <= PYR_CLEANUP_COMPACT_DELETE;
+    return policy <= PARTITION_POLICY_OS && ret_settings->cleanup <= PYR_CLEANUP_COMPACT_DELETE &&
+           ret_settings->compression <= BATCH_CODEC_ZSTD;
 }
 
 static void put_rules(struct writer *writer, const struct quorum_rules *rules)

@@ -42,6 +42,7 @@
 #include "base/node_id.h"
 #include "partition/log/partition.h"
 #include "quorum/config.h"
+#include "record/batch.h"
 
 #define TOPIC_ID_BYTES   16
 #define CLUSTER_ID_BYTES 16
@@ -100,8 +101,8 @@ enum cluster_topic_state {
 /* A topic's settings other than its quorums. 0 means "never" or the node's default. */
 struct cluster_settings {
     enum partition_policy policy;
-    uint32_t interval_ms; /* The sync interval of the `batch` and `os` policies. */
-    bool write_through;
+    uint32_t interval_ms;         /* The sync interval of the `batch` and `os` policies. */
+    enum batch_codec compression; /* The codec for batches that arrive uncompressed. */
     enum pyr_cleanup cleanup;
     uint64_t segment_bytes;
     uint64_t segment_age_ms;

@@ -7,6 +7,7 @@
 #include "base/mutant.h"
 #include "metadata/decommission.h"
 #include "metadata/partitions.h"
+#include "record/compress.h"
 
 /* The default replication factor. */
 #define REPLICAS_DEFAULT 3
@@ -127,6 +128,11 @@ static enum pyr_err check_settings(const struct cluster_settings *settings,
     }
     if (settings->policy > PARTITION_POLICY_OS) {
         return err_set(reterr, PYR_ERR_INVALID, "unknown sync policy %d", (int)settings->policy);
+    }
+    if (!compress_is_built_in(settings->compression)) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "compression codec %d (%s) is not built into this node; use lz4 or gzip",
+                       (int)settings->compression, batch_codec_name(settings->compression));
     }
     if (settings->cleanup > PYR_CLEANUP_COMPACT_DELETE) {
         return err_set(reterr, PYR_ERR_INVALID, "unknown cleanup policy %d",
@@ -361,17 +367,17 @@ static bool is_changed(int32_t wanted, int32_t before)
     return wanted != 0 && wanted != before;
 }
 
-/* Apply the settings @wanted to @topic, keeping those that a request cannot specify. */
+/* Apply the settings in @wanted to @topic, keeping those that a request cannot specify. */
 static enum pyr_err alter_settings(struct cluster_topic *topic,
-                                   const struct cluster_settings *wanted,
+                                   const struct cluster_alter_request *wanted,
                                    struct pyr_error *reterr)
 {
     const struct cluster_settings before = topic->settings;
     struct cluster_settings *settings = &topic->settings;
 
-    *settings = *wanted;
+    *settings = wanted->settings;
+    settings->compression = wanted->keeps_compression ? before.compression : settings->compression;
     settings->segment_age_ms = before.segment_age_ms;
-    settings->write_through = before.write_through;
     cleanup_defaults(settings, before.cleanup);
     if (settings->interval_ms == 0) {
         settings->interval_ms = before.interval_ms;
@@ -461,7 +467,7 @@ enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
             "topic '%s': changing unclean_election is not supported; create a new topic instead",
             topic.name);
     }
-    err = alter_settings(&topic, &alteration->settings, reterr);
+    err = alter_settings(&topic, alteration, reterr);
     if (err == PYR_OK) {
         err = alter_quorums(&topic, &alteration->rules, reterr);
     }

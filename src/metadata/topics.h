@@ -77,6 +77,7 @@ struct cluster_alter_request {
     int32_t partition_count;
     struct quorum_rules rules;
     struct cluster_settings settings; /* The complete new settings. */
+    bool keeps_compression;           /* Ignore the codec in `settings`. */
 };
 
 /** Validate a topic name: 1 to 249 letters, digits, '.', '_' or '-'. It must not consist only of

@@ -403,6 +403,7 @@ void broker_close(struct broker_shard *broker)
     }
     io_free(broker->io, broker->scratch);
     io_free(broker->io, broker->rows);
+    io_free(broker->io, broker->compress_workspace.data);
     io_free(broker->io, broker->balance);
     io_free(broker->io, broker);
 }

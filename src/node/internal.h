@@ -193,7 +193,8 @@ struct broker_shard {
     uint64_t now_ns; /* The current time, cached at the start of each event loop step. */
     uint64_t turns;
     bool is_stopping;
-    uint64_t stop_ns; /* When shutdown was requested. */
+    uint64_t stop_ns;                    /* When shutdown was requested. */
+    struct bytes_mut compress_workspace; /* Allocated when a topic first needs a codec. */
 
     uint32_t peer_count;
     struct peer peers[CLUSTER_SEED_NODES_MAX];

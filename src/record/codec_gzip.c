@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Gzip decompression, for batches produced by other Kafka clients.
+ * The gzip codec. Compression uses ISA-L, which is several times faster than zlib.
  *
  * A single gzip member is decompressed in one call. zlib's state and window are bump-allocated from
  * the caller's workspace.
  */
+#include <isa-l/igzip_lib.h>
 #include <stdalign.h>
 
 #define ZLIB_CONST
@@ -115,8 +116,31 @@ static enum pyr_err gzip_decompress(struct bytes compressed,
                    "data is corrupt or truncated after %zu bytes of output", bytes);
 }
 
+static size_t gzip_encode_workspace_bytes(void)
+{
+    return sizeof(struct isal_zstream) + ISAL_DEF_LVL1_DEFAULT;
+}
+
+static size_t gzip_compress(struct bytes records, struct bytes_mut workspace, struct bytes_mut out)
+{
+    struct isal_zstream *stream = (void *)workspace.data;
+    isal_deflate_stateless_init(stream);
+    stream->gzip_flag = IGZIP_GZIP;
+    stream->end_of_stream = 1;
+    stream->level = 1;
+    stream->level_buf = workspace.data + sizeof *stream;
+    stream->level_buf_size = ISAL_DEF_LVL1_DEFAULT;
+    stream->next_in = bytes_unconst(records.data);
+    stream->avail_in = (uint32_t)records.count;
+    stream->next_out = out.data;
+    stream->avail_out = (uint32_t)out.count;
+    return isal_deflate_stateless(stream) == COMP_OK ? stream->total_out : 0;
+}
+
 const struct codec_ops codec_ops_gzip = {
     .workspace_bytes = gzip_workspace_bytes,
     .bytes_max = gzip_bytes_max,
     .decompress = gzip_decompress,
+    .encode_workspace_bytes = gzip_encode_workspace_bytes,
+    .compress = gzip_compress,
 };

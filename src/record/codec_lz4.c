@@ -285,10 +285,18 @@ static enum pyr_err lz4_decompress(struct bytes compressed,
     return err;
 }
 
+static size_t lz4_compress(struct bytes records, struct bytes_mut workspace, struct bytes_mut out)
+{
+    size_t bytes = 0;
+    return compress_encode(records, workspace, out, &bytes, NULL) == PYR_OK ? bytes : 0;
+}
+
 const struct codec_ops codec_ops_lz4 = {
     .workspace_bytes = lz4_workspace_bytes,
     .bytes_max = lz4_bytes_max,
     .decompress = lz4_decompress,
+    .encode_workspace_bytes = compress_encode_workspace_bytes,
+    .compress = lz4_compress,
 };
 
 size_t compress_encode_workspace_bytes(void)

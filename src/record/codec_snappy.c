@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Snappy decompression, for both formats that Kafka clients produce:
+ * The snappy codec. It decompresses both formats that Kafka clients produce:
  *
  *   librdkafka  one raw block
  *   Java        82 'S' 'N' 'A' 'P' 'P' 'Y' 00 | version 4 | compatible 4 | (bytes 4 | raw block)*
  *
  * The formats cannot be confused, because a raw block that started with the Java magic would be
  * invalid: it would copy from output that does not exist yet. Each block declares its uncompressed
- * size, which is checked against the output buffer before anything is written. libsnappy does not
- * allocate memory here.
+ * size, which is checked against the output buffer before anything is written. libsnappy allocates
+ * memory only to compress.
  */
 #include <snappy-c.h>
 
@@ -22,6 +22,7 @@ static const uint8_t java_magic[] = {0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0};
 enum {
     JAVA_HEADER_BYTES = 16,
     JAVA_PREFIX_BYTES = 4,
+    JAVA_BLOCK_BYTES = 32 * 1024, /* The Java client's block size. */
 };
 
 /* An iterator over the raw blocks of the input. */
@@ -143,8 +144,42 @@ static enum pyr_err snappy_decompress(struct bytes compressed,
     return PYR_OK;
 }
 
+static size_t snappy_encode_workspace_bytes(void)
+{
+    return snappy_max_compressed_length(JAVA_BLOCK_BYTES);
+}
+
+/* Write the Java format. Each block passes through @workspace, because libsnappy demands an output
+ * buffer for the worst case. */
+static size_t java_compress(struct bytes records, struct bytes_mut workspace, struct bytes_mut out)
+{
+    if (out.count < JAVA_HEADER_BYTES) {
+        return 0;
+    }
+    memcpy(out.data, java_magic, sizeof java_magic);
+    put_be32(out.data + sizeof java_magic, 1);
+    put_be32(out.data + sizeof java_magic + sizeof(uint32_t), 1);
+    size_t used = JAVA_HEADER_BYTES;
+    for (size_t at = 0; at < records.count; at += JAVA_BLOCK_BYTES) {
+        size_t count =
+            records.count - at < JAVA_BLOCK_BYTES ? records.count - at : JAVA_BLOCK_BYTES;
+        size_t bytes = workspace.count;
+        if (snappy_compress((const char *)records.data + at, count, (char *)workspace.data,
+                            &bytes) != SNAPPY_OK ||
+            JAVA_PREFIX_BYTES + bytes > out.count - used) {
+            return 0;
+        }
+        put_be32(out.data + used, (uint32_t)bytes);
+        memcpy(out.data + used + JAVA_PREFIX_BYTES, workspace.data, bytes);
+        used += JAVA_PREFIX_BYTES + bytes;
+    }
+    return used;
+}
+
 const struct codec_ops codec_ops_snappy = {
     .workspace_bytes = snappy_workspace_bytes,
     .bytes_max = snappy_bytes_max,
     .decompress = snappy_decompress,
+    .encode_workspace_bytes = snappy_encode_workspace_bytes,
+    .compress = java_compress,
 };

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The interface that each decompression codec implements. Used only by compress.c.
+ * The interface that each compression codec implements. Used only by compress.c.
  *
  * A codec that is excluded from the build is replaced by a stub file with NULL functions, which
  * avoids #ifdefs.
@@ -31,6 +31,12 @@ struct codec_ops {
                                struct bytes_mut out,
                                size_t *ret_bytes,
                                struct pyr_error *reterr);
+
+    /** Return the workspace size that compression needs. */
+    size_t (*encode_workspace_bytes)(void);
+
+    /** Compress @records into @out. Return the compressed size, or 0 if it does not fit. */
+    size_t (*compress)(struct bytes records, struct bytes_mut workspace, struct bytes_mut out);
 };
 
 extern const struct codec_ops codec_ops_gzip;

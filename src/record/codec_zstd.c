@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Zstd decompression, for batches produced by other Kafka clients.
+ * The zstd codec.
  *
  * A frame is decompressed in one call, with the output buffer as its window, so a frame that
  * declares a huge window costs no extra memory. The decoder state lives in the caller's workspace,
@@ -15,6 +15,9 @@
 #include "base/endian.h"
 #include "record/codec_table.h"
 #include "record/compress.h"
+
+/* The fastest regular level, because a node compresses on the thread that serves requests. */
+enum { COMPRESSION_LEVEL = 1 };
 
 static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
 {
@@ -91,8 +94,24 @@ static enum pyr_err zstd_decompress(struct bytes compressed,
     return corrupt(reterr, ZSTD_getErrorName(bytes));
 }
 
+static size_t zstd_encode_workspace_bytes(void)
+{
+    return ZSTD_estimateCCtxSize(COMPRESSION_LEVEL);
+}
+
+static size_t zstd_compress(struct bytes records, struct bytes_mut workspace, struct bytes_mut out)
+{
+    ZSTD_CCtx *encoder = ZSTD_initStaticCCtx(workspace.data, workspace.count);
+    ASSERT(encoder);
+    size_t bytes = ZSTD_compressCCtx(encoder, out.data, out.count, records.data, records.count,
+                                     COMPRESSION_LEVEL);
+    return ZSTD_isError(bytes) ? 0 : bytes;
+}
+
 const struct codec_ops codec_ops_zstd = {
     .workspace_bytes = zstd_workspace_bytes,
     .bytes_max = zstd_bytes_max,
     .decompress = zstd_decompress,
+    .encode_workspace_bytes = zstd_encode_workspace_bytes,
+    .compress = zstd_compress,
 };

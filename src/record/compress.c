@@ -112,3 +112,35 @@ enum pyr_err compress_decode(enum batch_codec codec,
     *ret_bytes = bytes;
     return PYR_OK;
 }
+
+size_t compress_copy_workspace_bytes(enum batch_codec codec)
+{
+    const struct codec_ops *ops = find_codec(codec);
+    return ops ? ops->encode_workspace_bytes() : 0;
+}
+
+size_t compress_copy_batch(enum batch_codec codec,
+                           struct bytes batch,
+                           struct bytes_mut workspace,
+                           struct bytes_mut out)
+{
+    const struct codec_ops *ops = find_codec(codec);
+    ASSERT(ops);
+    ASSERT(workspace.count >= ops->encode_workspace_bytes());
+    ASSERT(out.count >= batch.count);
+
+    struct batch_header header;
+    if (batch_header_read(batch, &header, NULL) != PYR_OK || batch_is_control(&header) ||
+        batch_codec(&header) != BATCH_CODEC_NONE || header.bytes == BATCH_HEADER_BYTES) {
+        return 0;
+    }
+    struct bytes records = batch_records(batch, &header);
+    size_t bytes = ops->compress(
+        records, workspace, (struct bytes_mut){out.data + BATCH_HEADER_BYTES, records.count - 1});
+    if (bytes == 0) {
+        return 0;
+    }
+    header.attributes |= (uint16_t)codec;
+    batch_seal((struct bytes_mut){out.data, BATCH_HEADER_BYTES + bytes}, &header);
+    return BATCH_HEADER_BYTES + bytes;
+}

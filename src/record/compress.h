@@ -2,16 +2,16 @@
 /*
  * Compression and decompression of the records in a batch.
  *
- * All records of a batch are compressed together. Pyralog compresses only with LZ4, as one frame of
+ * All records of a batch are compressed together. Producers and embedded logs compress with LZ4, as one frame of
  * independent 64 KiB blocks that declares its content size. (Kafka's Java client rejects linked
- * blocks, which are LZ4's default.) Batches that other clients compressed with gzip, snappy or zstd
- * are stored and served unchanged, and are decompressed only when their records are needed. Snappy
+ * blocks, which are LZ4's default.) A node can also compress with gzip, snappy or zstd, for topics
+ * that ask for it. Batches that arrive compressed are stored and served unchanged. Snappy
  * and zstd are build options.
  *
  *   LZ4 frame   magic 4 | FLG | BD | content size 8 | HC | block | block | ... | 0 0 0 0
  *   block       length 4 (bit 31: stored uncompressed) | data
  *
- * Nothing here uses the heap: the caller provides the output buffer and a workspace, which can
+ * Only snappy compression uses the heap. Otherwise the caller provides the output buffer and a workspace, which can
  * serve one call at a time. The input must be exactly one frame; trailing bytes are rejected, as in
  * librdkafka. To stop decompression bombs, both the declared and the actual size are checked.
  *
@@ -88,5 +88,20 @@ MUST_CHECK enum pyr_err compress_decode(enum batch_codec codec,
                                         struct bytes_mut out,
                                         size_t *ret_bytes,
                                         struct pyr_error *reterr);
+
+/** Return the workspace size that compress_copy_batch needs for @codec, or 0 if @codec is
+ * BATCH_CODEC_NONE or is not built in. */
+size_t compress_copy_workspace_bytes(enum batch_codec codec);
+
+/**
+ * Write a copy of the verified @batch to @out, with its records compressed by @codec, which must be
+ * built in. @out must be as large as @batch.
+ *
+ * Returns the size of the copy, or 0 if @batch is already compressed or would not get smaller.
+ */
+size_t compress_copy_batch(enum batch_codec codec,
+                           struct bytes batch,
+                           struct bytes_mut workspace,
+                           struct bytes_mut out);
 
 #endif /* RECORD_COMPRESS_H */

@@ -281,6 +281,7 @@ static void node_fill(struct server *server)
                         .unclean_election = topic->unclean_election},
         .topic_settings = {.policy = (enum partition_policy)topic->sync,
                            .interval_ms = (uint32_t)topic->sync_interval_ms,
+                           .compression = (enum batch_codec)topic->compression,
                            .cleanup =
                                (enum pyr_cleanup)(PYR_CLEANUP_DELETE + topic->cleanup_policy),
                            .compaction = {(uint64_t)topic->min_compaction_lag_ms,

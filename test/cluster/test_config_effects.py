@@ -143,8 +143,7 @@ key("storage.shards", 2, beside={"storage.shards": 1})(has_files("data/wal/*", 2
 key("storage.segment_config.max_size", 16 * KIB)(has_files("data/t-0/*.log", 3, kib=10, times=5))
 for refused, to, reason in (("storage.segment_config.use_mmap", True, "a node "),
                             ("storage.segment_config.sync_on_write", True, "a node "),
-                            ("topics.defaults.write_through", True, "only an embedded store "),
-                            ("topics.defaults.compression", "lz4", "a node ")):
+                            ("topics.defaults.write_through", True, "only an embedded store ")):
     key(refused, to, beside={"storage.cache_config.enabled": False, "topics.defaults.sync": "os"})(says(f"{refused}.*: {reason}"))
 
 
@@ -290,6 +289,12 @@ def reaches_topic(setting, value):
 
 for each in ("min_compaction_lag_ms", "max_compaction_lag_ms", "tombstone_retention_ms", "dirty_percent"):
     reaches_topic(each, 77)
+
+
+@key("topics.defaults.compression", "gzip", beside=SEGMENTS)
+def compresses(cluster):
+    node = begin(cluster)
+    return lambda: any(b"\x1f\x8b\x08" in path.read_bytes() for path in node.data.glob("t-0/*.log"))
 
 
 @key("topics.defaults.segment_max_age_ms", 100)

@@ -8,6 +8,7 @@
 #include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/log/datadir.h"
+#include "record/batch.h"
 
 const char *const topic_cleanup_names[TOPIC_CLEANUP_COUNT] = {"delete", "compact",
                                                               "compact,delete"};
@@ -17,6 +18,11 @@ const char *topic_sync(const struct wire_topic *topic)
 {
     return topic->settings.sync < TOPIC_SYNC_COUNT ? topic_sync_names[topic->settings.sync]
                                                    : "unknown";
+}
+
+static enum batch_codec codec_of(const struct wire_settings *settings)
+{
+    return (enum batch_codec)(settings->compression > 0 ? settings->compression - 1 : 0);
 }
 
 /* Print where a replica must hold a record before it acknowledges. */
@@ -98,6 +104,9 @@ void topic_put_text(const struct wire_topic *topic)
         format_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
             .text);
     put_retention(settings);
+    if (codec_of(settings) != BATCH_CODEC_NONE) {
+        (void)printf("  compression   %s\n", batch_codec_name(codec_of(settings)));
+    }
     if (settings->cleanup_policy >= PYR_CLEANUP_COMPACT) {
         put_compaction(settings);
     }
@@ -112,6 +121,7 @@ void topic_put_json(const struct wire_topic *topic)
     json_string(topic->name);
     json_field(true, "id", id);
     json_field(true, "sync", topic_sync(topic));
+    json_field(true, "compression", batch_codec_name(codec_of(settings)));
     (void)printf(
         ",\"version\":%" PRIu64 ",\"partition_count\":%" PRIu32 ",\"replication_factor\":%" PRIu32
         ",\"write_quorum\":%" PRIu32 ",\"read_quorum\":%" PRIu32 ",\"sync_interval_ms\":%" PRIu32

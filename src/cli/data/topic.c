@@ -19,6 +19,9 @@
 /* Retries after a concurrent change to the topic, and the pause before each. */
 enum { ALTER_RETRIES = 250, PAUSE_NS = 20000000 };
 
+/* In the order of enum batch_codec. */
+static const char *const codec_names[] = {"none", "gzip", "snappy", "lz4", "zstd"};
+
 struct topic_options {
     struct connect_options reach;
     int64_t partitions;
@@ -27,6 +30,7 @@ struct topic_options {
     int64_t read_quorum;
     int64_t sync;
     int64_t sync_interval_ns;
+    int64_t compression; /* An enum batch_codec, or -1 if the option is not given. */
     int64_t segment_bytes;
     int64_t retention_ns;
     int64_t retention_bytes;
@@ -59,8 +63,11 @@ static int change_begin(const struct args_command *command,
                         struct change *ret_change)
 {
     struct args_found found;
-    *ret_change = (struct change){
-        .options = {.sync = PYR_SYNC_DEFAULT, .cleanup = -1, .min_lag_ns = -1, .max_lag_ns = -1}};
+    *ret_change = (struct change){.options = {.sync = PYR_SYNC_DEFAULT,
+                                              .compression = -1,
+                                              .cleanup = -1,
+                                              .min_lag_ns = -1,
+                                              .max_lag_ns = -1}};
     int status = args_parse_or_help(command, argc, argv, &ret_change->options, &found);
     if (status >= 0) {
         return status;
@@ -180,6 +187,7 @@ static int create_run(const struct args_command *command, int argc, char **argv)
                          .unclean_election = options->is_unclean,
                          .sync = (uint8_t)options->sync,
                          .sync_interval_ms = (uint32_t)(options->sync_interval_ns / NS_PER_MS),
+                         .compression = (uint8_t)(options->compression + 1),
                          .segment_bytes = (uint64_t)options->segment_bytes,
                          .retention_ms = options->keeps_all && options->retention_ns == 0
                                              ? PYR_FOREVER
@@ -220,6 +228,7 @@ static void settings_alter(const struct topic_options *options, struct wire_sett
     if (options->sync != PYR_SYNC_DEFAULT) {
         settings->sync = (uint8_t)options->sync;
     }
+    settings->compression = (uint8_t)(options->compression + 1);
     if (options->sync_interval_ns > 0) {
         settings->sync_interval_ms = (uint32_t)(options->sync_interval_ns / NS_PER_MS);
     }
@@ -238,8 +247,9 @@ static bool has_change(const struct topic_options *options)
            options->sync != PYR_SYNC_DEFAULT || options->sync_interval_ns > 0 ||
            options->partitions > 0 || options->segment_bytes > 0 || options->write_quorum > 0 ||
            options->read_quorum > 0 || options->retention_ns > 0 || options->retention_bytes > 0 ||
-           options->cleanup >= 0 || options->min_lag_ns >= 0 || options->max_lag_ns >= 0 ||
-           options->tombstone_retention_ns > 0 || options->dirty_percent > 0;
+           options->compression >= 0 || options->cleanup >= 0 || options->min_lag_ns >= 0 ||
+           options->max_lag_ns >= 0 || options->tombstone_retention_ns > 0 ||
+           options->dirty_percent > 0;
 }
 
 /* Read the current settings and request the change, conditional on their version. */
@@ -399,6 +409,13 @@ static const struct args_option create_table[] = {
      FIELD(sync_interval_ns),
      .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
      .help = "maximum delay before fsync with --sync=batch or os; capped at 20ms"},
+    {.name = "compression",
+     .value = "CODEC",
+     .kind = ARGS_CHOICE,
+     FIELD(compression),
+     .names = codec_names,
+     .name_count = sizeof codec_names / sizeof *codec_names,
+     .help = "compress batches that arrive uncompressed: none, gzip, snappy, lz4 or zstd"},
     {.name = "segment-size",
      .value = "BYTES",
      .kind = ARGS_BYTES,
@@ -500,6 +517,13 @@ static const struct args_option alter_table[] = {
      FIELD(sync_interval_ns),
      .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
      .help = "maximum delay before fsync with --sync=batch or os; capped at 20ms"},
+    {.name = "compression",
+     .value = "CODEC",
+     .kind = ARGS_CHOICE,
+     FIELD(compression),
+     .names = codec_names,
+     .name_count = sizeof codec_names / sizeof *codec_names,
+     .help = "compress batches that arrive uncompressed: none, gzip, snappy, lz4 or zstd"},
     {.name = "retention",
      .value = "TIME",
      .kind = ARGS_DURATION,

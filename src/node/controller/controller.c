@@ -78,6 +78,8 @@ static struct cluster_settings settings_of(const struct wire_settings *settings)
     return (struct cluster_settings){
         .policy = (enum partition_policy)settings->sync,
         .interval_ms = settings->sync_interval_ms,
+        .compression =
+            (enum batch_codec)(settings->compression > 0 ? settings->compression - 1 : 0),
         .cleanup = (enum pyr_cleanup)settings->cleanup_policy,
         .compaction = {settings->min_compaction_lag_ms, settings->max_compaction_lag_ms,
                        settings->tombstone_retention_ms, settings->dirty_percent},
@@ -118,6 +120,7 @@ static void apply_topic_defaults(const struct broker_node *node,
     if (settings->policy != PARTITION_POLICY_ALWAYS && args->sync_interval_ms == 0) {
         settings->interval_ms = defaults->interval_ms;
     }
+    settings->compression = args->compression > 0 ? settings->compression : defaults->compression;
     settings->segment_bytes = or_default(args->segment_bytes, defaults->segment_bytes);
     settings->segment_age_ms = defaults->segment_age_ms;
     settings->cleanup = (enum pyr_cleanup)or_default(args->cleanup_policy, defaults->cleanup);
@@ -196,7 +199,8 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
             .version = alter->version,
             .partition_count = (int32_t)alter->partition_count,
             .rules = rules_of(&alter->settings),
-            .settings = settings_of(&alter->settings)};
+            .settings = settings_of(&alter->settings),
+            .keeps_compression = alter->settings.compression == 0};
         return cluster_topic_alter(&ctx, &alteration, decision, reterr);
     }
     const struct wire_topic_selector *args = &message->as.topic_selector;

@@ -142,6 +142,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .policy =
             settings->policy == PARTITION_POLICY_OS ? PARTITION_POLICY_BATCH : settings->policy,
         .interval_ns = (uint64_t)settings->interval_ms * 1000000,
+        .compression = settings->compression,
         .is_cached = true,
         .is_replicated = true,
         .is_compacted =

@@ -58,6 +58,7 @@ static struct wire_settings settings_out(const struct cluster_topic *topic)
                                   .unclean_election = topic->rules.unclean_election,
                                   .sync = (uint8_t)topic->settings.policy,
                                   .sync_interval_ms = topic->settings.interval_ms,
+                                  .compression = (uint8_t)(topic->settings.compression + 1),
                                   .segment_bytes = topic->settings.segment_bytes,
                                   .retention_ms = topic->settings.retention_ms,
                                   .retention_bytes = topic->settings.retention_bytes,

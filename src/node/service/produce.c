@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "node/service/validator.h"
+#include "record/compress.h"
 
 enum { ACKS_NONE = 0, ACKS_LEADER = 1, ACKS_ALL = 2 };
 
@@ -186,6 +187,30 @@ void produce_abandon(struct hosted_partition *hosted)
 
 /* -- Appends -- */
 
+/* Copy @batch to @buffer, compressed if the topic asks for that, and return the size of the copy.
+ * Without memory for the codec, the batch stays uncompressed. */
+static size_t batch_copy(const struct hosted_partition *hosted,
+                         struct bytes batch,
+                         struct bytes_mut buffer)
+{
+    struct broker_shard *broker = hosted->broker;
+    struct bytes_mut *workspace = &broker->compress_workspace;
+    enum batch_codec codec = hosted->partition->options.compression;
+    size_t needed = compress_copy_workspace_bytes(codec);
+    if (needed > workspace->count) {
+        io_free(broker->io, workspace->data);
+        workspace->data = io_alloc(broker->io, needed, COMPRESS_WORKSPACE_ALIGNMENT);
+        workspace->count = workspace->data ? needed : 0;
+    }
+    size_t bytes =
+        needed > 0 && workspace->data ? compress_copy_batch(codec, batch, *workspace, buffer) : 0;
+    if (bytes > 0) {
+        return bytes;
+    }
+    memcpy(buffer.data, batch.data, batch.count);
+    return batch.count;
+}
+
 /* Append the batch of @request. On PYR_ERR_BUSY, retry later. */
 static enum pyr_err produce_append(struct hosted_partition *hosted,
                                    struct request *request,
@@ -202,14 +227,13 @@ static enum pyr_err produce_append(struct hosted_partition *hosted,
         return err;
     }
     ASSERT(buffer.count >= batch.count);
-    memcpy(buffer.data, batch.data, batch.count);
+    size_t bytes = batch_copy(hosted, batch, buffer);
     const struct replica_request wanted = {.token = args->token,
                                            .expected_end = args->expected_end,
                                            .since_ns = request->since_ns,
                                            .is_strict = args->is_strict,
                                            .resume_position = args->resume_position};
-    err = replica_append_if(hosted->replica, batch.count, &wanted, &request->as.produce.response,
-                            reterr);
+    err = replica_append_if(hosted->replica, bytes, &wanted, &request->as.produce.response, reterr);
     if (err != PYR_OK) {
         replica_unreserve(hosted->replica);
     }

@@ -13,6 +13,7 @@
 #include "partition/datadir/checkpoint_format.h"
 #include "partition/shard/jobs.h"
 #include "quorum/log_position.h"
+#include "record/batch.h"
 
 struct shard;
 struct partition_state;
@@ -36,7 +37,9 @@ struct partition_options {
     bool use_mmap;        /* Read segments with mmap. */
     bool is_compacted;    /* Keep the newest record of each key. */
     bool is_replicated;   /* A replica sets the commit offset; see commit.c. */
-    struct log_id id;     /* Replicated: the log id that all replicas share. */
+    /* The codec with which a node compresses batches that arrive uncompressed. */
+    enum batch_codec compression;
+    struct log_id id; /* Replicated: the log id that all replicas share. */
     /* Replicated logs only: distinguishes successive assignments of the partition to this node.
      * Used when creating the log. */
     uint32_t assignment_epoch;

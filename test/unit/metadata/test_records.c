@@ -50,7 +50,7 @@ static struct metadata_record sample(enum metadata_record_kind kind)
                                    .rules = {3, 2, 2, true},
                                    .settings = {.policy = PARTITION_POLICY_BATCH,
                                                 .interval_ms = 5,
-                                                .write_through = true,
+                                                .compression = BATCH_CODEC_GZIP,
                                                 .cleanup = PYR_CLEANUP_COMPACT_DELETE,
                                                 .compaction = {11, 12, 13, 14},
                                                 .segment_bytes = 6,

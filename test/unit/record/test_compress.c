@@ -12,6 +12,7 @@
 #include "base/prng.h"
 #include "lib/case.h"
 #include "record/batch.h"
+#include "record/builder.h"
 #include "record/compress.h"
 #include "record/golden.h"
 #include "record/iterator.h"
@@ -382,4 +383,56 @@ TEST(compress_encode, stops_at_the_output_capacity)
 {
     compress_with_every_capacity(4);
     compress_with_every_capacity(8);
+}
+
+/* -- compress_copy_batch -- */
+
+/* Compress a batch of one record with @value, check the result, and return its size or 0. */
+static size_t compress_one_record(enum batch_codec codec, struct bytes value)
+{
+    const struct batch_identity identity = {.producer_id = 7, .base_sequence = 9};
+    struct bytes_mut memory = guarded(value.count + 1024);
+    struct builder builder;
+    builder_init(&builder, memory);
+    CHECK_INT(builder_add(&builder, &(struct record){.value = value}, NULL), PYR_OK);
+    struct bytes batch = view(builder_seal(&builder, &identity));
+    struct bytes_mut workspace = guarded(compress_copy_workspace_bytes(codec));
+    struct bytes_mut out = guarded(batch.count);
+
+    size_t bytes = compress_copy_batch(codec, batch, workspace, out);
+
+    if (bytes > 0) {
+        struct bytes copy = {out.data, bytes};
+        struct batch_header header;
+        CHECK(bytes < batch.count);
+        CHECK_INT(batch_header_read(copy, &header, NULL), PYR_OK);
+        CHECK_INT(batch_verify(copy, &header, NULL), PYR_OK);
+        CHECK_INT(batch_codec(&header), codec);
+        CHECK_INT(header.producer_id, 7);
+        CHECK_INT(header.base_sequence, 9);
+        CHECK_INT(
+            decompress(codec, batch_records(copy, &header), batch.count, builder_records(&builder)),
+            PYR_OK);
+        CHECK_INT(compress_copy_batch(codec, copy, workspace, memory), 0);
+    }
+    guarded_free(out);
+    guarded_free(workspace);
+    guarded_free(memory);
+    return bytes;
+}
+
+TEST(compress_copy_batch, keeps_the_records_and_never_grows_a_batch)
+{
+    static const size_t counts[] = {1, 20, 100, 5000, 32768, 700000};
+    for (enum batch_codec codec = BATCH_CODEC_GZIP; codec <= BATCH_CODEC_ZSTD; codec++) {
+        for (size_t row = 0; compress_is_built_in(codec) && row < sizeof counts / sizeof *counts;
+             row++) {
+            struct bytes_mut text = text_make(counts[row], row, 1);
+            struct bytes_mut noise = text_make(counts[row], row, 8);
+            CHECK((compress_one_record(codec, view(text)) > 0) == (counts[row] >= 5000));
+            CHECK_INT(compress_one_record(codec, view(noise)), 0);
+            free(text.data);
+            free(noise.data);
+        }
+    }
 }
