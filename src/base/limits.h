@@ -32,8 +32,10 @@
  * few milliseconds at most. Other batches wait for the next step or go to the job pool. */
 #define VALIDATE_STEP_BYTES_MAX ((size_t)(2 * MIB))
 
-/* Maximum segment size, because positions in Kafka's index are signed 32-bit. */
-#define SEGMENT_BYTES_MAX (2 * GIB - 1)
+/* Maximum segment size, because file positions are unsigned 32-bit numbers. A topic may ask for one
+ * byte more, which means the same. */
+#define SEGMENT_BYTES_MAX         (4 * GIB - 1)
+#define SEGMENT_BYTES_SETTING_MAX (4 * GIB)
 
 /* -- Segments -- */
 

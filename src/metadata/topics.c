@@ -120,11 +120,12 @@ enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr
 static enum pyr_err check_settings(const struct cluster_settings *settings,
                                    struct pyr_error *reterr)
 {
-    if (settings->segment_bytes != 0 && (settings->segment_bytes < SEGMENT_BYTES_MIN ||
-                                         settings->segment_bytes > (uint64_t)SEGMENT_BYTES_MAX)) {
+    if (settings->segment_bytes != 0 &&
+        (settings->segment_bytes < SEGMENT_BYTES_MIN ||
+         settings->segment_bytes > (uint64_t)SEGMENT_BYTES_SETTING_MAX)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "segment_bytes %" PRIu64 " must be between %" PRIu64 " and %" PRId64,
-                       settings->segment_bytes, SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX);
+                       settings->segment_bytes, SEGMENT_BYTES_MIN, SEGMENT_BYTES_SETTING_MAX);
     }
     if (settings->policy > PARTITION_POLICY_OS) {
         return err_set(reterr, PYR_ERR_INVALID, "unknown sync policy %d", (int)settings->policy);

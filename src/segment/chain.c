@@ -53,7 +53,6 @@ static const char *check_continuity(const struct segment_info *shape,
 {
     ASSERT(point->offset >= shape->identity.offset_base);
     ASSERT(batch->offset_end > batch->offset_base);
-    ASSERT(point->position <= SEGMENT_BYTES_MAX);
 
     if (!shape->is_cleaned && batch->offset_base != point->offset) {
         return "the batch's offset does not continue from the previous batch";
@@ -108,7 +107,6 @@ enum pyr_err segment_chain_step(const struct segment_info *info,
     entry->epoch = batch.epoch;
     *ret_batch = batch;
     ASSERT(entry->offset > batch.offset_base);
-    ASSERT(entry->position <= SEGMENT_BYTES_MAX);
     ASSERT(entry->epoch >= 0);
     return PYR_OK;
 }

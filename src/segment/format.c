@@ -228,7 +228,6 @@ void digest_entry_put(uint8_t *data,
                       uint32_t slot,
                       const struct digest_entry *point)
 {
-    ASSERT(point->position <= SEGMENT_BYTES_MAX);
     ASSERT(point->timestamp_offset <= INT32_MAX);
     ASSERT(point->epoch >= -1);
     ASSERT(point->offset >= identity->offset_base);
@@ -251,7 +250,7 @@ void digest_entry_put(uint8_t *data,
 static bool entry_is_in_range(const struct digest_entry *point, int64_t offset_base)
 {
     if (point->kind == 0 || point->offset < offset_base || point->epoch < -1 ||
-        point->position > SEGMENT_BYTES_MAX || point->timestamp_offset > INT32_MAX) {
+        point->timestamp_offset > INT32_MAX) {
         return false;
     }
     int64_t relative = point->offset - offset_base;

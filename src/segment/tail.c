@@ -40,7 +40,6 @@ enum pyr_err segment_tail_save(struct io *io,
                                struct pyr_error *reterr)
 {
     ASSERT(handle->is_writable);
-    ASSERT(shape->end.position <= SEGMENT_BYTES_MAX);
 
     uint8_t data[BLOCK_BYTES];
     uint8_t header[TAIL_HEADER_BYTES];

@@ -412,7 +412,7 @@ TEST(open, reports_which_log_option_is_invalid)
     pyr_store_close(store);
 }
 
-/* Kafka's segment format is limited to 2 GiB - 1. */
+/* A segment is limited to 4 GiB - 1. */
 TEST(open, clamps_the_segment_limit)
 {
     struct pyr_log_options options;

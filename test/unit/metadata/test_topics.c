@@ -105,7 +105,7 @@ TEST(cluster_topic_create, reports_invalid_requests)
          "topic 'a': 5 replicas need as many nodes, but the cluster has only 3"},
         {{.name = "a", .settings.segment_bytes = 1},
          PYR_ERR_INVALID,
-         "topic 'a': segment_bytes 1 must be between 4096 and 2147483647"},
+         "topic 'a': segment_bytes 1 must be between 4096 and 4294967296"},
     };
     struct fixture *fixture = fixture_create(1, 3, 0);
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {

@@ -22,14 +22,14 @@ static void teardown(struct log_case *subject)
     io_destroy(subject->io);
 }
 
-/* Kafka's index cannot address 2 GiB or more. The test uses a sparse file to get close to the
+/* A 32-bit position cannot address 4 GiB or more. The test uses a sparse file to get close to the
  * limit. */
-TEST(segment_append, ends_a_segment_one_byte_below_two_gibibytes)
+TEST(segment_append, ends_a_segment_one_byte_below_four_gibibytes)
 {
     for (int64_t spare = -1; spare <= 0; spare++) {
         struct log_case subject;
         static uint8_t memory[4096];
-        setup(&subject, 3 * GIB);
+        setup(&subject, 4 * GIB);
         CHECK_INT(log_case_append(&subject, 1), PYR_OK);
         struct bytes batch = log_case_batch(&subject, (struct bytes_mut){memory, sizeof memory}, 3);
         struct segment_append *job = calloc(1, sizeof *job);

@@ -163,7 +163,7 @@ TEST(segment_log, rolls_by_age)
 TEST(segment_log, caps_the_segment_size)
 {
     struct fixture fixture;
-    setup(&fixture, 3 * GIB);
+    setup(&fixture, 4 * GIB);
     bool is_capped = false;
 
     CHECK(segment_log_bytes_max(fixture.log.log, &is_capped) == SEGMENT_BYTES_MAX);
