@@ -204,13 +204,19 @@ def mutable_symbols(object_path):
     return names
 
 
+# The exceptions to R39: {file: its variables}.
+STATE_ALLOWED = {
+    "src/server/map_guard.c": {"this_thread"},  # A signal handler takes no context.
+}
+
+
 def check_state(tap):
     """R39: no mutable state at file scope in src/."""
     for row in json.loads((RELEASE / "compile_commands.json").read_text()):
         path = (Path(row["directory"]) / row["file"]).resolve()
         if (ROOT / "src") not in path.parents:
             continue
-        names = mutable_symbols(RELEASE / row["output"])
+        names = mutable_symbols(RELEASE / row["output"]) - STATE_ALLOWED.get(str(name_of(path)), set())
         tap.case(f"{name_of(path)} has no mutable state",
                  f"{name_of(path)}:1: rule R39: mutable state at file scope: "
                  f"{', '.join(sorted(names))}; pass a context instead" if names else "")

@@ -94,8 +94,6 @@ static void reject_embedded_keys(const struct config_target *target,
         const char *path;
         const char *allowed;
     } keys[] = {
-        {config->topic.use_mmap, "storage.segment_config.use_mmap",
-         "false: a node repairs unreadable data, but with mmap a read error would crash it"},
         {config->topic.sync_on_write, "storage.segment_config.sync_on_write",
          "false: a node syncs its WAL before it acknowledges, and writes segments later"},
         {config->topic.write_through, "topics.defaults.write_through",

@@ -122,6 +122,7 @@ struct broker_node {
     /* Defaults for new topics. Zeros select the defaults of metadata/topics.h. */
     struct quorum_rules topic_rules;
     struct cluster_settings topic_settings;
+    bool use_mmap; /* Read the segments of all topics through memory mappings. */
 
     /* Metadata log limits. Zeros select those of base/limits.h; tests use small values to trigger
      * trimming early. */

@@ -37,11 +37,12 @@
 struct segment_log;
 struct direct_reader;
 
-/* Optional protection for reads of mapped memory. `run` calls @work(@arg) under a SIGBUS handler
- * and returns 0, or EIO if a page could not be read. An embedded store installs no signal handlers
- * and provides no guard (docs/guides/durability.md). */
+/* Optional protection for reads of mapped memory. An embedded store installs no signal handlers and
+ * provides no guard (docs/guides/durability.md). */
 struct segment_guard {
-    int (*run)(const struct segment_guard *guard, void (*work)(void *arg), void *arg);
+    /** Fill @to from the mapped memory @from, stopping at the first unreadable page. Return the
+     * number of bytes copied. Thread-safe. */
+    size_t (*copy)(const struct segment_guard *guard, struct bytes_mut to, const uint8_t *from);
 };
 
 struct segment_log_options {

@@ -3,9 +3,10 @@
  * A read has three steps: seek over batch headers to the offset, collect batches while checking
  * their CRCs, and verify the hash chain up to the next digest entry.
  *
- * Without mmap, data comes through two windows: the caller's buffer, which holds the result, and a
- * small one for headers outside it. With mmap the read may run under a SIGBUS guard, so it must
- * hold no resources that a jump could leak.
+ * Data comes through two windows: the caller's buffer, which holds the result, and a small one for
+ * headers outside it. A log with a SIGBUS guard fills the windows from its mapping, so that nothing
+ * outside the guard touches a mapped page. A mapped log without a guard needs no windows: the result
+ * points into the mapping.
  */
 #include "segment/read.h"
 
@@ -34,7 +35,7 @@ struct reader {
     const struct segment_read *want;
     struct segment_run *run;
     struct pyr_error *reterr;
-    enum pyr_err err;
+    bool has_bad_page; /* A mapped page could not be read, which looks like a short file. */
     /* The reader's position, and the running hash of the batches before it. */
     struct digest_entry point;
     struct digest_entry next_entry; /* The next entry of the .digest file, if the seek found it. */
@@ -55,10 +56,29 @@ struct reader {
 static enum pyr_err report_corruption(struct reader *reader, const char *why)
 {
     const struct segment_view *view = reader->view;
+    if (reader->has_bad_page) {
+        why = "a mapped page is unreadable: the disk failed or the file was truncated";
+    }
     return err_set(reader->reterr, PYR_ERR_CORRUPT,
                    "'%s/%020" PRId64 ".log' at position %" PRIu32 ", offset %" PRId64 ": %s",
                    view->dir, view->info.identity.offset_base, reader->point.position,
                    reader->point.offset, why);
+}
+
+/* Return whether reads of @view return pointers into its mapping. */
+static bool is_zero_copy(const struct segment_view *view)
+{
+    return view->handle->log_map && !view->guard;
+}
+
+/* Return whether to copy @count bytes at @position from the mapping. If not, a system call reads
+ * them, and reports a short file or that the read would block. */
+static bool is_mapped(const struct segment_view *view, uint32_t position, size_t count)
+{
+    const struct segment_handle *handle = view->handle;
+    return handle->log_map && position + count <= handle->log_map_bytes &&
+           (!view->is_cache_only ||
+            io_map_is_resident(view->io, (struct bytes){handle->log_map + position, count}));
 }
 
 static enum pyr_err read_log(struct reader *reader,
@@ -69,6 +89,11 @@ static enum pyr_err read_log(struct reader *reader,
     ASSERT(position <= reader->view->info.end.position);
 
     struct segment_view *view = reader->view;
+    if (is_mapped(view, position, span.count)) {
+        *ret_count = view->guard->copy(view->guard, span, view->handle->log_map + position);
+        reader->has_bad_page |= *ret_count < span.count;
+        return PYR_OK;
+    }
     int number = segment_view_read_raw(view, span, position, ret_count);
     if (number != 0) {
         return err_set_errno(reader->reterr, number,
@@ -131,7 +156,7 @@ static enum pyr_err current_header(struct reader *reader, const uint8_t **ret_he
     if (view->info.end.position - position < BATCH_HEADER_BYTES) {
         return report_corruption(reader, "fewer bytes than a batch header");
     }
-    if (view->handle->log_map) {
+    if (is_zero_copy(view)) {
         ASSERT(view->handle->log_map_bytes >= view->info.end.position);
         *ret_header = view->handle->log_map + position;
         return PYR_OK;
@@ -296,7 +321,7 @@ static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
     }
     size_t count = want->bytes_max > batch.bytes ? want->bytes_max : batch.bytes;
     count = count > (size_t)left ? (size_t)left : count;
-    if (view->handle->log_map) {
+    if (is_zero_copy(view)) {
         *ret_data = (struct bytes){.data = header, .count = count};
         return PYR_OK;
     }
@@ -442,7 +467,6 @@ static enum pyr_err verify_chain(struct reader *reader)
 static enum pyr_err read_run(struct reader *reader)
 {
     ASSERT(reader->run->batches == 0);
-    ASSERT(reader->err == PYR_OK);
 
     const struct segment_info *shape = &reader->view->info;
     struct segment_run *run = reader->run;
@@ -477,12 +501,6 @@ static enum pyr_err read_run(struct reader *reader)
     return err;
 }
 
-static void read_guarded(void *arg)
-{
-    struct reader *reader = arg;
-    reader->err = read_run(reader);
-}
-
 enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *reterr)
 {
     if (view->handle) {
@@ -497,32 +515,12 @@ enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *rete
     if (err != PYR_OK) {
         return err;
     }
-    if (view->handle->log_map && view->handle->log_map_bytes < view->info.end.position) {
+    if (is_zero_copy(view) && view->handle->log_map_bytes < view->info.end.position) {
         segment_handle_release(view->handle);
         view->handle = NULL;
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64 ".log' is shorter than its batches", view->dir,
                        view->info.identity.offset_base);
-    }
-    return PYR_OK;
-}
-
-/* Call @work. If @view reads through mmap and has a SIGBUS guard, turn a fault into an error. */
-static enum pyr_err guarded(struct segment_view *view,
-                            void (*work)(void *arg),
-                            void *arg,
-                            struct pyr_error *reterr)
-{
-    ASSERT(view->handle);
-
-    if (!view->guard || !view->handle->log_map) {
-        work(arg);
-        return PYR_OK;
-    }
-    int number = view->guard->run(view->guard, work, arg);
-    if (number != 0) {
-        return err_set_errno(reterr, number, "read a mapped page of '%s/%020" PRId64 ".log'",
-                             view->dir, view->info.identity.offset_base);
     }
     return PYR_OK;
 }
@@ -545,22 +543,19 @@ enum pyr_err segment_view_read(struct segment_view *view,
     reader.want = want;
     reader.run = &run;
     reader.reterr = reterr;
-    reader.err = PYR_OK;
+    reader.has_bad_page = false;
     reader.has_next_entry = false;
     reader.is_seeking = true;
     reader.data_window = (struct window){.buffer = want->buffer};
     reader.header_window = (struct window){.buffer = {reader.memory, sizeof reader.memory}};
-    err = guarded(view, read_guarded, &reader, reterr);
-    if (err == PYR_OK) {
-        err = reader.err;
-    }
+    err = read_run(&reader);
     if (err == PYR_ERR_TOO_LARGE) {
         *ret_run = (struct segment_run){.bytes_needed = run.bytes_needed};
     }
     if (err != PYR_OK) {
         return err;
     }
-    if (view->handle->log_map && run.data.count > 0) {
+    if (is_zero_copy(view) && run.data.count > 0) {
         segment_handle_acquire(view->handle);
         run.handle = view->handle;
     }

@@ -34,7 +34,7 @@ struct segment_read {
     int64_t offset;     /* The first record wanted. */
     int64_t offset_end; /* Return only batches that end at or below this; INT64_MAX for all. */
     size_t bytes_max;   /* Size limit; at least one batch is always returned. */
-    /* Read buffer, used without mmap. The result may start anywhere in it. */
+    /* Read buffer, unless the log is mapped and has no guard. The result may start anywhere in it. */
     struct bytes_mut buffer;
     struct segment_cursor *cursor; /* Optional. */
 };
@@ -46,7 +46,7 @@ struct segment_run {
     uint32_t batches;
     uint32_t records;    /* Record count, according to the batch headers. */
     size_t bytes_needed; /* Buffer size required, with PYR_ERR_TOO_LARGE. */
-    /* With mmap, a reference that the caller must release; else NULL. */
+    /* If `data` is in a mapping, a reference that the caller must release; else NULL. */
     struct segment_handle *handle;
 };
 

@@ -9,6 +9,7 @@ server_lib = static_library('server', files(
   'resources.c',
   'http.c',
   'logger.c',
+  'map_guard.c',
   'memory_plan.c',
   'metrics.c',
   'dispatch.c',

@@ -16,6 +16,7 @@
 #include "server/free_port.h"
 #include "server/http.h"
 #include "server/load_config.h"
+#include "server/map_guard.h"
 #include "server/memory_plan.h"
 
 /* Time allowed for an opened shard to start running. */
@@ -189,6 +190,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
         .scrub_bytes_per_s = scrub_bytes > shards ? scrub_bytes / shards : scrub_bytes,
         .scrub_interval_ns = (uint64_t)node->scrub_interval_ms * NS_PER_MS,
         .delete_grace_ns = (uint64_t)node->delete_grace_ms * NS_PER_MS,
+        .map_guard = node->use_mmap ? map_guard_install() : NULL,
         .accepts_clock_step = node->accept_clock_step,
     };
 }
@@ -275,6 +277,7 @@ static void node_fill(struct server *server)
                                                         : server->client_port.address,
         .rack = config->rack,
         .seeds = server->seeds,
+        .use_mmap = config->use_mmap,
         .topic_rules = {.voter_count = (int32_t)topic->replication_factor,
                         .write_quorum = (int32_t)topic->write_quorum,
                         .read_quorum = (int32_t)topic->read_quorum,

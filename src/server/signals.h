@@ -6,7 +6,7 @@
  *      SIGHUP             reopen the log file and reload the dynamic settings
  *      SIGPIPE            ignored, so that writes return an error instead
  *
- * There are no signal handlers. The main thread blocks the signals before it starts any other
+ * These signals have no handlers. The main thread blocks them before it starts any other
  * thread, and reads them from a signalfd. Only signals_wake may be called from other threads.
  */
 #ifndef SERVER_SIGNALS_H

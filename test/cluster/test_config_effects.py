@@ -141,10 +141,18 @@ key("storage.backend", "posix", beside={"storage.backend": "uring"})(says("backe
 key("storage.must_exist", True)(says("pyralog: serve: .*data"))
 key("storage.shards", 2, beside={"storage.shards": 1})(has_files("data/wal/*", 2))
 key("storage.segment_config.max_size", 16 * KIB)(has_files("data/t-0/*.log", 3, kib=10, times=5))
-for refused, to, reason in (("storage.segment_config.use_mmap", True, "a node "),
-                            ("storage.segment_config.sync_on_write", True, "a node "),
+for refused, to, reason in (("storage.segment_config.sync_on_write", True, "a node "),
                             ("topics.defaults.write_through", True, "only an embedded store ")):
     key(refused, to, beside={"storage.cache_config.enabled": False, "topics.defaults.sync": "os"})(says(f"{refused}.*: {reason}"))
+
+
+@key("storage.segment_config.use_mmap", True, beside=SEGMENTS)
+def maps_segments(cluster):
+    node = begin(cluster)
+    cluster.stop()  # A restart empties the write cache.
+    cluster.start()
+    maps = Path(f"/proc/{node.process.pid}/maps")
+    return lambda: cluster.type("consume", "t").returncode == 0 and "/t-0/" in maps.read_text()
 
 
 @key("storage.wal.files_max", 64)

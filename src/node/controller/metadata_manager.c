@@ -143,6 +143,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
             settings->policy == PARTITION_POLICY_OS ? PARTITION_POLICY_BATCH : settings->policy,
         .interval_ns = (uint64_t)settings->interval_ms * 1000000,
         .compression = settings->compression,
+        .use_mmap = manager->broker->node->use_mmap,
         .is_cached = true,
         .is_replicated = true,
         .is_compacted =

@@ -104,7 +104,7 @@ void log_read_start(struct log_read *read, struct io_loop *loop)
 bool log_read_try_inline(struct log_read *read)
 {
     struct segment_view *view = &read->view;
-    if (!view->handle || view->handle->log_map) {
+    if (!view->handle || (view->handle->log_map && !view->guard)) {
         return false; /* Opening the file or faulting in a mapped page could block. */
     }
     view->is_cache_only = true;

@@ -98,6 +98,7 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .segment_bytes_max = retention_limit(partition->options.segment_bytes),
         .segment_age_max_ms = retention_limit(partition->options.segment_age_ms),
         .use_mmap = partition->options.use_mmap,
+        .guard = shard->options.map_guard,
     };
     bool is_restarted = state->is_replicated && state->offset_end > 0 &&
                         state->offset_start == state->offset_end &&

@@ -25,6 +25,8 @@
 #include "partition/datadir/datadir.h"
 #include "partition/shard/partition.h"
 
+struct segment_guard;
+
 struct shard_options {
     struct dir *dir;          /* Must stay valid until shard_close(). */
     uint32_t index;           /* The shard's number in the data directory. */
@@ -45,8 +47,9 @@ struct shard_options {
     /* Optional: records append-to-durable latency. Must outlive the shard. */
     struct histogram *append_ns;
     struct histogram *flush_ns; /* Optional: records WAL write latency. Must outlive the shard. */
-    bool accepts_clock_step;    /* The operator has confirmed a jump of the wall clock. */
-    bool without_direct;        /* Disable direct I/O, to test the fallback. */
+    const struct segment_guard *map_guard; /* Optional: protects logs that use mmap. */
+    bool accepts_clock_step; /* The operator has confirmed a jump of the wall clock. */
+    bool without_direct;     /* Disable direct I/O, to test the fallback. */
 };
 
 /* WAL and cache statistics of a shard. */

@@ -69,7 +69,7 @@ static const struct expected_key expected_keys[] = {
      INT64_C(31536000000), "-1", "31536000001"},
     {"storage.segment_config.max_size", AT(topic.segment_max_size), "\"1GiB\"", "4KiB", "4GiB",
      4 * GIB, "4095", "4294967297"},
-    {"storage.segment_config.use_mmap", AT(topic.use_mmap), FLAG("false", "true", 1)},
+    {"storage.segment_config.use_mmap", AT(node.use_mmap), FLAG("false", "true", 1)},
     {"storage.segment_config.sync_on_write", AT(topic.sync_on_write), FLAG("false", "true", 1)},
     {"replication.quorum.replication_factor", AT(topic.replication_factor), "0", "0", "7", 7, "-1",
      "8"},
@@ -173,7 +173,7 @@ TEST(config_keys, have_the_defaults_of_the_embedded_log)
     CHECK_INT(config->node.scrub_bytes_per_s, store.scrub_bytes_per_s);
     CHECK_INT(config->node.scrub_interval_ms, store.scrub_interval_ms);
     CHECK_INT(config->topic.segment_max_size, log.segment_max_size);
-    CHECK_INT(config->topic.use_mmap, log.use_mmap);
+    CHECK_INT(config->node.use_mmap, log.use_mmap);
     CHECK_INT(config->topic.sync_on_write, log.sync_on_write);
     CHECK_INT(config->topic.sync, log.sync);
     CHECK_INT(config->topic.sync_interval_ms, log.sync_interval_ms);

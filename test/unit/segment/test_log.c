@@ -78,17 +78,18 @@ TEST(segment_log, reads_through_mappings)
 struct fake_guard {
     struct segment_guard guard;
     int runs;
-    int error; /* Error to simulate for an unreadable page. */
+    bool is_unreadable;
 };
 
-static int fake_guard_run(const struct segment_guard *guard, void (*work)(void *arg), void *arg)
+static size_t fake_guard_copy(const struct segment_guard *guard,
+                              struct bytes_mut to,
+                              const uint8_t *from)
 {
     struct fake_guard *fake_guard = container_of(bytes_unconst(guard), struct fake_guard, guard);
     fake_guard->runs++;
-    if (fake_guard->error == 0) {
-        work(arg);
-    }
-    return fake_guard->error;
+    size_t count = fake_guard->is_unreadable ? 0 : to.count;
+    memcpy(to.data, from, count);
+    return count;
 }
 
 /* The guard is used only with mmap, and the error names the file. */
@@ -96,7 +97,7 @@ TEST(segment_guard, turns_a_fault_into_a_read_error)
 {
     for (int mapped = 0; mapped < 2; mapped++) {
         struct fixture fixture;
-        struct fake_guard fake_guard = {.guard = {.run = fake_guard_run}};
+        struct fake_guard fake_guard = {.guard = {.copy = fake_guard_copy}};
         setup(&fixture, 4096);
         fixture.log.options.use_mmap = mapped == 1;
         fixture.log.options.guard = &fake_guard.guard;
@@ -106,9 +107,10 @@ TEST(segment_guard, turns_a_fault_into_a_read_error)
         CHECK_INT(log_case_read(&fixture.log, 0, 1000), 300);
 
         CHECK((fake_guard.runs > 0) == (mapped == 1));
-        fake_guard.error = EIO;
+        fake_guard.is_unreadable = true;
         CHECK_INT(log_case_read(&fixture.log, 0, 1000), mapped == 1 ? -1 : 300);
-        CHECK(mapped == 0 || fixture.log.error.code == PYR_ERR_IO);
+        CHECK(mapped == 0 || fixture.log.error.code == PYR_ERR_CORRUPT);
+        CHECK(mapped == 0 || strstr(fixture.log.error.message, "a mapped page is unreadable"));
         CHECK(mapped == 0 || strstr(fixture.log.error.message, ".log"));
         teardown(&fixture);
     }

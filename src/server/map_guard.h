@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Turns SIGBUS into a read error, for nodes that read segments through memory mappings.
+ *
+ * The kernel raises SIGBUS when a mapped page cannot be read from the disk or lies past the end of
+ * a truncated file. A node touches mapped pages only to copy them, so the handler can jump out of
+ * the copy without leaking anything. Any other SIGBUS still ends the process.
+ */
+#ifndef SERVER_MAP_GUARD_H
+#define SERVER_MAP_GUARD_H
+
+#include "segment/log.h"
+
+/** Install the process's SIGBUS handler, and return the guard that relies on it. May be called
+ * repeatedly and from any thread. */
+const struct segment_guard *map_guard_install(void);
+
+#endif /* SERVER_MAP_GUARD_H */
