@@ -54,7 +54,8 @@ def up(count, build, directory, sync="always", config=None, more=None):
         cluster.start()
         clients.create_topic(cluster, TOPIC, 1, {"sync": SYNCS.index("as configured" if config else sync)})
         row = harness.wait_for("the topic is led", lambda: led(cluster))
-        yield environment_of(cluster, row, settings.get("topics.defaults.sync", sync), "all" if config or sync == "always" else "leader")
+        policy = "batch" if settings.get("storage.segment_config.sync_on_write") is False else sync
+        yield environment_of(cluster, row, settings.get("topics.defaults.sync", policy), "all" if config or sync == "always" else "leader")
 
 
 def led(cluster):

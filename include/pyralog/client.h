@@ -97,8 +97,8 @@ struct pyr_topic_options {
     uint32_t partitions;   /* Can be increased later, which remaps some keys. */
     uint32_t replicas;     /* Replication factor; 0: 3, or the node count if lower. */
     uint32_t write_quorum; /* Replicas needed to acknowledge an append; 0: a majority. */
-    uint32_t read_quorum;  /* Replicas needed to elect a leader; 0: a majority. */
-    bool unclean_election; /* Allow non-overlapping quorums, which can lose acknowledged records. */
+    uint32_t read_quorum;  /* Replicas that a quorum read asks; 0: a majority. */
+    bool unclean_election; /* If the quorums do not overlap, a failover may lose records. */
     /* When a replica counts toward write_quorum. PYR_SYNC_ALWAYS: after fsync. PYR_SYNC_BATCH and
      * PYR_SYNC_OS: once it has the record in memory, so an acknowledged record can be lost if all
      * of those replicas crash before they sync. */

@@ -306,12 +306,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CACHE_BYTES_MIN          ((uint64_t)(64 * KIB))
 #define BUFFER_TIME_MS_DEFAULT   1000
 #define SYNC_INTERVAL_MS_DEFAULT 5
-
-/* A replica fsyncs within this time regardless of its sync policy, because reads, leadership
- * transfers and reconfigurations wait for it. */
-#define REPLICA_SYNC_NS_MAX   UINT64_C(20000000)
-#define SEGMENT_BYTES_DEFAULT ((uint64_t)(1 * GIB))
-#define SEGMENT_BYTES_MIN     ((uint64_t)(4 * KIB))
+#define SEGMENT_BYTES_DEFAULT    ((uint64_t)(1 * GIB))
+#define SEGMENT_BYTES_MIN        ((uint64_t)(4 * KIB))
 
 /* Shards of an embedded store. Each has its own WAL and 30 MiB of buffers; one thread at a time
  * drives them all. */

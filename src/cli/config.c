@@ -42,11 +42,10 @@ static int check_run(const struct args_command *command, int argc, char **argv)
         return status;
     }
     const struct config *config = &settings->loaded.config;
-    (void)printf("configuration is valid: node %d of a cluster of %zu, data in '%s';\n"
-                 "topic defaults: %s, write quorum %d\n",
-                 (int)config->node.node_id, config->node.cluster_nodes.count, config->node.data_dir,
-                 plural((uint64_t)config->topic.replication_factor, "replica").text,
-                 (int)config->topic.write_quorum);
+    (void)printf("configuration is valid: node %d of a cluster of %zu, data in '%s';\n",
+                 (int)config->node.node_id, config->node.cluster_nodes.count,
+                 config->node.data_dir);
+    config_args_describe(config);
     settings_free(settings);
     return 0;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog dev`: runs a development cluster in one process, without configuration.
+ * `pyralog dev`: runs a development cluster in one process.
  *
  * It prints the nodes' addresses and some example commands, and runs until Ctrl-C. Data persists
  * across restarts.
@@ -11,12 +11,16 @@
 #include <unistd.h>
 
 #include "cli/commands.h"
+#include "cli/common/config_args.h"
 #include "cli/common/connect.h"
 #include "cli/common/format.h"
 #include "cli/common/interrupt.h"
 #include "server/dev_cluster.h"
 
+enum { NODES_DEFAULT = 3 };
+
 struct dev_options {
+    const char *file;
     const char *dir;
     int64_t nodes;
     int64_t port;
@@ -45,6 +49,10 @@ static void print_welcome(const struct dev_options *options, const struct dev_cl
         (void)printf("  %-4" PRId64 "  %-16s  http://%s/\n", index + 1,
                      dev_cluster_client_address(dev_cluster, index),
                      dev_cluster_http_address(dev_cluster, index));
+    }
+    if (options->file) {
+        (void)printf("\n");
+        config_args_describe(dev_cluster_config(dev_cluster));
     }
     (void)printf("\nTry, in another terminal:\n\n");
     if (strcmp(first, "127.0.0.1:9192") != 0) {
@@ -79,6 +87,27 @@ static int dev_serve(struct dev *dev, struct dev_cluster *dev_cluster)
     return 0;
 }
 
+/* Unless --nodes is given, choose as many nodes as the configuration file needs. Returns -1, or the
+ * exit status if the file is invalid. */
+static int choose_node_count(const struct args_command *command, struct dev_options *options)
+{
+    if (options->nodes > 0 || !options->file) {
+        options->nodes = options->nodes > 0 ? options->nodes : NODES_DEFAULT;
+        return -1;
+    }
+    struct settings *settings = NULL;
+    int status = config_args_load(command, options->file, &options->assignments, &settings);
+    if (status < 0) {
+        const struct config *config = &settings->loaded.config;
+        int64_t listed = (int64_t)config->node.cluster_nodes.count;
+        int64_t replicas = config->topic.replication_factor;
+        listed = listed < DEV_CLUSTER_NODES_MAX ? listed : DEV_CLUSTER_NODES_MAX;
+        options->nodes = listed > replicas ? listed : replicas;
+        settings_free(settings);
+    }
+    return status;
+}
+
 static int dev_run(const struct args_command *command, int argc, char **argv)
 {
     struct dev dev = {.signals = {.signals = -1, .wake = -1}};
@@ -87,6 +116,9 @@ static int dev_run(const struct args_command *command, int argc, char **argv)
     struct pyr_error error;
     struct dev_cluster *dev_cluster = NULL;
     int status = args_parse_or_help(command, argc, argv, &options, &found);
+    if (status < 0) {
+        status = choose_node_count(command, &options);
+    }
     if (status >= 0) {
         return status;
     }
@@ -95,6 +127,7 @@ static int dev_run(const struct args_command *command, int argc, char **argv)
     }
     const struct dev_cluster_options dev_cluster_options = {
         .dir = options.dir,
+        .file = options.file,
         .nodes = options.nodes,
         .port = options.port,
         .assignments = options.assignments.texts,
@@ -112,6 +145,11 @@ static int dev_run(const struct args_command *command, int argc, char **argv)
 }
 
 static const struct args_option dev_table[] = {
+    {.name = "config",
+     .value = "FILE",
+     .kind = ARGS_TEXT,
+     .field = offsetof(struct dev_options, file),
+     .help = "configuration file for every node; its node ids, paths and addresses are ignored"},
     {.name = "dir",
      .value = "DIR",
      .default_value = "pyralog-dev",
@@ -120,11 +158,11 @@ static const struct args_option dev_table[] = {
      .help = "directory for the nodes' data and logs"},
     {.name = "nodes",
      .value = "N",
-     .default_value = "3",
      .kind = ARGS_NUMBER,
      .field = offsetof(struct dev_options, nodes),
      .range = {.min = 1, .max = DEV_CLUSTER_NODES_MAX},
-     .help = "number of nodes; fixed once the directory has been created"},
+     .help = "number of nodes (default: 3, or as many as --config needs); fixed once the directory "
+             "has been created"},
     {.name = "port",
      .value = "PORT",
      .kind = ARGS_NUMBER,
@@ -138,13 +176,12 @@ static const struct args_option dev_table[] = {
      .help = "override a configuration key on every node; may be repeated"},
 };
 
-static const char *const dev_usage[] = {
-    "pyralog dev [--dir=DIR] [--nodes=N] [--port=PORT] [--set=KEY=VALUE]...", NULL};
+static const char *const dev_usage[] = {"pyralog dev [options]", NULL};
 static const char *const dev_about[] = {
-    "Runs a development cluster in this process, with no configuration. The nodes",
-    "replicate, elect leaders and persist their data like production nodes.", NULL};
+    "Runs a development cluster in this process. It needs no configuration. The",
+    "nodes replicate, elect leaders and persist their data like production nodes.", NULL};
 static const char *const dev_examples[] = {"pyralog dev", "pyralog dev --dir=/tmp/one --nodes=1",
-                                           NULL};
+                                           "pyralog dev --config=configs/durability.json", NULL};
 
 const struct args_command dev_command = {
     .words = "pyralog dev",

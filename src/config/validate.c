@@ -1,8 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * W + R > N guarantees that every read quorum overlaps every write quorum. Without it a failover
- * may lose acknowledged records, so the operator must opt in with unclean_election.
- */
 #include "config/validate.h"
 
 #include <inttypes.h>
@@ -11,23 +7,20 @@
 #include "base/assert.h"
 #include "config/value.h"
 
-/* For each key, the other keys that its validation depends on. */
+/* For each key, the other key that its validation depends on. */
 static const struct {
     const char *path;
-    const char *inputs[3];
+    const char *input;
 } dependencies[] = {
-    {"replication.quorum.write_quorum",
-     {"replication.quorum.replication_factor", "replication.quorum.read_quorum",
-      "replication.quorum.unclean_election"}},
-    {"replication.quorum.read_quorum", {"replication.quorum.replication_factor"}},
-    {"replication.quorum.replication_factor", {"node.cluster_nodes"}},
-    {"replication.heartbeat_ms", {"replication.election_timeout_ms"}},
-    {"topics.defaults.write_through", {"topics.defaults.sync"}},
-    {"storage.segment_config.sync_on_write", {"storage.cache_config.enabled"}},
-    {"node.node_id", {"node.cluster_nodes"}},
-    {"network.peer_address", {"network.allow_insecure"}},
-    {"network.client_address", {"network.allow_insecure"}},
-    {"network.http_address", {"network.allow_insecure"}},
+    {"replication.quorum.write_quorum", "replication.quorum.replication_factor"},
+    {"replication.quorum.read_quorum", "replication.quorum.replication_factor"},
+    {"replication.heartbeat_ms", "replication.election_timeout_ms"},
+    {"topics.defaults.write_through", "topics.defaults.sync"},
+    {"storage.segment_config.sync_on_write", "topics.defaults.sync"},
+    {"node.node_id", "node.cluster_nodes"},
+    {"network.peer_address", "network.allow_insecure"},
+    {"network.client_address", "network.allow_insecure"},
+    {"network.http_address", "network.allow_insecure"},
 };
 
 /* Return whether @path, or a key that its validation depends on, already had its value rejected.
@@ -36,10 +29,8 @@ static bool depends_on_rejected(const struct config_target *target, const char *
 {
     bool is_rejected = config_is_rejected(target, path);
     for (size_t row = 0; row < sizeof dependencies / sizeof *dependencies; row++) {
-        const char *const *inputs = dependencies[row].inputs;
-        bool is_match = strcmp(dependencies[row].path, path) == 0;
-        for (size_t at = 0; is_match && at < 3 && inputs[at]; at++) {
-            is_rejected |= config_is_rejected(target, inputs[at]);
+        if (strcmp(dependencies[row].path, path) == 0) {
+            is_rejected |= config_is_rejected(target, dependencies[row].input);
         }
     }
     return is_rejected;
@@ -66,8 +57,8 @@ void config_report_invalid(const struct config_target *target,
     config_problem_add(problems, &message);
 }
 
-/* Default a quorum to the majority. Return false if it exceeds the replication factor. */
-static bool resolve_quorum(const struct config_target *target,
+/* Default a quorum to the majority. Report it if it exceeds the replication factor (CFG-6). */
+static void resolve_quorum(const struct config_target *target,
                            const char *path,
                            int64_t *quorum,
                            struct config_problems *problems)
@@ -79,13 +70,12 @@ static bool resolve_quorum(const struct config_target *target,
         *quorum = replicas / 2 + 1;
     }
     if (*quorum <= replicas) {
-        return true;
+        return;
     }
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
     struct strbuf what = strbuf_of(buffer, sizeof buffer);
     strbuf_format(&what, "at most replication_factor, which is %" PRId64, replicas);
     config_report_invalid(target, path, what.data, problems);
-    return false;
 }
 
 static void validate_quorums(struct config_target *target, struct config_problems *problems)
@@ -101,23 +91,46 @@ static void validate_quorums(struct config_target *target, struct config_problem
                                                                        : 1;
     }
 
-    bool has_write =
-        resolve_quorum(target, "replication.quorum.write_quorum", &topic->write_quorum, problems);
-    bool has_read =
-        resolve_quorum(target, "replication.quorum.read_quorum", &topic->read_quorum, problems);
-    if (!has_write || !has_read || topic->unclean_election ||
-        topic->write_quorum + topic->read_quorum > topic->replication_factor) {
-        return; /* CFG-6 */
+    resolve_quorum(target, "replication.quorum.write_quorum", &topic->write_quorum, problems);
+    resolve_quorum(target, "replication.quorum.read_quorum", &topic->read_quorum, problems);
+}
+
+static struct config_origin *origin_of(const struct config_target *target, const char *path)
+{
+    size_t index = 0;
+    bool is_found = config_find(target->table, bytes_of_text(path), &index);
+    ASSERT(is_found);
+    return &target->origins[index];
+}
+
+/* Derive the sync policy from sync_on_write, if that key is set. If topics.defaults.sync
+ * contradicts it, the source with the higher precedence wins. */
+static void resolve_sync(struct config_target *target, struct config_problems *problems)
+{
+    struct config *config = target->values;
+    struct config_topic *topic = &config->topic;
+    const struct config_origin *asked = origin_of(target, "storage.segment_config.sync_on_write");
+    struct config_origin *policy = origin_of(target, "topics.defaults.sync");
+    struct config_origin *interval = origin_of(target, "topics.defaults.sync_interval_ms");
+    bool has_effect = topic->sync_on_write || config->node.cache_enabled;
+    if (asked->source == CONFIG_SOURCE_DEFAULT || asked->is_rejected || !has_effect) {
+        return;
     }
-    char buffer[CONFIG_PROBLEM_BYTES_MAX];
-    struct strbuf what = strbuf_of(buffer, sizeof buffer);
-    strbuf_format(
-        &what,
-        "write_quorum + read_quorum > replication_factor (%" PRId64
-        "), where read_quorum is %" PRId64
-        "; or set unclean_election to accept that a failover may lose acknowledged records",
-        topic->replication_factor, topic->read_quorum);
-    config_report_invalid(target, "replication.quorum.write_quorum", what.data, problems);
+    bool is_contradicted = topic->sync_on_write != (topic->sync == PYR_SYNC_ALWAYS);
+    if (is_contradicted && policy->source == asked->source) {
+        config_report_invalid(target, "storage.segment_config.sync_on_write",
+                              "a value that agrees with topics.defaults.sync: true for \"always\", "
+                              "false otherwise; or remove one of the two keys",
+                              problems);
+    } else if (is_contradicted && policy->source < asked->source) {
+        topic->sync = topic->sync_on_write ? PYR_SYNC_ALWAYS : PYR_SYNC_BATCH;
+        *policy = *asked;
+    }
+    if (!topic->sync_on_write && interval->source == CONFIG_SOURCE_DEFAULT) {
+        int64_t buffer_ms = config->node.max_buffer_time_ms;
+        topic->sync_interval_ms = buffer_ms > 0 ? buffer_ms : 1;
+        *interval = *origin_of(target, "storage.cache_config.max_buffer_time_ms");
+    }
 }
 
 void config_validate(struct config_target *target, struct config_problems *problems)
@@ -126,13 +139,9 @@ void config_validate(struct config_target *target, struct config_problems *probl
 
     const struct config *config = target->values;
     validate_quorums(target, problems);
+    resolve_sync(target, problems);
     if (config->topic.write_through && config->topic.sync != PYR_SYNC_OS) {
         config_report_invalid(target, "topics.defaults.write_through",
                               "false; true requires topics.defaults.sync = \"os\"", problems);
-    }
-    if (config->topic.sync_on_write && config->node.cache_enabled) {
-        config_report_invalid(target, "storage.segment_config.sync_on_write",
-                              "false; true requires storage.cache_config.enabled = false",
-                              problems);
     }
 }

@@ -83,30 +83,6 @@ static void check_listener(const struct config_target *target,
     }
 }
 
-/* Reject settings that only embedded stores support (see decision 0014). */
-static void reject_embedded_keys(const struct config_target *target,
-                                 struct config_problems *problems)
-{
-    const struct config *config = target->values;
-
-    const struct {
-        bool is_set;
-        const char *path;
-        const char *allowed;
-    } keys[] = {
-        {config->topic.sync_on_write, "storage.segment_config.sync_on_write",
-         "false: a node syncs its WAL before it acknowledges, and writes segments later"},
-        {config->topic.write_through, "topics.defaults.write_through",
-         "false: only an embedded store supports this key"},
-    };
-
-    for (size_t index = 0; index < sizeof keys / sizeof *keys; index++) {
-        if (keys[index].is_set) {
-            config_report_invalid(target, keys[index].path, keys[index].allowed, problems);
-        }
-    }
-}
-
 void config_validate_node(struct config_target *target, struct config_problems *problems)
 {
     struct config *config = target->values;
@@ -119,14 +95,10 @@ void config_validate_node(struct config_target *target, struct config_problems *
     } else {
         fill_addresses(&config->node);
     }
-    if (config->topic.replication_factor > (int64_t)nodes->count) {
-        char buffer[CONFIG_PROBLEM_BYTES_MAX];
-        struct strbuf what = strbuf_of(buffer, sizeof buffer);
-        strbuf_format(&what, "at most the number of nodes in node.cluster_nodes (%zu)",
-                      nodes->count);
-        config_report_invalid(target, "replication.quorum.replication_factor", what.data, problems);
+    if (config->topic.write_through) {
+        config_report_invalid(target, "topics.defaults.write_through",
+                              "false: only an embedded store supports this key", problems);
     }
-    reject_embedded_keys(target, problems);
     check_listener(target, "network.peer_address", config->node.peer_address, problems);
     check_listener(target, "network.client_address", config->node.client_address, problems);
     check_listener(target, "network.http_address", config->node.http_address, problems);

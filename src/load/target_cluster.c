@@ -477,10 +477,8 @@ static void describe_guarantees(struct cluster_target *cluster, const struct wir
                          settings->replication_factor, verb,
                          settings->sync == PYR_SYNC_ALWAYS ? "on stable storage" : "in memory");
     if (settings->sync != PYR_SYNC_ALWAYS) {
-        uint32_t most_ms = (uint32_t)(REPLICA_SYNC_NS_MAX / NS_PER_MS);
         (void)snprintf(words->acknowledged + bytes, sizeof words->acknowledged - (size_t)bytes,
-                       ", synced within %" PRIu32 " ms",
-                       settings->sync_interval_ms < most_ms ? settings->sync_interval_ms : most_ms);
+                       ", synced within %" PRIu32 " ms", settings->sync_interval_ms);
     }
 }
 

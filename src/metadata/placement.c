@@ -368,7 +368,8 @@ enum pyr_err placement_choose(struct placement *placement,
 {
     if (placement->node_count < placement->replica_count) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "%" PRId32 " replicas need as many nodes, but the cluster has only %" PRId32,
+                       "%" PRId32 " replicas need as many nodes, but the cluster has only %" PRId32
+                       "; add nodes or lower the replication factor",
                        placement->replica_count, placement->node_count);
     }
     if (placement->rack_nodes_max == 0) {

@@ -66,14 +66,6 @@ enum pyr_err quorum_rules_check(const struct quorum_rules *rules, struct pyr_err
     if (err != PYR_OK) {
         return err;
     }
-    if (rules->write_quorum + rules->read_quorum <= voters && !rules->unclean_election) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "write_quorum (%" PRId32 ") + read_quorum (%" PRId32
-                       ") must be greater than the number of voters (%" PRId32
-                       "): raise one, or set unclean_election to accept that a failover may lose "
-                       "acknowledged records",
-                       rules->write_quorum, rules->read_quorum, voters);
-    }
     assert_valid(rules);
     return PYR_OK;
 }
@@ -133,6 +125,25 @@ bool quorum_reads_allowed(const struct quorum_rules *rules)
 {
     assert_valid(rules);
     return rules->write_quorum + rules->read_quorum > rules->voter_count; /* QUO-4 */
+}
+
+bool quorum_put_warning(const struct quorum_rules *rules, struct strbuf *text)
+{
+    if (quorum_reads_allowed(rules)) {
+        return false;
+    }
+    strbuf_format(text,
+                  "write_quorum (%" PRId32 ") + read_quorum (%" PRId32
+                  ") is not greater than replication_factor (%" PRId32
+                  "), so quorum reads could miss acknowledged records and are refused; ",
+                  rules->write_quorum, rules->read_quorum, rules->voter_count);
+    if (quorum_may_lose(rules)) {
+        strbuf_put(text, "with unclean_election, a failover may also lose acknowledged records");
+    } else {
+        strbuf_format(text, "elections stay safe, and need %" PRId32 " of the %" PRId32 " replicas",
+                      quorum_election(rules), rules->voter_count);
+    }
+    return true;
 }
 
 int32_t quorum_prevote(const struct quorum_rules *rules)

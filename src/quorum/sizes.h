@@ -25,10 +25,13 @@
  * fastest voters but needs four to elect; W = 4 waits for four and elects with two. With W = N,
  * writes stop when any voter is down.
  *
+ * R plays no part in elections. If W + R <= N, quorum reads are rejected because they could not keep
+ * their guarantee, and nothing else changes.
+ *
  * Unclean elections: with W = 1 of 3 an election needs all three voters, so one dead node prevents
  * it. A topic that values latency over durability can set unclean_election. If also W + R <= N, E
  * is capped at a majority. W + E may then be N or less, so an election can lose an acknowledged
- * record. Quorum reads are rejected because they could not keep their guarantee. A leader with W =
+ * record. A leader with W =
  * 1 must also stay in contact with a majority; otherwise it could keep acknowledging writes for
  * hours after being replaced.
  *
@@ -50,6 +53,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "base/strbuf.h"
 
 /* The quorum settings of a topic. All functions below except quorum_rules_check require valid
  * settings. */
@@ -57,13 +61,13 @@ struct quorum_rules {
     int32_t voter_count;   /* N: from 1 to QUORUM_VOTERS_MAX. */
     int32_t write_quorum;  /* W: from 1 to N. */
     int32_t read_quorum;   /* R: from 1 to N. */
-    bool unclean_election; /* Allows W + R <= N, at the risk of losing acknowledged records. */
+    bool unclean_election; /* If W + R <= N, a majority elects, which can lose records. */
 };
 
 /**
  * Validate @rules.
  *
- * PYR_ERR_INVALID: N, W or R is out of range, or W + R <= N without unclean_election.
+ * PYR_ERR_INVALID: N, W or R is out of range.
  */
 MUST_CHECK enum pyr_err quorum_rules_check(const struct quorum_rules *rules,
                                            struct pyr_error *reterr);
@@ -84,6 +88,9 @@ bool quorum_may_lose(const struct quorum_rules *rules);
 
 /** Return whether quorum reads are allowed: W + R > N. */
 bool quorum_reads_allowed(const struct quorum_rules *rules);
+
+/** If W + R <= N, append to @text which guarantees the topic gives up, and return true. */
+bool quorum_put_warning(const struct quorum_rules *rules, struct strbuf *text);
 
 /** Return how many voters must respond to a pre-vote. E of them must grant it. */
 int32_t quorum_prevote(const struct quorum_rules *rules);

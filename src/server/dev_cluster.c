@@ -164,9 +164,6 @@ static void fill_settings(const struct dev_cluster *dev_cluster,
                           int64_t index,
                           struct node_settings *node_settings)
 {
-    /* Use small limits, because the nodes share one machine. */
-    static const char *const small[] = {"storage.shards=1", "storage.cache_config.max_size=64MiB",
-                                        "storage.wal.files_max=8", "limits.network_bytes=96MiB"};
     const struct dev_cluster_options *options = &dev_cluster->options;
     struct strbuf text = add_setting(node_settings);
     strbuf_format(&text, "node.node_id=%" PRId64, index + 1);
@@ -186,10 +183,10 @@ static void fill_settings(const struct dev_cluster *dev_cluster,
     text = add_setting(node_settings);
     strbuf_format(&text, "network.http_address=127.0.0.1:%" PRId64,
                   port_at(dev_cluster, index, PORT_USE_HTTP));
-    for (size_t row = 0; row < sizeof small / sizeof *small; row++) {
-        text = add_setting(node_settings);
-        strbuf_put(&text, small[row]);
-    }
+    text = add_setting(node_settings);
+    strbuf_put(&text, "network.peer_address=");
+    text = add_setting(node_settings);
+    strbuf_put(&text, "network.advertised_address=");
     for (size_t row = 0; row < options->assignment_count && node_settings->count < ASSIGNMENTS_MAX;
          row++) {
         node_settings->all[node_settings->count++] = options->assignments[row];
@@ -209,6 +206,10 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
                                  int64_t index,
                                  struct pyr_error *reterr)
 {
+    /* Use small limits, because the nodes share one machine. */
+    static const char *const small[] = {"storage.shards=1", "storage.cache_config.max_size=64MiB",
+                                        "storage.wal.files_max=8", "limits.network_bytes=96MiB",
+                                        NULL};
     struct dev_cluster_node *node = &dev_cluster->nodes[index];
     struct node_settings *node_settings = calloc(1, sizeof *node_settings);
     ASSERT(!node->settings);
@@ -217,7 +218,9 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
     }
     fill_settings(dev_cluster, index, node_settings);
     enum pyr_err err =
-        settings_load(&(struct settings_sources){.assignments = node_settings->all,
+        settings_load(&(struct settings_sources){.defaults = small,
+                                                 .file = dev_cluster->options.file,
+                                                 .assignments = node_settings->all,
                                                  .assignment_count = node_settings->count},
                       &node->settings, reterr);
     free(node_settings);
@@ -355,6 +358,11 @@ enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
     }
     *ret_dev_cluster = dev_cluster;
     return PYR_OK;
+}
+
+const struct config *dev_cluster_config(const struct dev_cluster *dev_cluster)
+{
+    return &dev_cluster->nodes[0].settings->loaded.config;
 }
 
 const char *dev_cluster_client_address(const struct dev_cluster *dev_cluster, int64_t index)

@@ -12,14 +12,17 @@
 #define SERVER_DEV_CLUSTER_H
 
 #include "base/err.h"
+#include "config/keys.h"
 
-/* Five nodes are enough to tolerate two failures. */
-#define DEV_CLUSTER_NODES_MAX 5
+/* Enough nodes for any replication factor. */
+#define DEV_CLUSTER_NODES_MAX REPLICATION_FACTOR_MAX
 
 struct dev_cluster;
 
 struct dev_cluster_options {
-    const char *dir;                /* Created if missing. */
+    const char *dir; /* Created if missing. */
+    /* Configuration file for all nodes; may be NULL. Its ids, paths and addresses are ignored. */
+    const char *file;
     int64_t nodes;                  /* 1 to DEV_CLUSTER_NODES_MAX. */
     int64_t port;                   /* First port; 0 selects PORT_CLIENTS or any free range. */
     const char *const *assignments; /* "key=value" overrides for all nodes. */
@@ -38,6 +41,9 @@ MUST_CHECK enum pyr_err dev_cluster_start(const struct dev_cluster_options *opti
 /** Stop all nodes in parallel and free @dev_cluster. Blocks. Return false if one did not stop in
  * time; the process must then exit without cleanup. */
 MUST_CHECK bool dev_cluster_stop(struct dev_cluster *dev_cluster);
+
+/** Return the configuration of the first node. */
+const struct config *dev_cluster_config(const struct dev_cluster *dev_cluster);
 
 /** Return the client address of node @index (zero-based). */
 const char *dev_cluster_client_address(const struct dev_cluster *dev_cluster, int64_t index);

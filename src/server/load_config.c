@@ -2,6 +2,7 @@
 #include "server/load_config.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -66,6 +67,9 @@ enum pyr_err settings_load(const struct settings_sources *sources,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading the configuration");
     }
     settings->target = config_init(&settings->loaded);
+    for (const char *const *at = sources->defaults; at && *at; at++) {
+        config_override(&settings->target, *at, &settings->problems);
+    }
     enum pyr_err err = file_load(sources, settings, reterr);
     if (err != PYR_OK) {
         settings_free(settings);
@@ -81,6 +85,40 @@ enum pyr_err settings_load(const struct settings_sources *sources,
     config_validate_node(&settings->target, &settings->problems);
     *ret_settings = settings;
     return config_problems_result(&settings->problems, reterr);
+}
+
+struct quorum_rules settings_quorums(const struct config *config)
+{
+    return (struct quorum_rules){.voter_count = (int32_t)config->topic.replication_factor,
+                                 .write_quorum = (int32_t)config->topic.write_quorum,
+                                 .read_quorum = (int32_t)config->topic.read_quorum,
+                                 .unclean_election = config->topic.unclean_election};
+}
+
+void settings_describe(const struct config *config, struct settings_notes *ret_notes)
+{
+    const struct config_topic *topic = &config->topic;
+    struct strbuf text = strbuf_of(ret_notes->acknowledgement, PYR_ERROR_MESSAGE_MAX);
+    strbuf_format(&text, "by default, a write is acknowledged when it is %s on %" PRId64 " of %s",
+                  topic->sync == PYR_SYNC_ALWAYS ? "fsynced" : "in memory", topic->write_quorum,
+                  plural((uint64_t)topic->replication_factor, "replica").text);
+    if (topic->sync != PYR_SYNC_ALWAYS) {
+        strbuf_format(&text,
+                      "; it is fsynced within %" PRId64 " ms, and a crash before that can lose it",
+                      topic->sync_interval_ms);
+    }
+    const struct quorum_rules rules = settings_quorums(config);
+    text = strbuf_of(ret_notes->warnings[0], PYR_ERROR_MESSAGE_MAX);
+    ret_notes->warning_count = quorum_put_warning(&rules, &text) ? 1 : 0;
+    size_t nodes = config->node.cluster_nodes.count;
+    if (topic->replication_factor > (int64_t)nodes) {
+        text = strbuf_of(ret_notes->warnings[ret_notes->warning_count++], PYR_ERROR_MESSAGE_MAX);
+        strbuf_format(&text,
+                      "replication_factor is %" PRId64
+                      ", but node.cluster_nodes has only %s; until "
+                      "nodes are added, a new topic is refused unless it asks for fewer replicas",
+                      topic->replication_factor, plural(nodes, "node").text);
+    }
 }
 
 void settings_free(struct settings *settings)

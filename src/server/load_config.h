@@ -7,9 +7,11 @@
 
 #include "config/errors.h"
 #include "config/keys.h"
+#include "quorum/sizes.h"
 
 /* Configuration sources; later ones take precedence. */
 struct settings_sources {
+    const char *const *defaults;    /* NULL-terminated array of "key=value"; may be NULL. */
     const char *file;               /* May be NULL. */
     const char *const *environment; /* NULL-terminated array of "NAME=value". */
     const char *const *assignments; /* "key=value" strings from --set. */
@@ -33,6 +35,19 @@ struct settings {
 MUST_CHECK enum pyr_err settings_load(const struct settings_sources *sources,
                                       struct settings **ret_settings,
                                       struct pyr_error *reterr);
+
+/** Return the default quorums for new topics in the valid @config. */
+struct quorum_rules settings_quorums(const struct config *config);
+
+/* What an operator should know about a valid configuration, as sentences. */
+struct settings_notes {
+    char acknowledgement[PYR_ERROR_MESSAGE_MAX]; /* What an acknowledgement means by default. */
+    char warnings[2][PYR_ERROR_MESSAGE_MAX];
+    size_t warning_count;
+};
+
+/** Describe the valid @config. */
+void settings_describe(const struct config *config, struct settings_notes *ret_notes);
 
 /** Free @settings. NULL does nothing. */
 void settings_free(struct settings *settings);

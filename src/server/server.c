@@ -257,6 +257,19 @@ static enum pyr_err start_plan(const struct server *server, struct pyr_error *re
     return memory_plan_check(&plan, &server->options.host, reterr);
 }
 
+/* Log what an acknowledgement means, and any warnings about the configuration. */
+static void log_guarantees(const struct server *server)
+{
+    struct settings_notes notes;
+    settings_describe(server->options.config, &notes);
+    LOG(server->options.logger, LOGGER_INFO, "durability",
+        LOGGER_STRING("text", notes.acknowledgement));
+    for (size_t index = 0; index < notes.warning_count; index++) {
+        LOG(server->options.logger, LOGGER_WARNING, "configuration_warning",
+            LOGGER_STRING("text", notes.warnings[index]));
+    }
+}
+
 /* Fill the settings shared by all shards. */
 static void node_fill(struct server *server)
 {
@@ -278,10 +291,7 @@ static void node_fill(struct server *server)
         .rack = config->rack,
         .seeds = server->seeds,
         .use_mmap = config->use_mmap,
-        .topic_rules = {.voter_count = (int32_t)topic->replication_factor,
-                        .write_quorum = (int32_t)topic->write_quorum,
-                        .read_quorum = (int32_t)topic->read_quorum,
-                        .unclean_election = topic->unclean_election},
+        .topic_rules = settings_quorums(server->options.config),
         .topic_settings = {.policy = (enum partition_policy)topic->sync,
                            .interval_ms = (uint32_t)topic->sync_interval_ms,
                            .compression = (enum batch_codec)topic->compression,
@@ -498,6 +508,7 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
         err = start_plan(server, reterr);
     }
     if (err == PYR_OK) {
+        log_guarantees(server);
         err = start_network(server, reterr);
     }
     if (err == PYR_OK) {

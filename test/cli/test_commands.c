@@ -164,7 +164,7 @@ TEST(topic, create_alter_delete_restore)
                  "pyralog: topic create: topic 'orders' already exists\n");
     check_failed(PROGRAM("pyralog", "topic", "create", "--replicas=2", "more", server), 2,
                  "pyralog: topic create: topic 'more': 2 replicas need as many nodes, but the "
-                 "cluster has only 1\n");
+                 "cluster has only 1; add nodes or lower the replication factor\n");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--segment-size=8MiB", "orders", server),
                  "segment size  8.0 MiB");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--retention=2h", "--retention-size=1GiB",

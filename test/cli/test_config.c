@@ -35,7 +35,11 @@ TEST(config_check, accepts_every_shipped_file)
         char path[4096];
         struct program *program =
             PROGRAM("pyralog", "config", "check", shipped(shipped_names[index], path));
-        CHECK_TEXT(program->err, "");
+        if (strstr(program->out, " on 1 of 3 replicas")) {
+            check_has(program->err, "pyralog: warning: write_quorum (1) + read_quorum (1)");
+        } else {
+            CHECK_TEXT(program->err, "");
+        }
         CHECK_INT(program->status, 0);
         check_has(program->out, "configuration is valid: node ");
         free(program);

@@ -111,9 +111,6 @@ TEST(sim, rejects_invalid_arguments)
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--nodes=8"), 2, "--nodes: '8' is above 7");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--nodes=3", "--write-quorum", "4"), 2,
               "--write-quorum must not exceed --nodes");
-    check_end(
-        PROGRAM("pyralog-sim", "--seed=1", "--nodes=3", "--write-quorum=1", "--read-quorum=1"), 2,
-        "raise one, or set");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--link-min=1s", "--link-max=1ms"), 2,
               "--link-min must not exceed --link-max");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--timeout=10"), 2, "'10' has no unit");

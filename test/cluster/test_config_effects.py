@@ -141,9 +141,7 @@ key("storage.backend", "posix", beside={"storage.backend": "uring"})(says("backe
 key("storage.must_exist", True)(says("pyralog: serve: .*data"))
 key("storage.shards", 2, beside={"storage.shards": 1})(has_files("data/wal/*", 2))
 key("storage.segment_config.max_size", 16 * KIB)(has_files("data/t-0/*.log", 3, kib=10, times=5))
-for refused, to, reason in (("storage.segment_config.sync_on_write", True, "a node "),
-                            ("topics.defaults.write_through", True, "only an embedded store ")):
-    key(refused, to, beside={"storage.cache_config.enabled": False, "topics.defaults.sync": "os"})(says(f"{refused}.*: {reason}"))
+key("topics.defaults.write_through", True, beside={"topics.defaults.sync": "os"})(says("write_through.*: only an embedded store "))
 
 
 @key("storage.segment_config.use_mmap", True, beside=SEGMENTS)
@@ -213,7 +211,7 @@ def repairs_unread_data(cluster):
 
 key("replication.quorum.replication_factor", 1, nodes=2)(lambda cluster: begin(cluster) and (lambda: append(cluster)["replicas_in_memory"] == 1))
 key("replication.quorum.unclean_election", True, nodes=3,
-    beside={"replication.quorum.replication_factor": 3, "replication.quorum.write_quorum": 1, "replication.quorum.read_quorum": 1})(says("node_started"))
+    beside={"replication.quorum.replication_factor": 3, "replication.quorum.write_quorum": 1, "replication.quorum.read_quorum": 1})(says("may also lose"))
 
 
 def without_a_follower(*words):
@@ -256,6 +254,7 @@ def replaces(cluster):
 # -- Topics --
 
 
+@key("storage.segment_config.sync_on_write", False)
 @key("topics.defaults.sync", "batch")
 def acks_before_fsync(cluster):
     begin(cluster)

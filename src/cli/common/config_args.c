@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/common/config_args.h"
 
+#include <stdio.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -42,4 +43,14 @@ int config_args_load(const struct args_command *command,
     int status = settings ? print_problems(command, settings) : args_fail(command, &error);
     settings_free(settings);
     return status;
+}
+
+void config_args_describe(const struct config *config)
+{
+    struct settings_notes notes;
+    settings_describe(config, &notes);
+    (void)printf("%s\n", notes.acknowledgement);
+    for (size_t index = 0; index < notes.warning_count; index++) {
+        (void)fprintf(stderr, "pyralog: warning: %s\n", notes.warnings[index]);
+    }
 }

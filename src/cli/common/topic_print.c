@@ -28,9 +28,7 @@ static enum batch_codec codec_of(const struct wire_settings *settings)
 /* Print where a replica must hold a record before it acknowledges. */
 static void put_durability(const struct wire_settings *settings)
 {
-    uint64_t interval_ns = settings->sync_interval_ms * NS_PER_MS;
-    struct formatted interval =
-        format_duration(interval_ns < REPLICA_SYNC_NS_MAX ? interval_ns : REPLICA_SYNC_NS_MAX);
+    struct formatted interval = format_duration(settings->sync_interval_ms * NS_PER_MS);
     if (settings->sync == 0) {
         (void)printf("on stable storage");
     } else {

@@ -15,6 +15,7 @@
 #include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/common/topic_print.h"
+#include "quorum/sizes.h"
 
 /* Retries after a concurrent change to the topic, and the pause before each. */
 enum { ALTER_RETRIES = 250, PAUSE_NS = 20000000 };
@@ -107,6 +108,19 @@ static int change_end(struct change *change,
     return 0;
 }
 
+static void warn_about_quorums(const struct change *change, const struct wire_settings *settings)
+{
+    const struct quorum_rules rules = {.voter_count = (int32_t)settings->replication_factor,
+                                       .write_quorum = (int32_t)settings->write_quorum,
+                                       .read_quorum = (int32_t)settings->read_quorum,
+                                       .unclean_election = settings->unclean_election};
+    char buffer[PYR_ERROR_MESSAGE_MAX];
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
+    if (quorum_rules_check(&rules, NULL) == PYR_OK && quorum_put_warning(&rules, &text)) {
+        (void)fprintf(stderr, "pyralog: warning: topic '%s': %s\n", change->name, buffer);
+    }
+}
+
 /* Print the topic's current settings and disconnect. */
 static int change_show(struct change *change)
 {
@@ -115,6 +129,7 @@ static int change_show(struct change *change)
     enum pyr_err err = connect_get_metadata(&change->reach, change->name, &call, &error);
     if (err == PYR_OK) {
         const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
+        warn_about_quorums(change, &topic->settings);
         if (change->options.reach.is_json) {
             topic_put_json(topic);
             (void)printf("}\n");
@@ -389,12 +404,13 @@ static const struct args_option create_table[] = {
      .kind = ARGS_NUMBER,
      FIELD(read_quorum),
      .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "replicas consulted by elections and quorum reads; defaults to a majority if "
+     .help = "replicas consulted by a quorum read; defaults to a majority if "
              "--replicas is given"},
     {.name = "unclean-election",
      .kind = ARGS_FLAG,
      FIELD(is_unclean),
-     .help = "allow quorums that do not overlap; a new leader may lose acknowledged records"},
+     .help = "if the quorums do not overlap, let a majority elect a leader, which may lose "
+             "acknowledged records"},
     {.name = "sync",
      .value = "POLICY",
      .kind = ARGS_CHOICE,
@@ -408,7 +424,7 @@ static const struct args_option create_table[] = {
      .kind = ARGS_DURATION,
      FIELD(sync_interval_ns),
      .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
-     .help = "maximum delay before fsync with --sync=batch or os; capped at 20ms"},
+     .help = "maximum delay before fsync with --sync=batch or os"},
     {.name = "compression",
      .value = "CODEC",
      .kind = ARGS_CHOICE,
@@ -516,7 +532,7 @@ static const struct args_option alter_table[] = {
      .kind = ARGS_DURATION,
      FIELD(sync_interval_ns),
      .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
-     .help = "maximum delay before fsync with --sync=batch or os; capped at 20ms"},
+     .help = "maximum delay before fsync with --sync=batch or os"},
     {.name = "compression",
      .value = "CODEC",
      .kind = ARGS_CHOICE,

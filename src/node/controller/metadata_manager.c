@@ -136,12 +136,16 @@ static void fill_start_msg(const struct metadata_manager *manager,
     ASSERT(partition->replica_count == topic->rules.voter_count);
 
     const struct cluster_settings *settings = &topic->settings;
+    /* Leadership transfers wait for the fsync, and a leader whose fsync takes an election timeout
+     * concludes that its disk is slow. */
+    uint64_t interval_ns_max = manager->broker->node->timeout_ns / 2;
+    uint64_t interval_ns = (uint64_t)settings->interval_ms * 1000000;
     msg->options = (struct partition_options){
         /* Replace sync policy `os` with `batch`: consumers see only synced records, and `os` would
          * never sync. */
         .policy =
             settings->policy == PARTITION_POLICY_OS ? PARTITION_POLICY_BATCH : settings->policy,
-        .interval_ns = (uint64_t)settings->interval_ms * 1000000,
+        .interval_ns = interval_ns < interval_ns_max ? interval_ns : interval_ns_max,
         .compression = settings->compression,
         .use_mmap = manager->broker->node->use_mmap,
         .is_cached = true,

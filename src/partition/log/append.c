@@ -97,9 +97,6 @@ struct wal_need append_durability(const struct partition *partition,
     case PARTITION_POLICY_ALWAYS:
         return (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
     case PARTITION_POLICY_BATCH:
-        if (partition->is_replicated && options->interval_ns > REPLICA_SYNC_NS_MAX) {
-            return (struct wal_need){WAL_NEED_DURABLE_BY, from_ns + REPLICA_SYNC_NS_MAX};
-        }
         return (struct wal_need){WAL_NEED_DURABLE_BY, from_ns + options->interval_ns};
     case PARTITION_POLICY_OS:
         if (options->write_through) {

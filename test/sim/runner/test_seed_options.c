@@ -186,7 +186,7 @@ TEST(sim_set, prints_a_command_that_expands_to_the_same)
     sim_command_destroy(command);
 }
 
-TEST(sim_set, rejects_quorums_that_do_not_overlap)
+TEST(sim_set, keeps_elections_clean_unless_asked)
 {
     struct sim_options options;
     struct world_options world;
@@ -196,7 +196,8 @@ TEST(sim_set, rejects_quorums_that_do_not_overlap)
         parse_and_validate(WORDS("--seed=1", "--nodes=3", "--write-quorum=1", "--read-quorum=1"),
                            &options, &error),
         PYR_OK);
-    CHECK_INT(sim_set_expand(&options, 1, &world, &error), PYR_ERR_INVALID);
+    CHECK_INT(sim_set_expand(&options, 1, &world, &error), PYR_OK);
+    CHECK_INT(world.unclean_election, 0);
     options.numbers[SIM_NUMBER_unclean_election] = 1;
     CHECK_INT(sim_set_expand(&options, 1, &world, &error), PYR_OK);
     CHECK_INT(world.unclean_election, 1);

@@ -53,7 +53,7 @@ TEST(config_validate, defaults_to_one_replica_per_node_up_to_three)
 }
 
 /* CFG-6, for every combination of N, W and R. */
-TEST(config_validate, requires_overlapping_quorums)
+TEST(config_validate, requires_quorums_of_at_most_all_replicas)
 {
     for (int number = 0; number < 7 * 7 * 7 * 2; number++) {
         int64_t replicas = number % 7 + 1;
@@ -67,8 +67,7 @@ TEST(config_validate, requires_overlapping_quorums)
         config_validate(&one.target, &one.problems);
 
         bool is_possible = write <= replicas && read <= replicas;
-        bool is_safe = write + read > replicas || number >= 343;
-        CHECK((one.problems.count == 0) == (is_possible && is_safe));
+        CHECK((one.problems.count == 0) == is_possible);
     }
 }
 
@@ -82,17 +81,6 @@ TEST(config_validate, names_the_key_and_where_it_came_from)
         "{\"replication\": {\"quorum\": {\"replication_factor\": 3,\n\"read_quorum\": 5}}}");
     config_case_check(&one, "c.json:2:16: replication.quorum.read_quorum: found 5; allowed: at "
                             "most replication_factor, which is 3");
-    parse_and_validate(
-        "{\"replication\": {\"quorum\": {\"replication_factor\": 3,\n\"write_quorum\": 1, "
-        "\"read_quorum\": 1}}}");
-    config_case_check(
-        &one, "c.json:2:17: replication.quorum.write_quorum: found 1; allowed: write_quorum + "
-              "read_quorum > replication_factor (3), where read_quorum is 1; or set "
-              "unclean_election to accept that a failover may lose acknowledged records");
-    parse_and_validate(
-        "{\"replication\": {\"quorum\": {\"replication_factor\": 3, \"write_quorum\": 1, "
-        "\"read_quorum\": 1, \"unclean_election\": true}}}");
-    config_case_check(&one, NULL);
     config_case_init(&one);
     config_override(&one.target, "replication.quorum.write_quorum=2", &one.problems);
     config_validate(&one.target, &one.problems);
@@ -108,10 +96,49 @@ TEST(config_validate, refuses_policies_that_exclude_each_other)
                             "false; true requires topics.defaults.sync = \"os\"");
     parse_and_validate("{\"topics\": {\"defaults\": {\"write_through\": true, \"sync\": \"os\"}}}");
     config_case_check(&one, NULL);
-    parse_and_validate("{\"storage\": {\"segment_config\": {\"sync_on_write\": true}}}");
-    config_case_check(&one, "c.json:1:50: storage.segment_config.sync_on_write: found true; "
-                            "allowed: false; true requires storage.cache_config.enabled = false");
-    parse_and_validate("{\"storage\": {\"segment_config\": {\"sync_on_write\": true}, "
-                       "\"cache_config\": {\"enabled\": false}}}");
-    config_case_check(&one, NULL);
+}
+
+TEST(config_validate, derives_the_sync_policy_from_sync_on_write)
+{
+#define STORAGE(value, cache)                                                                     \
+    "\"storage\": {\"segment_config\": {\"sync_on_write\": " value "}, \"cache_config\": {" cache \
+    "}}"
+#define TOPICS(keys) "\"topics\": {\"defaults\": {" keys "}}"
+
+    static const struct {
+        const char *file;
+        const char *assignment;
+        enum pyr_sync sync;
+        int64_t interval_ms; /* 0 if it does not matter. */
+    } rows[] = {
+        {"{}", "storage.cache_config.max_buffer_time_ms=10", PYR_SYNC_ALWAYS, 0},
+        {"{" STORAGE("true", "") "}", NULL, PYR_SYNC_ALWAYS, 0},
+        {"{" STORAGE("false", "\"enabled\": false") "}", NULL, PYR_SYNC_ALWAYS, 0},
+        {"{" STORAGE("false", "") "}", NULL, PYR_SYNC_BATCH, 1000},
+        {"{" STORAGE("false", "\"max_buffer_time_ms\": 50") "}", NULL, PYR_SYNC_BATCH, 50},
+        {"{" STORAGE("false", "\"max_buffer_time_ms\": 0") "}", NULL, PYR_SYNC_BATCH, 1},
+        {"{" STORAGE("false", "") "}", "topics.defaults.sync_interval_ms=7", PYR_SYNC_BATCH, 7},
+        {"{" STORAGE("false", "") "}", "topics.defaults.sync=always", PYR_SYNC_ALWAYS, 0},
+        {"{" TOPICS("\"sync\": \"batch\"") "}", "storage.segment_config.sync_on_write=true",
+         PYR_SYNC_ALWAYS, 0},
+    };
+
+    for (size_t index = 0; index < sizeof rows / sizeof *rows; index++) {
+        config_case_init(&one);
+        config_case_read(&one, rows[index].file);
+        if (rows[index].assignment) {
+            config_override(&one.target, rows[index].assignment, &one.problems);
+        }
+        config_validate(&one.target, &one.problems);
+
+        const struct config_topic *topic = &one.loaded.config.topic;
+        config_case_check(&one, NULL);
+        CHECK_INT(topic->sync, rows[index].sync);
+        CHECK(rows[index].interval_ms == 0 || topic->sync_interval_ms == rows[index].interval_ms);
+    }
+    parse_and_validate("{" STORAGE("true", "") ", " TOPICS("\"sync\": \"batch\"") "}");
+    config_case_check(
+        &one, "c.json:1:50: storage.segment_config.sync_on_write: found true; allowed: a value "
+              "that agrees with topics.defaults.sync: true for \"always\", false otherwise; "
+              "or remove one of the two keys");
 }

@@ -87,9 +87,6 @@ TEST(config_validate_node, rejects_conflicting_settings)
     (void)parse_and_validate("{\"node\": {\"node_id\": 4, \"cluster_nodes\": [1, 2, 3]}}");
     config_case_check(
         &one, "c.json:1:22: node.node_id: found 4; allowed: an id listed in node.cluster_nodes");
-    (void)parse_and_validate("{\"replication\": {\"quorum\": {\"replication_factor\": 3}}}");
-    config_case_check(&one, "c.json:1:51: replication.quorum.replication_factor: found 3; allowed: "
-                            "at most the number of nodes in node.cluster_nodes (1)");
     (void)parse_and_validate(
         "{\"replication\": {\"election_timeout_ms\": 100, \"heartbeat_ms\": 34}}");
     config_case_check(&one, "c.json:1:62: replication.heartbeat_ms: found \"34ms\"; allowed: at "

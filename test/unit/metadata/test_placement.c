@@ -160,6 +160,7 @@ TEST(placement, needs_as_many_nodes_as_replicas)
     enum pyr_err err = placement_choose(plan.placement, &plan.prng, nodes, &error);
 
     CHECK_INT(err, PYR_ERR_INVALID);
-    CHECK_TEXT(error.message, "3 replicas need as many nodes, but the cluster has only 2");
+    CHECK_TEXT(error.message, "3 replicas need as many nodes, but the cluster has only 2; add "
+                              "nodes or lower the replication factor");
     free_plan(&plan);
 }

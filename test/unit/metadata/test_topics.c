@@ -92,17 +92,13 @@ TEST(cluster_topic_create, reports_invalid_requests)
         {{.name = "a", .partition_count = 10001},
          PYR_ERR_INVALID,
          "topic 'a': 10001 partitions: the count must be between 1 and 10000"},
-        {{.name = "a", .rules = {3, 1, 1, false}},
-         PYR_ERR_INVALID,
-         "topic 'a': write_quorum (1) + read_quorum (1) must be greater than the number of voters "
-         "(3): raise one, or set unclean_election to accept that a failover may lose acknowledged "
-         "records"},
         {{.name = "a", .rules = {8, 5, 5, false}},
          PYR_ERR_INVALID,
          "topic 'a': 8 replicas: at most 7 are supported"},
         {{.name = "a", .rules = {5, 3, 3, false}},
          PYR_ERR_INVALID,
-         "topic 'a': 5 replicas need as many nodes, but the cluster has only 3"},
+         "topic 'a': 5 replicas need as many nodes, but the cluster has only 3; add nodes or lower "
+         "the replication factor"},
         {{.name = "a", .settings.segment_bytes = 1},
          PYR_ERR_INVALID,
          "topic 'a': segment_bytes 1 must be between 4096 and 4294967296"},
@@ -259,7 +255,7 @@ TEST(cluster_topic_alter, keeps_the_initial_quorums)
     }
 
     struct controller_ctx ctx = fixture_controller_ctx(fixture);
-    alteration.rules.write_quorum = 1;
+    alteration.rules.write_quorum = 4;
     CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, &error), PYR_ERR_INVALID);
     fixture_destroy(fixture);
 }

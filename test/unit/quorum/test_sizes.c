@@ -21,12 +21,8 @@ TEST(quorum_rules_check, reports_invalid_settings)
         {{3, 2, 4, true}, "read_quorum 4 must not exceed the number of voters, 3"},
         {{3, INT32_MAX, INT32_MAX, true},
          "write_quorum 2147483647 must not exceed the number of voters, 3"},
-        {{3, 1, 1, false},
-         "write_quorum (1) + read_quorum (1) must be greater than the number of voters (3): raise "
-         "one, or set unclean_election to accept that a failover may lose acknowledged records"},
-        {{4, 2, 2, false},
-         "write_quorum (2) + read_quorum (2) must be greater than the number of voters (4): raise "
-         "one, or set unclean_election to accept that a failover may lose acknowledged records"},
+        {{3, 1, 1, false}, NULL},
+        {{4, 2, 2, false}, NULL},
         {{3, 1, 1, true}, NULL},
         {{1, 1, 1, false}, NULL},
         {{3, 2, 2, false}, NULL},
@@ -67,6 +63,9 @@ TEST(quorum_rules, match_the_documented_table)
         {{5, 3, 3, false}, 3, 3, 3, 3, false, true},
         {{5, 4, 2, false}, 2, 4, 4, 4, false, true},
         {{5, 2, 4, false}, 4, 4, 2, 2, false, true},
+        /* W + R <= N alone costs only the quorum reads. */
+        {{3, 1, 1, false}, 3, 3, 1, 1, false, false},
+        {{5, 2, 1, false}, 4, 4, 2, 2, false, false},
         /* Unclean: E is at most a majority, and with W = 1 check-quorum needs a majority. */
         {{3, 1, 1, true}, 2, 2, 2, 2, true, false},
         {{4, 1, 1, true}, 3, 3, 2, 3, true, false},
@@ -129,9 +128,7 @@ TEST(quorum_rules, match_brute_force_search)
                                                choice / 2 / MOST / MOST + 1);
         rules.unclean_election = choice % 2;
         int32_t voters = rules.voter_count;
-        bool may_be_disjoint = rules.write_quorum + rules.read_quorum <= voters;
-        bool is_valid = rules.write_quorum <= voters && rules.read_quorum <= voters &&
-                        (!may_be_disjoint || rules.unclean_election);
+        bool is_valid = rules.write_quorum <= voters && rules.read_quorum <= voters;
         CHECK_INT(quorum_rules_check(&rules, NULL) == PYR_OK, is_valid);
         if (is_valid) {
             check_numbers(&rules);
