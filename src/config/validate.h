@@ -2,8 +2,8 @@
 /*
  * Derived defaults and cross-key validation, run after all overrides are applied.
  *
- * Quorums left at 0 become a majority, sync_on_write selects the sync policy, and missing addresses get defaults. A conflict is reported
- * against the key that has to change.
+ * Quorums left at 0 become a majority, sync_on_write selects the sync policy, and missing addresses
+ * get defaults. A conflict is reported against the key that has to change.
  *
  * Invariants:
  *   CFG-6  In a valid configuration, the write quorum W and the read quorum R are each between 1

@@ -25,15 +25,14 @@
  * fastest voters but needs four to elect; W = 4 waits for four and elects with two. With W = N,
  * writes stop when any voter is down.
  *
- * R plays no part in elections. If W + R <= N, quorum reads are rejected because they could not keep
- * their guarantee, and nothing else changes.
+ * R plays no part in elections. If W + R <= N, quorum reads are rejected because they could not
+ * keep their guarantee, and nothing else changes.
  *
  * Unclean elections: with W = 1 of 3 an election needs all three voters, so one dead node prevents
  * it. A topic that values latency over durability can set unclean_election. If also W + R <= N, E
  * is capped at a majority. W + E may then be N or less, so an election can lose an acknowledged
- * record. A leader with W =
- * 1 must also stay in contact with a majority; otherwise it could keep acknowledging writes for
- * hours after being replaced.
+ * record. A leader with W = 1 must also stay in contact with a majority; otherwise it could keep
+ * acknowledging writes for hours after being replaced.
  *
  * Invariants:
  *   QUO-3  Every write quorum intersects every election quorum (W + E > N), unless the topic has

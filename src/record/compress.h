@@ -2,18 +2,19 @@
 /*
  * Compression and decompression of the records in a batch.
  *
- * All records of a batch are compressed together. Producers and embedded logs compress with LZ4, as one frame of
- * independent 64 KiB blocks that declares its content size. (Kafka's Java client rejects linked
- * blocks, which are LZ4's default.) A node can also compress with gzip, snappy or zstd, for topics
- * that ask for it. Batches that arrive compressed are stored and served unchanged. Snappy
- * and zstd are build options.
+ * All records of a batch are compressed together. Producers and embedded logs compress with LZ4, as
+ * one frame of independent 64 KiB blocks that declares its content size. (Kafka's Java client
+ * rejects linked blocks, which are LZ4's default.) A node can also compress with gzip, snappy or
+ * zstd, for topics that ask for it. Batches that arrive compressed are stored and served unchanged.
+ * Snappy and zstd are build options.
  *
  *   LZ4 frame   magic 4 | FLG | BD | content size 8 | HC | block | block | ... | 0 0 0 0
  *   block       length 4 (bit 31: stored uncompressed) | data
  *
- * Only snappy compression uses the heap. Otherwise the caller provides the output buffer and a workspace, which can
- * serve one call at a time. The input must be exactly one frame; trailing bytes are rejected, as in
- * librdkafka. To stop decompression bombs, both the declared and the actual size are checked.
+ * Only snappy compression uses the heap. Otherwise the caller provides the output buffer and a
+ * workspace, which can serve one call at a time. The input must be exactly one frame; trailing
+ * bytes are rejected, as in librdkafka. To stop decompression bombs, both the declared and the
+ * actual size are checked.
  *
  * Errors, after which the contents of the output buffer are undefined:
  *   PYR_ERR_CORRUPT      The input is corrupt or truncated, or has trailing bytes.

@@ -5,8 +5,8 @@
  *
  * Data comes through two windows: the caller's buffer, which holds the result, and a small one for
  * headers outside it. A log with a SIGBUS guard fills the windows from its mapping, so that nothing
- * outside the guard touches a mapped page. A mapped log without a guard needs no windows: the result
- * points into the mapping.
+ * outside the guard touches a mapped page. A mapped log without a guard needs no windows: the
+ * result points into the mapping.
  */
 #include "segment/read.h"
 

@@ -34,7 +34,7 @@ struct segment_read {
     int64_t offset;     /* The first record wanted. */
     int64_t offset_end; /* Return only batches that end at or below this; INT64_MAX for all. */
     size_t bytes_max;   /* Size limit; at least one batch is always returned. */
-    /* Read buffer, unless the log is mapped and has no guard. The result may start anywhere in it. */
+    /* Read buffer; unused by mmap without a guard. The result may start anywhere in it. */
     struct bytes_mut buffer;
     struct segment_cursor *cursor; /* Optional. */
 };

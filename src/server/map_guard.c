@@ -7,7 +7,6 @@
 #include <string.h>
 
 /* A signal handler takes no context, so it finds the interrupted copy here. */
-/* NOLINTNEXTLINE(cppcoreguidelines-avoid-non-const-global-variables): the handler needs it. */
 static _Thread_local struct {
     sigjmp_buf *volatile jump; /* Set while this thread copies from a mapping. */
     bool is_unblocked;         /* This thread has unblocked SIGBUS. */
