@@ -10,6 +10,7 @@ executable('bench_placement', 'bench_placement.c', dependencies: [bench_dep, met
 executable('bench_device', 'bench_device.c', dependencies: [bench_dep, dep_uring])
 executable('bench_memory', 'bench_memory.c', dependencies: bench_dep)
 executable('bench_transport', 'bench_transport.c', dependencies: [bench_dep, io_dep, transport_dep])
+executable('bench_validate', 'bench_validate.c', dependencies: [bench_dep, record_dep])
 executable('bench_wire', 'bench_wire.c', dependencies: [bench_dep, wire_dep])
 executable('bench_node', 'bare.c', 'bench_node.c', dependencies: [bench_dep, record_dep, wire_dep])
 executable('bench_fetch', 'bench_fetch.c', dependencies: [bench_dep, client_dep, io_dep])

@@ -699,10 +699,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* -- Wire protocol -- */
 
-/* Maximum size of a message's fields, enough for a full heartbeat or the metadata of 100,000
- * partitions. A frame also carries record batches. */
-#define FRAME_FIELDS_BYTES_MAX ((uint32_t)(8 * MIB))
-#define FRAME_BYTES_MAX        ((uint32_t)(BATCH_BYTES_MAX + FRAME_FIELDS_BYTES_MAX + 4 * KIB))
+/* Maximum size of a message's fields, and of a frame, which may also carry record batches. The
+ * metadata of the most topics and partitions fits if topic names average 150 bytes or less. */
+#define FRAME_FIELDS_BYTES_MAX ((uint32_t)(24 * MIB))
+#define FRAME_BYTES_MAX        ((uint32_t)(FRAME_FIELDS_BYTES_MAX + 4 * KIB))
 
 /* Maximum string lengths in messages: names, host:port, error messages, offset metadata and node
  * status JSON. */
@@ -779,6 +779,17 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* Maximum time that any request waits at a node, so that a dead client's slots are freed. */
 #define REQUEST_MS_MAX 60000
+
+/* How long a shard serves reads before it does its other work; see node/service/backlog.h. */
+#define READ_SLICE_NS UINT64_C(10000000)
+
+/* The queues of reads that wait for the next time slice, and the limits of each. */
+#define BACKLOG_QUEUES             64
+#define BACKLOG_QUEUE_REQUESTS_MAX 8192
+#define BACKLOG_WAIT_NS_MAX        UINT64_C(5000000000)
+
+/* Segment reads that a shard has on the job pool at once. Each holds up to one response. */
+#define SEGMENT_READ_JOBS_MAX 8
 
 /* Replication messages that a replica queues while its log is full. Later ones are dropped and
  * resent. */

@@ -14,6 +14,7 @@
 #include "node/peer/heartbeat.h"
 #include "node/reassignment.h"
 #include "node/replica_manager.h"
+#include "node/service/backlog.h"
 #include "node/service/group_host.h"
 #include "node/service/validator.h"
 
@@ -262,7 +263,7 @@ void broker_on_client_frame(struct broker_shard *broker,
         broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
     }
     if (request) {
-        request_dispatch(broker, request, &message);
+        backlog_admit(broker, request, &message);
     }
 }
 
@@ -291,6 +292,7 @@ void broker_step(struct broker_shard *broker)
     shard_replicas_step(broker->shard);
     groups_wake(broker);
     hosted_fire_timers(broker);
+    backlog_step(broker);
     poll_active_partitions(broker);
     validator_step(broker);
     broker->needs_poll = broker->manager && manager_step(broker->manager);
@@ -299,10 +301,14 @@ void broker_step(struct broker_shard *broker)
     heartbeats_step(broker);
     shard_replicas_step(broker->shard); /* Replicate what this step appended. */
     shard_kick(broker->shard);
+    broker->backlog.slice_end_ns = 0;
 }
 
 uint64_t broker_deadline_ns(const struct broker_shard *broker)
 {
+    if (broker->backlog.is_behind) {
+        return broker->now_ns;
+    }
     bool has_waiting = broker->active || broker->needs_poll || broker->replica_ops;
     uint64_t poll_ns = has_waiting ? broker->now_ns + BROKER_POLL_NS : UINT64_MAX;
     poll_ns = poll_ns < broker->groups_ns ? poll_ns : broker->groups_ns;
@@ -392,6 +398,7 @@ void broker_close(struct broker_shard *broker)
     if (!broker) {
         return;
     }
+    backlog_close(broker);
     if (broker->shard) {
         replica_manager_close(broker);
     }

@@ -477,6 +477,7 @@ struct hosted_read {
     struct log_read log;
     struct hosted_partition *hosted;
     hosted_read_fn done;
+    struct hosted_read *next; /* Next in the shard's queue of reads that wait for a job. */
 };
 
 static void hosted_read_done(struct log_read *log)
@@ -496,6 +497,27 @@ static void hosted_read_done(struct log_read *log)
     io_free(io, read);
 }
 
+/* Start the oldest waiting reads. Without a limit, a flood of fetches would allocate a buffer for
+ * each, and would delay the segment writes that share the job pool. */
+static void start_read_jobs(struct broker_shard *broker)
+{
+    while (broker->reads_first && broker->read_job_count < SEGMENT_READ_JOBS_MAX) {
+        struct hosted_read *read = broker->reads_first;
+        broker->reads_first = read->next;
+        broker->read_job_count++;
+        log_read_start(&read->log, broker->loop);
+    }
+}
+
+static void read_job_done(struct log_read *log)
+{
+    struct broker_shard *broker = ((struct hosted_read *)log)->hosted->broker;
+
+    broker->read_job_count--;
+    start_read_jobs(broker);
+    hosted_read_done(log);
+}
+
 enum pyr_err hosted_read(struct hosted_partition *hosted,
                          const struct log_read *wanted,
                          hosted_read_fn done,
@@ -511,12 +533,15 @@ enum pyr_err hosted_read(struct hosted_partition *hosted,
     }
     *read = (struct hosted_read){.log = *wanted, .hosted = hosted, .done = done};
     read->log.reader.buffer_bytes_min = wanted->want.bytes_max + BLOCK_BYTES;
-    read->log.done = hosted_read_done;
+    read->log.done = read_job_done;
     hosted->pending_reads++;
     if (log_read_try_inline(&read->log)) {
         hosted_read_done(&read->log);
-    } else {
-        log_read_start(&read->log, hosted->broker->loop);
+        return PYR_OK;
     }
+    struct broker_shard *broker = hosted->broker;
+    *(broker->reads_first ? &broker->reads_last->next : &broker->reads_first) = read;
+    broker->reads_last = read;
+    start_read_jobs(broker);
     return PYR_OK;
 }

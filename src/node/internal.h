@@ -19,6 +19,7 @@
 struct balance;
 struct heartbeat_pair;
 struct groups;
+struct hosted_read;
 struct metadata_manager;
 struct shard_msg;
 
@@ -181,6 +182,16 @@ struct validator {
     struct pyr_error error;
 };
 
+/* Reads that wait for the shard's next time slice; see service/backlog.h. */
+struct backlog {
+    struct request_queue queues[BACKLOG_QUEUES];
+    uint32_t counts[BACKLOG_QUEUES];
+    uint32_t count;
+    uint32_t turn;         /* The queue that was served last. */
+    uint64_t slice_end_ns; /* 0 until the first read of an event loop iteration. */
+    bool is_behind;        /* The time slice ended before the work did. */
+};
+
 struct broker_shard {
     const struct broker_node *node;
     struct broker_env env;
@@ -210,6 +221,10 @@ struct broker_shard {
     uint32_t request_count;
     struct request *free_requests;
     struct validator validator;
+    struct backlog backlog;
+    uint32_t read_job_count;         /* Segment reads on the job pool. */
+    struct hosted_read *reads_first; /* Segment reads that wait for one of those to finish. */
+    struct hosted_read *reads_last;
 
     uint64_t heartbeat_ns;       /* When the next heartbeat is due. */
     uint64_t heartbeat_progress; /* The shard's progress counter at the last heartbeat. */
@@ -304,6 +319,9 @@ void request_drop(struct broker_shard *broker, struct request *request);
 
 /** Append @request to @queue. */
 void queue_push(struct request_queue *queue, struct request *request);
+
+/** Put the requests of @front before those of @queue. */
+void queue_prepend(struct request_queue *queue, struct request_queue front);
 
 /** Remove and return the first request of the non-empty @queue. */
 struct request *queue_pop(struct request_queue *queue);

@@ -33,6 +33,14 @@ static void value_put(uint8_t bytes, const char *value, uint8_t *out)
     }
 }
 
+static enum pyr_err exceeds_limit(const struct wire_field *field,
+                                  size_t count,
+                                  struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: length %zu exceeds the limit of %u", field->name,
+                   count, field->limit);
+}
+
 static enum pyr_err fields_put(struct wire_walk *walk,
                                struct bytes_mut out,
                                uint32_t *ret_bytes,
@@ -49,8 +57,7 @@ static enum pyr_err fields_put(struct wire_walk *walk,
         }
         struct wire_variable more = wire_variable_get(field, value);
         if (more.count > field->limit) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: length %zu exceeds the limit of %u",
-                           field->name, more.count, field->limit);
+            return exceeds_limit(field, more.count, reterr);
         }
         if (out.count - at < field->bytes + more.text.count) {
             return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: buffer full after %zu bytes",
@@ -110,6 +117,34 @@ size_t wire_head_bytes(const struct wire_message *message)
     }
     ASSERT(bytes >= FRAME_HEADER_BYTES);
     return bytes;
+}
+
+enum pyr_err wire_check_limits(const struct wire_message *message, struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    const struct wire_kind_row *row = kind_check(message, reterr, &err);
+    if (!row) {
+        return err;
+    }
+    size_t bytes = 0;
+    struct wire_walk walk;
+    wire_walk_begin(&walk, row->body, &message->as, message->version);
+    const char *value;
+    const struct wire_field *field;
+    while ((field = wire_walk_next(&walk, &value)) != NULL) {
+        struct wire_variable more = wire_variable_get(field, value);
+        if (more.count > field->limit) {
+            return exceeds_limit(field, more.count, reterr);
+        }
+        bytes += field->bytes + more.text.count;
+        if (field->type == WIRE_TYPE_ROWS) {
+            wire_walk_enter(&walk, field, more.rows, (uint32_t)more.count);
+        }
+    }
+    return bytes <= FRAME_FIELDS_BYTES_MAX
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_TOO_LARGE, "%zu bytes exceed the limit of %u", bytes,
+                         FRAME_FIELDS_BYTES_MAX);
 }
 
 enum pyr_err wire_encode(const struct wire_message *message,

@@ -126,6 +126,10 @@ uint8_t wire_version_common(uint32_t least, uint32_t most);
 /** Return the encoded size of @message without its payload. */
 size_t wire_head_bytes(const struct wire_message *message);
 
+/** Return PYR_ERR_TOO_LARGE if a field of @message, or all of them together, exceed their limit. */
+MUST_CHECK enum pyr_err wire_check_limits(const struct wire_message *message,
+                                          struct pyr_error *reterr);
+
 /**
  * Encode @message into @out, except for the payload, which the caller sends after the *@ret_bytes
  * bytes written.

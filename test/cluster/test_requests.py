@@ -2,6 +2,8 @@
 """Tests that extreme requests get a response and do not hurt the node."""
 import gzip
 import os
+import subprocess
+import sys
 import unittest
 
 import harness
@@ -25,7 +27,7 @@ class Requests(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(harness.Cluster(1))
+        cls.cluster = cls.enterClassContext(harness.Cluster(1, {"storage.shards": 1}))
         cls.cluster.start()
 
     def setUp(self):
@@ -54,3 +56,54 @@ class Requests(unittest.TestCase):
         self.assertEqual([error_of(responses[number]) for number in sent], [error for _, error in batches])
         offsets = [responses[number]["offset"] for number in sent if not responses[number]["error"]]
         self.assertEqual(offsets, sorted(set(offsets)))
+
+    def test_repeated_topic(self):
+        """requests: a METADATA request that names a topic 22,000 times gets an error"""
+        self.create("six", 6)
+        response, _ = self.client.ask("METADATA", topics=[{"name": "six"}] * 22000)
+        self.assertEqual(error_of(response), "PYR_ERR_TOO_LARGE")
+
+    def test_large_response(self):
+        """requests: a response that does not fit in a frame is replaced by an error"""
+        self.client.call("TOPIC_CREATE", name="__offsets", timeout_ms=60000)
+        group = {"log": self.client.partition("__offsets", 0)["log"], "group": "g"}
+        harness.wait_for("a coordinator", lambda: not self.client.ask("OFFSETS_COMMIT", offsets=[{"metadata": "x" * 4096}], **group)[0]["error"])
+        response, _ = self.client.ask("OFFSETS_FETCH", offsets=[{}] * 7000, **group)
+        self.assertEqual(error_of(response), "PYR_ERR_TOO_LARGE")
+        self.assertIn("request fewer", response["message"])
+
+    def test_many_replicas(self):
+        """requests: a reassignment to more nodes than a partition can have gets an error"""
+        response, _ = self.client.ask("PARTITION_MOVE", log=self.create("move"), nodes=[{"node": 1}] * 18, timeout_ms=60000)
+        self.assertIn("18 nodes given, but at most 7", response["message"])
+
+    def test_nul_in_name(self):
+        """requests: a topic name with a NUL does not select the topic that it starts with"""
+        self.create("short")
+        self.assertEqual(error_of(self.client.ask("TOPIC_DELETE", name="short\0er", timeout_ms=60000)[0]), "PYR_ERR_INVALID")
+        self.assertEqual(error_of(self.client.call("METADATA", topics=[{"name": "short\0er"}])[0]["topics"][0]), "PYR_ERR_NOT_FOUND")
+
+    def test_flood(self):
+        """requests: a write overtakes a flood of expensive reads, and every read gets a response"""
+        log = self.create("f", 50)
+        # Each request makes the node list 20,000 partitions, which takes milliseconds.
+        count = 25
+        read = wire.encode("METADATA", {"topics": [{"name": "f"}] * 400}, correlation=1)
+        write = wire.encode("PRODUCE", {"log": log, **PRODUCE, "acks": 1}, wire.batch_of([b"a"]), correlation=2)
+        self.client.socket.sendall(read * count + write)
+        order = []
+        while len(order) <= count:
+            if size := int.from_bytes(rest := self.client.receive(4), "little"):
+                order.append(wire.HEADER.unpack_from(rest + self.client.receive(size))[6])
+        self.assertLess(order.index(2), count)
+
+
+class Fuzzer(unittest.TestCase):
+    """A short run of chaos/request_fuzz.py with a fixed seed."""
+
+    def test_fuzzer(self):
+        """requests: a node survives extreme requests of every kind"""
+        run = subprocess.run([sys.executable, harness.ROOT / "test/chaos/request_fuzz.py", "--seed=1", "--rounds=3"],
+                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=250, check=False)
+        self.assertEqual(run.returncode, 0, run.stdout)
+        self.assertRegex(run.stdout, r"[1-9]\d* records acknowledged: no violation")

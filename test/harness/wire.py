@@ -114,9 +114,11 @@ def put_fields(body, values, version):
             out += put_fields(field.body, value or {}, version)
         elif field.type == "rows":
             out += struct.pack("<I", len(value or ()))
-            out += b"".join(put_fields(field.body, row, version) for row in value or ())
+            distinct = {id(row): row for row in value or ()}  # A test may repeat one row many times.
+            encoded = {key: put_fields(field.body, row, version) for key, row in distinct.items()}
+            out += b"".join(encoded[id(row)] for row in value or ())
         elif field.type == "text":
-            text = (value or "").encode()
+            text = (value or "").encode(errors="surrogateescape")
             out += struct.pack("<I", len(text)) + text
         elif field.type == "id":
             out += struct.pack("16s", value or b"")
@@ -164,7 +166,7 @@ def get_fields(reader, body, version):
         elif field.type == "rows":
             values[field.name] = [get_fields(reader, field.body, version) for _ in range(count)]
         elif field.type == "text":
-            values[field.name] = reader.take(count).decode()
+            values[field.name] = reader.take(count).decode(errors="surrogateescape")
         elif field.since > version:
             values[field.name] = bytes(16) if field.type == "id" else 0
         elif field.type == "id":

@@ -183,6 +183,10 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
         const struct wire_partition_move *args = &message->as.partition_move;
         struct cluster_reassignment move = {.log = args->log,
                                             .node_count = (int32_t)args->node_count};
+        if (args->node_count > REPLICATION_FACTOR_MAX) {
+            return err_set(reterr, PYR_ERR_INVALID, "%u nodes given, but at most %d are supported",
+                           args->node_count, REPLICATION_FACTOR_MAX);
+        }
         for (uint32_t index = 0; index < args->node_count; index++) {
             move.nodes[index] = args->nodes[index].node;
         }
@@ -512,6 +516,17 @@ void controller_enqueue(struct metadata_manager *manager,
 {
     ASSERT(request->kind == message->kind);
 
+    /* A NUL would cut the name short, and so select another topic. */
+    bool is_selector = message->kind == WIRE_TOPIC_DELETE || message->kind == WIRE_TOPIC_RESTORE;
+    struct bytes name = message->kind == WIRE_TOPIC_CREATE ? message->as.topic_create.name
+                        : is_selector                      ? message->as.topic_selector.name
+                                                           : (struct bytes){0};
+    if (name.count > 0 && memchr(name.data, 0, name.count)) {
+        const struct pyr_error error = {.code = PYR_ERR_INVALID,
+                                        .message = "a topic name must not contain a NUL byte"};
+        request_fail(manager->broker, request, &error, (struct node_id){0});
+        return;
+    }
     uint32_t timeout_ms =
         message->kind == WIRE_TOPIC_CREATE     ? message->as.topic_create.timeout_ms
         : message->kind == WIRE_TOPIC_ALTER    ? message->as.topic_alter.timeout_ms

@@ -10,7 +10,7 @@
  */
 #include <inttypes.h>
 
-#include "node/internal.h"
+#include "node/service/backlog.h"
 #include "record/batch.h"
 
 /* How long a fetch waits for a repair, and how often it retries in that time. */
@@ -363,6 +363,9 @@ bool fetch_poll(struct hosted_partition *hosted)
         struct request *request = queue_pop(&waiting);
         if (!fetch_try(hosted, request)) {
             needs_poll = fetch_wait(hosted, request) || needs_poll;
+        } else if (waiting.first && backlog_slice_is_over(hosted->broker)) {
+            queue_prepend(&hosted->fetching, waiting);
+            return true;
         }
     }
     return needs_poll;

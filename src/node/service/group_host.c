@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "node/service/backlog.h"
+
 /* Maximum bytes of the log applied per step: a few thousand offsets, which takes 1 to 2 ms. */
 #define READ_BYTES_MAX ((size_t)128 << 10)
 
@@ -377,6 +379,7 @@ static void process_queued(struct groups *groups, bool is_ready)
         bool is_taken =
             may_take && is_caught_up(groups, request->since_ns) && group_process(groups, request);
         if (is_taken) {
+            is_ready = !backlog_slice_is_over(broker);
             continue;
         }
         is_paused = is_paused || request->kind == WIRE_GROUP_DELETE;

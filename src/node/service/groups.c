@@ -279,16 +279,7 @@ static void handle_offsets_fetch(struct groups *groups,
     }
     struct wire_message response = {
         .kind = WIRE_OFFSETS_FETCH_RESPONSE,
-        .version = request->version,
         .as.offsets_response = {.offsets = rows, .offset_count = count}};
-    if (wire_head_bytes(&response) > FRAME_FIELDS_BYTES_MAX) {
-        const struct pyr_error large = {
-            .code = PYR_ERR_TOO_LARGE,
-            .message =
-                "the offset metadata is too large for one response: request fewer partitions"};
-        request_fail(broker, request, &large, (struct node_id){0});
-        return;
-    }
     request_respond(broker, request, &response);
 }
 

@@ -147,7 +147,7 @@ static void topic_add(const struct metadata_manager *manager,
 }
 
 /* Add the requested topics to @rows, or only count them if @rows is not allocated yet. An empty
- * list requests all topics. */
+ * list requests all topics. Stop once there are more partitions than a cluster can have. */
 static void topics_add(const struct metadata_manager *manager,
                        const struct wire_metadata *args,
                        struct rows *rows)
@@ -156,12 +156,13 @@ static void topics_add(const struct metadata_manager *manager,
     while (args->topic_count == 0 && metadata_image_next_topic(manager->meta, &topic)) {
         topic_add(manager, &topic, rows);
     }
-    for (uint32_t index = 0; index < args->topic_count; index++) {
+    for (uint32_t index = 0;
+         index < args->topic_count && rows->partition_count <= CLUSTER_PARTITIONS_MAX; index++) {
         struct bytes name = args->topics[index].name;
         char text[TOPIC_NAME_BYTES_MAX + 1];
-        memcpy(text, name.data, name.count);
-        text[name.count] = '\0';
-        if (metadata_image_topic_by_name(manager->meta, text, &topic)) {
+        string_copy(name, text, sizeof text);
+        if (strlen(text) == name.count &&
+            metadata_image_topic_by_name(manager->meta, text, &topic)) {
             topic_add(manager, &topic, rows);
             continue;
         }
@@ -236,6 +237,13 @@ void handle_metadata(struct metadata_manager *manager,
         return;
     }
     topics_add(manager, &message->as.metadata, &rows);
+    if (rows.partition_count > CLUSTER_PARTITIONS_MAX) {
+        const struct pyr_error error = {.code = PYR_ERR_TOO_LARGE,
+                                        .message = "the response would list more partitions than "
+                                                   "a cluster can have: name each topic only once"};
+        request_fail(broker, request, &error, (struct node_id){0});
+        return;
+    }
     size_t bytes = rows_layout(&rows, NULL);
     uint8_t *memory = io_alloc(broker->io, bytes + 1, _Alignof(max_align_t));
     if (!memory) {

@@ -15,6 +15,8 @@
 #include "node/controller/metadata_manager.h"
 #include "node/service/group_host.h"
 
+ASSERT_STATIC(PYR_ERROR_MESSAGE_MAX <= WIRE_MESSAGE_BYTES_MAX, "every error fits in a response");
+
 /* -- Responses -- */
 
 /* Acquire a buffer for @response. If memory is short, the client must not be left to time out: a
@@ -61,7 +63,7 @@ static void send_response(struct broker_shard *broker,
     }
     struct pyr_error error;
     enum pyr_err err = wire_encode(response, buffer.bytes, &head, &error);
-    ASSERT(err == PYR_OK); /* Responses are built within the protocol limits. */
+    ASSERT(err == PYR_OK); /* request_respond has checked the protocol's limits. */
     if (response->payload.count > 0) {
         memcpy(buffer.bytes.data + head, response->payload.data, response->payload.count);
     }
@@ -220,7 +222,15 @@ void request_respond(struct broker_shard *broker,
 {
     ASSERT((int)response->kind == (int)request->kind + 1);
 
+    /* The size of the other responses depends on the request or on stored data. */
+    bool is_bounded = request->kind == WIRE_PRODUCE || request->kind == WIRE_FETCH;
+    struct pyr_error error;
     response->version = request->version;
+    if (!is_bounded && wire_check_limits(response, &error) != PYR_OK) {
+        err_wrap(&error, "the response is too large; request fewer items at a time");
+        *response = error_response(request->kind, &error, (struct node_id){0});
+        response->version = request->version;
+    }
     response->correlation = request->correlation;
     broker_count_response(broker, request, response);
     send_response(broker, request->connection, response);
@@ -411,6 +421,15 @@ void queue_push(struct request_queue *queue, struct request *request)
         queue->first = request;
     }
     queue->last = request;
+}
+
+void queue_prepend(struct request_queue *queue, struct request_queue front)
+{
+    if (front.first) {
+        front.last->next = queue->first;
+        queue->first = front.first;
+        queue->last = queue->last ? queue->last : front.last;
+    }
 }
 
 struct request *queue_pop(struct request_queue *queue)

@@ -55,7 +55,6 @@ static void job_done(struct io_job *job)
 {
     struct validator *validator = job->ctx;
     struct hosted_partition *hosted = validator->hosted;
-    struct request_queue *queue = &hosted->awaiting_space;
     struct request *request = validator->request;
 
     validator->hosted = NULL;
@@ -66,9 +65,7 @@ static void job_done(struct io_job *job)
         return;
     }
     request->as.produce.is_validated = true;
-    request->next = queue->first;
-    queue->first = request;
-    queue->last = queue->last ? queue->last : request;
+    queue_prepend(&hosted->awaiting_space, (struct request_queue){request, request});
 }
 
 /* Return the partition whose first request has waited longest for validation, or NULL. A partition

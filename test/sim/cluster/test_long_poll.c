@@ -3,6 +3,7 @@
  * Tests of long-polling requests, including ones that ask for the longest possible wait.
  *
  * Covers node/service/request.c, and the waiting in node/service/fetch.c and node/service/groups.c.
+ * node/service/backlog.c needs a real clock, and is tested by test/cluster/test_requests.py.
  */
 #include "lib/case.h"
 #include "sim/cluster/client.h"

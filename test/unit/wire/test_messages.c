@@ -238,3 +238,38 @@ TEST(wire_decode, fails_when_the_arena_is_too_small)
     CHECK_INT(wire_decode(frame, &arena, &decoded, NULL), PYR_OK);
     CHECK_INT(wire_decode(frame, &arena, &decoded, NULL), PYR_ERR_TOO_LARGE);
 }
+
+/* The largest METADATA response has the most topics and partitions, each with the most replicas and
+ * in the middle of a reassignment. */
+TEST(wire_check_limits, allows_the_metadata_of_the_largest_cluster)
+{
+    enum { PER_TOPIC = CLUSTER_PARTITIONS_MAX / CLUSTER_TOPICS_MAX, AVERAGE_NAME_BYTES = 150 };
+
+    static const uint8_t name[TOPIC_NAME_BYTES_MAX];
+    static struct wire_replica_node nodes[REPLICATION_FACTOR_MAX];
+    static struct wire_partition partitions[PER_TOPIC];
+    static struct wire_topic topics[CLUSTER_TOPICS_MAX];
+    for (size_t index = 0; index < PER_TOPIC; index++) {
+        partitions[index] = (struct wire_partition){.replicas = nodes,
+                                                    .replica_count = REPLICATION_FACTOR_MAX,
+                                                    .leavings = nodes,
+                                                    .leaving_count = REPLICATION_FACTOR_MAX};
+    }
+    for (size_t index = 0; index < CLUSTER_TOPICS_MAX; index++) {
+        topics[index] = (struct wire_topic){.name = {name, AVERAGE_NAME_BYTES},
+                                            .partitions = partitions,
+                                            .partition_count = PER_TOPIC};
+    }
+    const struct wire_message message = {
+        .kind = WIRE_METADATA_RESPONSE,
+        .version = WIRE_VERSION,
+        .as.metadata_response = {.topics = topics, .topic_count = CLUSTER_TOPICS_MAX}};
+    CHECK_INT(wire_check_limits(&message, NULL), PYR_OK);
+
+    topics[0].name.count = TOPIC_NAME_BYTES_MAX + 1;
+    CHECK_INT(wire_check_limits(&message, NULL), PYR_ERR_TOO_LARGE);
+    for (size_t index = 0; index < CLUSTER_TOPICS_MAX; index++) {
+        topics[index].name.count = TOPIC_NAME_BYTES_MAX;
+    }
+    CHECK_INT(wire_check_limits(&message, NULL), PYR_ERR_TOO_LARGE);
+}

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Keeps requests for large responses from occupying a shard's thread.
+ *
+ * A write costs time in proportion to its size, which flow control limits. A read does not: a FETCH
+ * or METADATA request of 50 bytes can ask for megabytes. A few thousand of them would delay the
+ * shard's heartbeats until it lost its leaderships.
+ *
+ * A shard therefore serves reads for at most READ_SLICE_NS in each iteration of its event loop.
+ * Reads that arrive later wait in the backlog, whose queues are selected by connection and served
+ * in turn. A client that floods the shard mostly delays its own requests.
+ */
+#ifndef SERVICE_BACKLOG_H
+#define SERVICE_BACKLOG_H
+
+#include "node/internal.h"
+
+/** Dispatch @request, decoded as @message, or put it in the backlog if it has to wait. */
+void backlog_admit(struct broker_shard *broker,
+                   struct request *request,
+                   const struct wire_message *message);
+
+/** Dispatch requests from the backlog until the time slice is over, but at least one. */
+void backlog_step(struct broker_shard *broker);
+
+/** Return whether the time slice is over. If so, the next step starts without a wait. To guarantee
+ * progress, a loop over waiting requests calls this only after it has served one. */
+bool backlog_slice_is_over(struct broker_shard *broker);
+
+/** Fail all requests in the backlog, because the shard is closing. */
+void backlog_close(struct broker_shard *broker);
+
+#endif /* SERVICE_BACKLOG_H */
