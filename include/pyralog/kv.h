@@ -244,7 +244,7 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
 
 /**
  * Atomically add @amount to the counter stored at @key, and return the new value in @ret_sum, which
- * may be NULL. A missing key counts as 0.
+ * may be NULL. A missing key counts as 0. A counter that has a TTL keeps its expiry time.
  *
  * A counter is an 8-byte big-endian integer, as written by Kafka's LongSerializer.
  *
@@ -391,7 +391,7 @@ struct pyr_kv_watch;
  * pyr_kv_watch_close before closing the table.
  *
  * Errors: PYR_ERR_OUT_OF_RANGE if some changes since @version are no longer in the log (read the
- * table again); PYR_ERR_INVALID if @range sets is_backward or `after`.
+ * table again); PYR_ERR_INVALID if @range sets is_backward, `after` or `index`.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
                                                       const struct pyr_kv_range *range,

@@ -58,8 +58,10 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
     txn->kv = kv;
     txn->reader = reader;
     txn->reads.version = pyr_kv_pin(reader);
-    kv_map_init(&txn->reads.keys, io, 1, KV_TXN_BYTES_MAX);
-    kv_map_init(&txn->writes, io, 1, KV_TXN_BYTES_MAX);
+    /* With a known seed, chosen keys could turn the skip lists into linear lists. */
+    uint64_t seed = io_random_seed(io);
+    kv_map_init(&txn->reads.keys, io, seed, KV_TXN_BYTES_MAX);
+    kv_map_init(&txn->writes, io, seed, KV_TXN_BYTES_MAX);
     *ret_txn = txn;
     return PYR_OK;
 }

@@ -44,9 +44,10 @@ enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
 {
     const struct pyr_kv_range all = {.is_backward = false};
     const struct pyr_kv_range *wanted = range ? range : &all;
-    if (wanted->is_backward || wanted->after.data) {
+    if (wanted->is_backward || wanted->after.data || wanted->index) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "a watch does not support the range fields 'is_backward' and 'after'");
+                       "a watch does not support the range fields 'is_backward', 'after' and "
+                       "'index'");
     }
     struct pyr_reader *log = NULL;
     enum pyr_err err = pyr_reader_open(kv->log, version, &log, reterr);

@@ -42,6 +42,7 @@ struct changes {
     size_t record_count;
     uint64_t bytes; /* Approximate size of the records. */
     int64_t now_ms;
+    int64_t expiry_ms; /* If not 0, the value expires at this time, whatever its TTL. */
     /* The result depends on writes below this log offset, which may not be committed yet. */
     int64_t depends_on_end;
 };
@@ -137,9 +138,10 @@ static enum pyr_err check_read_set(struct pyr_kv *kv,
 
 /* Return the TTL of @write in milliseconds, or 0 for none. A TTL with more digits than
  * record_ttl_ms accepts is treated as none. */
-static int64_t ttl_of(const struct pyr_kv_write *write)
+static int64_t ttl_of(const struct changes *changes, const struct pyr_kv_write *write)
 {
-    return write->value && write->ttl_ms <= TTL_MS_MAX ? write->ttl_ms : 0;
+    int64_t ttl_ms = changes->expiry_ms != 0 ? changes->expiry_ms - changes->now_ms : write->ttl_ms;
+    return write->value && ttl_ms <= TTL_MS_MAX ? ttl_ms : 0;
 }
 
 /* Return the staged index entries of the change at @index. */
@@ -165,8 +167,9 @@ static void add_log_record(struct changes *changes,
         .value_bytes = write->value_bytes,
     };
     changes->bytes += RECORD_OVERHEAD_BYTES + write->key_bytes + write->value_bytes;
-    if (ttl_of(write) > 0) {
-        int bytes = snprintf(change->ttl_text, TTL_TEXT_BYTES, "%" PRId64, write->ttl_ms);
+    int64_t ttl_ms = ttl_of(changes, write);
+    if (ttl_ms > 0) {
+        int bytes = snprintf(change->ttl_text, TTL_TEXT_BYTES, "%" PRId64, ttl_ms);
         change->ttl = (struct pyr_header){.key = RECORD_TTL_HEADER,
                                           .key_bytes = strlen(RECORD_TTL_HEADER),
                                           .value = change->ttl_text,
@@ -206,7 +209,7 @@ static enum pyr_err stage_one(struct pyr_kv *kv,
         .key = key,
         .value = {write->value, write->value_bytes},
         .is_deletion = !write->value,
-        .expiry_ms = ttl_of(write) > 0 ? changes->now_ms + ttl_of(write) : 0,
+        .expiry_ms = ttl_of(changes, write) > 0 ? changes->now_ms + ttl_of(changes, write) : 0,
     };
     enum pyr_err err = kv_table_stage(kv->table, &wanted, &change->entry, reterr);
     if (err == PYR_OK) {
@@ -436,12 +439,13 @@ static enum pyr_err check_cache_write_limit(struct pyr_kv *kv,
                          bytes, kv->memory_max, bytes_max);
 }
 
-enum pyr_err kv_write_checked(struct pyr_kv *kv,
-                              const struct kv_read_set *reads,
-                              const struct pyr_kv_write *writes,
-                              size_t count,
-                              struct pyr_receipt *ret_receipt,
-                              struct pyr_error *reterr)
+/* Validate @writes and write them. Of @given, only the read set and the expiry time are used. */
+static enum pyr_err write_validated(struct pyr_kv *kv,
+                                    const struct changes *given,
+                                    const struct pyr_kv_write *writes,
+                                    size_t count,
+                                    struct pyr_receipt *ret_receipt,
+                                    struct pyr_error *reterr)
 {
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err == PYR_OK && kv->is_historical) {
@@ -459,7 +463,8 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
     struct change row;
     struct pyr_record record;
     struct kv_secondary_staged index_updates[KV_FIELDS_MAX];
-    struct changes changes = {.reads = reads,
+    struct changes changes = {.reads = given->reads,
+                              .expiry_ms = given->expiry_ms,
                               .rows = &row,
                               .records = &record,
                               .index_updates = index_updates};
@@ -474,6 +479,17 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
         kv_unlock(kv);
     }
     return err;
+}
+
+enum pyr_err kv_write_checked(struct pyr_kv *kv,
+                              const struct kv_read_set *reads,
+                              const struct pyr_kv_write *writes,
+                              size_t count,
+                              struct pyr_receipt *ret_receipt,
+                              struct pyr_error *reterr)
+{
+    const struct changes given = {.reads = reads};
+    return write_validated(kv, &given, writes, count, ret_receipt, reterr);
 }
 
 enum pyr_err pyr_kv_write(struct pyr_kv *kv,
@@ -555,10 +571,12 @@ enum pyr_err pyr_kv_add(struct pyr_kv *kv,
         entry = kv_table_is_live(kv->table, entry) ? entry : NULL;
         write.condition = entry ? PYR_KV_IF_VERSION : PYR_KV_IF_ABSENT;
         write.version = entry ? kv_entry_version(entry) : 0;
+        const struct changes given = {
+            .expiry_ms = entry && entry->has_expiry ? kv_entry_expiry_ms(entry) : 0};
         err = add_to_counter(entry, amount, &sum, reterr);
         kv_unlock(kv);
         put_be64(value, (uint64_t)sum);
-        err = err == PYR_OK ? pyr_kv_write(kv, &write, 1, NULL, reterr) : err;
+        err = err == PYR_OK ? write_validated(kv, &given, &write, 1, NULL, reterr) : err;
         if (err == PYR_OK && ret_sum) {
             *ret_sum = sum;
         }

@@ -209,6 +209,31 @@ TEST(kv, adds_to_counters)
     close_table(&fixture);
 }
 
+/* A rate limiter increments a counter that expires. The expiry time must neither vanish nor move,
+ * in memory or in the log. */
+TEST(kv, keeps_the_expiry_time_of_a_counter)
+{
+    struct fixture fixture = make_fixture(PYR_SYNC_OS);
+    const int64_t zero = 0;
+    const struct pyr_kv_write write = {.key = "n",
+                                       .key_bytes = 1,
+                                       .value = &zero,
+                                       .value_bytes = sizeof zero,
+                                       .ttl_ms = 3600000};
+    CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), fixture.error);
+    int64_t expiry_ms = kv_entry_expiry_ms(kv_table_newest(fixture.kv->table, bytes_of_text("n")));
+    for (int start = 0; start < 2; start++) {
+        (void)usleep(2000);
+        CHECK_OK(pyr_kv_add(fixture.kv, "n", 1, 1, NULL, &fixture.error), fixture.error);
+        const struct kv_entry *entry = kv_table_newest(fixture.kv->table, bytes_of_text("n"));
+        CHECK(entry->has_expiry);
+        CHECK_INT(kv_entry_expiry_ms(entry), expiry_ms);
+        close_table(&fixture);
+        open_table(&fixture, PYR_SYNC_OS);
+    }
+    close_table(&fixture);
+}
+
 /* Also across a restart. */
 TEST(kv, hides_expired_values)
 {
@@ -626,9 +651,11 @@ TEST(kv, fails_a_watch_of_unavailable_versions)
     struct pyr_kv_watch *watch = NULL;
     CHECK_ERR(pyr_kv_watch_open(fixture.kv, NULL, 3, &watch, &fixture.error), PYR_ERR_OUT_OF_RANGE,
               fixture.error);
-    struct pyr_kv_range range = {.is_backward = true};
-    CHECK_ERR(pyr_kv_watch_open(fixture.kv, &range, 0, &watch, &fixture.error), PYR_ERR_INVALID,
-              fixture.error);
+    const struct pyr_kv_range ranges[] = {{.is_backward = true}, {.index = "city"}};
+    for (size_t index = 0; index < sizeof ranges / sizeof *ranges; index++) {
+        CHECK_ERR(pyr_kv_watch_open(fixture.kv, &ranges[index], 0, &watch, &fixture.error),
+                  PYR_ERR_INVALID, fixture.error);
+    }
     CHECK_OK(pyr_kv_watch_open(fixture.kv, NULL, 0, &watch, &fixture.error), fixture.error);
     CHECK_OK(pyr_log_delete_before(pyr_kv_log(fixture.kv), 1, &fixture.error), fixture.error);
     struct pyr_record change;

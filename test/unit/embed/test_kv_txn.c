@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "embed/kv.h"
+#include "embed/kv_txn.h"
 #include "embed_case.h"
 #include "partition/shard/internal.h"
 
@@ -455,5 +455,18 @@ TEST(kv_txn, preserves_the_total_in_concurrent_transfers)
     }
     CHECK_INT(sum, ACCOUNTS * CREDIT);
     commit(&fixture, txn);
+    close_fixture(&fixture);
+}
+
+/* The seed decides the height of each key in the skip lists, so it must not be predictable. */
+TEST(kv_txn, seeds_each_transaction_differently)
+{
+    struct fixture fixture = make_fixture(false);
+    struct pyr_kv_txn *first = begin(&fixture);
+    struct pyr_kv_txn *second = begin(&fixture);
+    CHECK(first->writes.seed != second->writes.seed);
+    CHECK(first->reads.keys.seed != second->reads.keys.seed);
+    pyr_kv_txn_abort(first);
+    pyr_kv_txn_abort(second);
     close_fixture(&fixture);
 }
