@@ -48,18 +48,23 @@ static bool timers_run(struct client *client, uint64_t now_ns, uint64_t *ret_nex
     return false;
 }
 
-static void housekeeper_sleep(struct client *client, uint64_t until_ns)
+void client_cond_init(pthread_cond_t *condition)
 {
-    struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
-                             .tv_nsec = (long)(until_ns % NS_PER_S)};
-    client->wake_ns = until_ns;
-    ASSERT(!client->is_closing);
+    pthread_condattr_t attributes;
 
-    if (until_ns == IO_TIME_NEVER) {
-        (void)pthread_cond_wait(&client->wakeup, &client->lock);
-    } else {
-        (void)pthread_cond_timedwait(&client->wakeup, &client->lock, &until);
-    }
+    (void)pthread_condattr_init(&attributes);
+    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    (void)pthread_cond_init(condition, &attributes);
+    (void)pthread_condattr_destroy(&attributes);
+}
+
+bool client_cond_wait(pthread_cond_t *condition, pthread_mutex_t *lock, uint64_t until_ns)
+{
+    const struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
+                                   .tv_nsec = (long)(until_ns % NS_PER_S)};
+
+    return until_ns == IO_TIME_NEVER ? pthread_cond_wait(condition, lock) == 0
+                                     : pthread_cond_timedwait(condition, lock, &until) == 0;
 }
 
 static void *housekeeper_run(void *arg)
@@ -82,7 +87,8 @@ static void *housekeeper_run(void *arg)
              * need not signal this thread. */
             uint64_t idle_until_ns = client->is_used ? now_ns + CLIENT_PING_NS : IO_TIME_NEVER;
             client->is_used = false;
-            housekeeper_sleep(client, next_ns < idle_until_ns ? next_ns : idle_until_ns);
+            client->wake_ns = next_ns < idle_until_ns ? next_ns : idle_until_ns;
+            (void)client_cond_wait(&client->wakeup, &client->lock, client->wake_ns);
         }
     }
     client_unlock(client);
@@ -169,16 +175,12 @@ static enum pyr_err addresses_add(struct client *client, const char *text, struc
 /* Initialize the locks and start the housekeeper with all signals blocked. */
 static enum pyr_err housekeeper_start(struct client *client, struct pyr_error *reterr)
 {
-    pthread_condattr_t attributes;
     sigset_t all;
     sigset_t before;
 
     (void)pthread_mutex_init(&client->lock, NULL);
-    (void)pthread_condattr_init(&attributes);
-    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    (void)pthread_cond_init(&client->wakeup, &attributes);
-    (void)pthread_cond_init(&client->progress, &attributes);
-    (void)pthread_condattr_destroy(&attributes);
+    client_cond_init(&client->wakeup);
+    client_cond_init(&client->progress);
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
     int error = pthread_create(&client->housekeeper, NULL, housekeeper_run, client);
@@ -298,6 +300,26 @@ enum pyr_err client_call_sync(struct client *client,
     }
     (void)sem_destroy(&wake);
     return err;
+}
+
+enum pyr_err client_call_controller(struct client *client,
+                                    struct wire_message *message,
+                                    struct pyr_error *reterr)
+{
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
+
+    enum pyr_err err = client_call_sync(client, &call, message, NULL, reterr);
+    client_call_release(client, &call);
+    return err;
+}
+
+struct wire_uuid client_request_id(struct client *client)
+{
+    struct wire_uuid request;
+    const uint64_t drawn[] = {io_random_seed(client->io), io_random_seed(client->io)};
+
+    memcpy(request.value, drawn, sizeof request.value);
+    return request;
 }
 
 void client_call_sync_all(struct client *client, struct client_request *requests, uint32_t count)

@@ -33,6 +33,8 @@
 #ifndef CLIENT_CLIENT_H
 #define CLIENT_CLIENT_H
 
+#include <pthread.h>
+
 #include "transport/transport.h"
 #include "wire/messages.h"
 
@@ -231,6 +233,15 @@ MUST_CHECK enum pyr_err client_call_sync(struct client *client,
                                          struct transport_buffer *frame,
                                          struct pyr_error *reterr);
 
+/** Send the idempotent @message to the controller, wait for the result, and discard the
+ * response. */
+MUST_CHECK enum pyr_err client_call_controller(struct client *client,
+                                               struct wire_message *message,
+                                               struct pyr_error *reterr);
+
+/** Return a random request ID, by which the controller recognizes a retry. */
+struct wire_uuid client_request_id(struct client *client);
+
 /* A call and its request message. */
 struct client_request {
     struct client_call call;
@@ -263,6 +274,13 @@ const char *client_name(const struct client *client);
 struct io *client_io(struct client *client);
 
 /* -- Timers -- */
+
+/** Initialize @condition for client_cond_wait. */
+void client_cond_init(pthread_cond_t *condition);
+
+/** Wait on @condition like pthread_cond_wait. Return false if the monotonic time @until_ns, which
+ * may be IO_TIME_NEVER, has passed. */
+bool client_cond_wait(pthread_cond_t *condition, pthread_mutex_t *lock, uint64_t until_ns);
 
 /* A one-shot timer, owned by the caller. Zero it, then set run and ctx. */
 struct client_timer {

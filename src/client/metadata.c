@@ -322,8 +322,6 @@ static enum pyr_err topic_await(struct client *client,
                                 bool accepts_cached,
                                 struct pyr_error *reterr)
 {
-    const struct timespec until = {.tv_sec = (time_t)(deadline_ns / (1000 * NS_PER_MS)),
-                                   .tv_nsec = (long)(deadline_ns % (1000 * NS_PER_MS))};
     ASSERT(topic->ref_count > 0);
 
     while (topic->is_missing
@@ -331,7 +329,7 @@ static enum pyr_err topic_await(struct client *client,
                : !topic->is_known || (!accepts_cached && topic->confirmed_ns < since_ns)) {
         client->is_stale = true;
         client_wake(client);
-        if (pthread_cond_timedwait(&client->progress, &client->lock, &until) != 0) {
+        if (!client_cond_wait(&client->progress, &client->lock, deadline_ns)) {
             return topic_timeout_error(client, topic, reterr);
         }
     }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Rebuilds a table from its log. Unlike kv_map_replay, it supports MVCC, TTLs and readers.
+ * Rebuilds a table from its log, including the versions and the TTLs of its keys.
  */
 #include "kv/internal.h"
 #include "kv/replay.h"

@@ -147,28 +147,3 @@ enum pyr_err kv_replay_end(struct kv_replay *replay,
     }
     return PYR_OK;
 }
-
-enum pyr_err kv_map_replay(struct kv_map *map,
-                           struct bytes batches,
-                           int64_t *offset_end,
-                           struct pyr_error *reterr)
-{
-    struct kv_replay replay;
-    kv_replay_begin(&replay, map->io, batches, *offset_end);
-
-    enum pyr_err err = PYR_OK;
-    struct record_view record;
-    while (err == PYR_OK && kv_replay_next(&replay, &record)) {
-        if (record_is_null(record.key)) {
-            continue;
-        }
-        if (record_is_null(record.value)) {
-            /* Deleting a key that does not exist is not an error. */
-            (void)kv_map_delete(map, record.key);
-        } else {
-            err = kv_map_put(map, record.key, record.value, record.offset, reterr);
-        }
-    }
-    enum pyr_err end_err = kv_replay_end(&replay, offset_end, err == PYR_OK ? reterr : NULL);
-    return err == PYR_OK ? end_err : err;
-}

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Iterates over the records of committed batches, and optionally applies them to a map.
+ * Iterates over the records of committed batches.
  *
- * A record sets its key, and a record with a null value deletes it. Control batches are skipped,
- * but advance the end offset. A compressed batch is decompressed into a buffer that is freed when
- * the iterator leaves the batch.
+ * Control batches are skipped, but advance the end offset. A compressed batch is decompressed into
+ * a buffer that is freed when the iterator leaves the batch.
  *
  *     struct kv_replay replay;
  *     kv_replay_begin(&replay, io, batches, offset_end);
@@ -24,7 +23,7 @@
 #ifndef KV_REPLAY_H
 #define KV_REPLAY_H
 
-#include "kv/skiplist.h"
+#include "io/io.h"
 #include "record/iterator.h"
 
 /* An iterator over the records of consecutive batches. Fields are private. */
@@ -60,18 +59,6 @@ bool kv_replay_next(struct kv_replay *replay, struct record_view *ret_record);
  */
 MUST_CHECK enum pyr_err kv_replay_end(struct kv_replay *replay,
                                       int64_t *ret_offset_end,
-                                      struct pyr_error *reterr);
-
-/**
- * Apply @batches to @map, starting at *@offset_end, and advance *@offset_end past them. Records
- * without a key are ignored.
- *
- * Returns the errors of kv_map_put and kv_replay_end. After an error the map may include some
- * records past *@offset_end, and the call can be retried.
- */
-MUST_CHECK enum pyr_err kv_map_replay(struct kv_map *map,
-                                      struct bytes batches,
-                                      int64_t *offset_end,
                                       struct pyr_error *reterr);
 
 #endif /* KV_REPLAY_H */

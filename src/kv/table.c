@@ -397,7 +397,6 @@ void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
         .keys = table->index.count,
         .bytes = table->pool.bytes + table->pool.bytes_children,
         .bytes_max = table->pool.bytes_max,
-        .unpruned = table->prune_queue.count,
         .retired = table->epochs.retired.count,
         .visible_end = atomic_load_explicit(&table->visible_end, memory_order_relaxed),
         .evicted = table->evicted,
@@ -509,24 +508,6 @@ size_t kv_table_get_group(const struct kv_table *table,
     for (size_t index = 0; table->pages.pool && index < count; index++) {
         kv_table_count_use(slot, ret_entries[index]);
     }
-    return found;
-}
-
-size_t kv_table_get_many(const struct kv_table *table,
-                         struct kv_reader_slot *slot,
-                         const struct bytes *keys,
-                         size_t count,
-                         const struct kv_entry **ret_entries)
-{
-    ASSERT(keys || count == 0);
-
-    uint64_t epoch = kv_epochs_read_begin(&table->epochs, slot);
-    size_t found = 0;
-    for (size_t first = 0; first < count; first += KV_GROUP) {
-        size_t group = count - first < KV_GROUP ? count - first : KV_GROUP;
-        found += kv_table_get_group(table, slot, keys + first, group, ret_entries + first);
-    }
-    kv_epochs_read_end(slot, epoch);
     return found;
 }
 

@@ -65,8 +65,6 @@ struct kv_table_stat {
     uint64_t keys; /* Includes tombstones that have not been pruned. */
     uint64_t bytes;
     uint64_t bytes_max;
-    /* Number of writes whose replaced value or tombstone has not been freed yet. */
-    uint64_t unpruned;
     uint64_t retired;    /* Unlinked allocations that await epoch-based reclamation. */
     int64_t visible_end; /* Readers see writes whose log offset is below this. */
     /* Cache counters: lookups that hit or missed, keys chosen for eviction, and times that a key
@@ -223,20 +221,12 @@ const struct kv_entry *kv_table_get(const struct kv_table *table,
                                     struct kv_reader_slot *slot,
                                     struct bytes key);
 
-/** Look up @count @keys, store each entry or NULL in @ret_entries, and return the number found. The
- * entries are valid until the next call with this reader slot. */
-size_t kv_table_get_many(const struct kv_table *table,
-                         struct kv_reader_slot *slot,
-                         const struct bytes *keys,
-                         size_t count,
-                         const struct kv_entry **ret_entries);
-
 /** Begin a series of kv_table_get_group calls whose results are protected by epoch-based
  * reclamation. Return the epoch to pass to kv_table_read_end. */
 uint64_t kv_table_read_begin(const struct kv_table *table, struct kv_reader_slot *slot);
 
-/** Look up at most KV_GROUP keys like kv_table_get_many. Call this between kv_table_read_begin and
- * kv_table_read_end. */
+/** Look up at most KV_GROUP @keys, store each entry or NULL in @ret_entries, and return the number
+ * found. Call this between kv_table_read_begin and kv_table_read_end. */
 size_t kv_table_get_group(const struct kv_table *table,
                           struct kv_reader_slot *slot,
                           const struct bytes *keys,

@@ -434,18 +434,16 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
 static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     const struct load_options *options = cluster->options;
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
     struct wire_message message = {
         .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = connect_request_id(&cluster->reach),
+        .as.topic_create = {.request = client_request_id(cluster->reach.client),
                             .name = bytes_of_text(options->topic),
                             .partition_count =
                                 options->partitions > 0 ? (uint32_t)options->partitions : 1,
                             .settings = {.sync = (uint8_t)options->sync,
                                          .sync_interval_ms = options->sync_interval_ms},
                             .timeout_ms = cluster->reach.timeout_ms}};
-    enum pyr_err err = client_call_sync(cluster->reach.client, &call, &message, NULL, reterr);
-    client_call_release(cluster->reach.client, &call);
+    enum pyr_err err = client_call_controller(cluster->reach.client, &message, reterr);
     return err == PYR_OK || err == PYR_ERR_EXISTS
                ? client_topic_await_leaders(cluster->reach.client, options->topic, reterr)
                : err;

@@ -126,7 +126,6 @@ static enum pyr_err wait_for_growth(struct wal *wal, uint64_t bytes, struct pyr_
 {
     struct wal_growth *growth = &wal->growth;
     growth->entry_bytes_max = bytes > growth->entry_bytes_max ? bytes : growth->entry_bytes_max;
-    wal->counters.waits_growth++;
     wal_growth_start(wal);
     if (growth->is_disk_full) {
         return err_set(reterr, PYR_ERR_DISK_FULL, "cannot grow the WAL in '%s': the disk is full",

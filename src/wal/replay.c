@@ -72,7 +72,6 @@ static void entry_fill(struct wal_replay *replay, const struct wal_entry_view *v
         .entry = view->entry,
         .position = replay->header.position + at,
         .position_end = replay->header.position + at + view->bytes,
-        .flush_position = replay->header.position,
         .run = replay->header.run,
     };
 }

@@ -165,11 +165,10 @@ struct wal_need {
 
 /* A replayed entry. It is valid until the next wal_replay_next(). */
 struct wal_replay_entry {
-    struct wal_entry entry;  /* parts[0] is the whole payload; parts[1] is empty. */
-    uint64_t position;       /* WAL position of its first byte. */
-    uint64_t position_end;   /* WAL position of the entry's end, as wal_append() returned it. */
-    uint64_t flush_position; /* Start position of the flush (one WAL write) that holds the entry. */
-    uint64_t run;            /* The run number (count of WAL starts) when the entry was written. */
+    struct wal_entry entry; /* parts[0] is the whole payload; parts[1] is empty. */
+    uint64_t position;      /* WAL position of its first byte. */
+    uint64_t position_end;  /* WAL position of the entry's end, as wal_append() returned it. */
+    uint64_t run;           /* The run number (count of WAL starts) when the entry was written. */
 };
 
 /** Return whether the payload of @entry passes its own checksum. Replay calls this for each append
@@ -247,12 +246,9 @@ struct wal_counters {
     uint64_t bytes_entries; /* Entries with their headers. */
     uint64_t bytes_written; /* Total size of all WAL writes, including headers and padding. */
     uint64_t syncs;
-    uint64_t short_writes;
     uint64_t waits_spare;  /* Appends refused because no preallocated file was ready. */
     uint64_t waits_gather; /* Appends refused because all write buffers were in use. */
-    /* Appends refused because the WAL file had not yet been extended far enough. */
-    uint64_t waits_growth;
-    uint64_t disk_full; /* Times a file could not be created or grown on a full disk. */
+    uint64_t disk_full;    /* Times a file could not be created or grown on a full disk. */
     uint64_t files_created;
     uint64_t files_recycled;
     uint64_t growth_steps;

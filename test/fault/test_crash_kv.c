@@ -17,6 +17,7 @@
 #include "kv/replay.h"
 #include "kv/snapshot_format.h"
 #include "lib/case.h"
+#include "unit/kv/kv_case.h"
 
 enum {
     KEYS_LOG = 3,

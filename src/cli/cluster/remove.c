@@ -34,13 +34,10 @@ static enum pyr_err request_decommission(struct cli_session *reach,
                                          bool is_cancel,
                                          struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
     struct wire_message message = {
         .kind = WIRE_NODE_LEAVE,
         .as.node_leave = {.node = node, .is_back = is_cancel, .timeout_ms = reach->timeout_ms}};
-    enum pyr_err err = client_call_sync(reach->client, &call, &message, NULL, reterr);
-    client_call_release(reach->client, &call);
-    return err;
+    return client_call_controller(reach->client, &message, reterr);
 }
 
 /* Return whether @partition still has a replica on @node. */

@@ -88,7 +88,6 @@ static void parse_requests(const cJSON *shard, struct view_node *node)
     work->bytes_out += number_of(fetch, "bytes");
     work->failed += number_of(produce, "failed") + number_of(fetch, "failed");
     merge_histogram(produce, "latency_ns", &work->produce_ns);
-    merge_histogram(fetch, "latency_ns", &work->fetch_ns);
 }
 
 /* Return the entry for the peer @id, adding it if needed; NULL if the table is full. */

@@ -33,7 +33,6 @@ struct view_counters {
     uint64_t bytes_out;
     uint64_t failed; /* Failed appends and reads. */
     struct histogram produce_ns;
-    struct histogram fetch_ns;
     struct histogram flush_ns;
 };
 

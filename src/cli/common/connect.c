@@ -172,15 +172,6 @@ enum pyr_err connect_get_metadata(struct cli_session *cli_session,
     return connect_get_metadata_from(cli_session, CLIENT_CONTROLLER, 0, name, ret_call, reterr);
 }
 
-struct wire_uuid connect_request_id(const struct cli_session *cli_session)
-{
-    struct wire_uuid uuid;
-    uint64_t drawn[] = {io_random_seed(cli_session->io), io_random_seed(cli_session->io)};
-    ASSERT(sizeof drawn == sizeof uuid.value);
-    memcpy(uuid.value, drawn, sizeof uuid.value);
-    return uuid;
-}
-
 enum pyr_err connect_open_topic(struct cli_session *cli_session,
                                 const char *name,
                                 struct client_topic **ret_topic,

@@ -130,7 +130,4 @@ MUST_CHECK enum pyr_err connect_get_metadata_from(struct cli_session *cli_sessio
                                                   struct client_call *ret_call,
                                                   struct pyr_error *reterr);
 
-/** Return a random request ID. */
-struct wire_uuid connect_request_id(const struct cli_session *cli_session);
-
 #endif /* COMMON_CONNECT_H */

@@ -77,16 +77,6 @@ static int change_begin(const struct args_command *command,
     return connect_open(command, &ret_change->options.reach, &ret_change->reach);
 }
 
-/* Send the request of @change to the controller. */
-static enum pyr_err send_request(struct change *change, struct pyr_error *reterr)
-{
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
-    enum pyr_err err =
-        client_call_sync(change->reach.client, &call, &change->message, NULL, reterr);
-    client_call_release(change->reach.client, &call);
-    return err;
-}
-
 /* Disconnect and print the outcome; @word is the topic's new state, such as "deleted". */
 static int change_end(struct change *change,
                       enum pyr_err err,
@@ -193,7 +183,7 @@ static int create_run(const struct args_command *command, int argc, char **argv)
     change.message = (struct wire_message){
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {
-            .request = connect_request_id(&change.reach),
+            .request = client_request_id(change.reach.client),
             .name = change_name(&change),
             .partition_count = (uint32_t)options->partitions,
             .settings = {.replication_factor = (uint32_t)options->replicas,
@@ -212,7 +202,7 @@ static int create_run(const struct args_command *command, int argc, char **argv)
                                                 : (uint64_t)options->retention_bytes},
             .timeout_ms = change.reach.timeout_ms}};
     cleanup_apply(options, &change.message.as.topic_create.settings);
-    enum pyr_err err = send_request(&change, &error);
+    enum pyr_err err = client_call_controller(change.reach.client, &change.message, &error);
     if (err == PYR_OK || (err == PYR_ERR_EXISTS && options->if_not_exists)) {
         err = client_topic_await_leaders(change.reach.client, change.name, &error);
     }
@@ -276,14 +266,14 @@ static enum pyr_err request_alter(struct change *change, struct pyr_error *reter
         const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
         change->message = (struct wire_message){
             .kind = WIRE_TOPIC_ALTER,
-            .as.topic_alter = {.request = connect_request_id(&change->reach),
+            .as.topic_alter = {.request = client_request_id(change->reach.client),
                                .topic = topic->topic,
                                .version = topic->version,
                                .partition_count = (uint32_t)change->options.partitions,
                                .settings = topic->settings,
                                .timeout_ms = change->reach.timeout_ms}};
         settings_alter(&change->options, &change->message.as.topic_alter.settings);
-        err = send_request(change, reterr);
+        err = client_call_controller(change->reach.client, &change->message, reterr);
     }
     client_call_release(change->reach.client, &call);
     return err;
@@ -329,12 +319,12 @@ static int delete_or_restore(const struct args_command *command,
         return status;
     }
     ASSERT(kind == WIRE_TOPIC_DELETE || kind == WIRE_TOPIC_RESTORE);
-    change.message =
-        (struct wire_message){.kind = kind,
-                              .as.topic_selector = {.request = connect_request_id(&change.reach),
-                                                    .name = change_name(&change),
-                                                    .timeout_ms = change.reach.timeout_ms}};
-    enum pyr_err err = send_request(&change, &error);
+    change.message = (struct wire_message){
+        .kind = kind,
+        .as.topic_selector = {.request = client_request_id(change.reach.client),
+                              .name = change_name(&change),
+                              .timeout_ms = change.reach.timeout_ms}};
+    enum pyr_err err = client_call_controller(change.reach.client, &change.message, &error);
     if (err == PYR_OK && kind == WIRE_TOPIC_RESTORE) {
         err = client_topic_await_leaders(change.reach.client, change.name, &error);
     }

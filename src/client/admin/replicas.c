@@ -222,7 +222,6 @@ enum pyr_err client_replicas_move(struct client *client,
                                   uint32_t count,
                                   struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
     struct wire_message message = {
         .kind = WIRE_PARTITION_MOVE,
         .as.partition_move = {.log = row->log,
@@ -232,9 +231,7 @@ enum pyr_err client_replicas_move(struct client *client,
                               .timeout_ms = client_request_timeout_ms(client)}};
     ASSERT(count <= WIRE_REPLICAS_MAX);
 
-    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
-    client_call_release(client, &call);
-    return err;
+    return client_call_controller(client, &message, reterr);
 }
 
 enum pyr_err pyr_replicas_move(struct pyr_client *client,

@@ -205,16 +205,6 @@ static struct wire_settings settings_of(const struct pyr_topic_options *options)
                                   .dirty_percent = options->compaction.dirty_percent};
 }
 
-static struct wire_uuid random_request_id(const struct pyr_client *client)
-{
-    struct wire_uuid request;
-    const uint64_t drawn[] = {io_random_seed(client->io), io_random_seed(client->io)};
-    ASSERT(sizeof drawn == sizeof request.value);
-
-    memcpy(request.value, drawn, sizeof request.value);
-    return request;
-}
-
 /* Send the change @message for topic @name to the controller and wait. If @adds_partitions, also
  * wait until the topic accepts appends. */
 static enum pyr_err change_submit(struct pyr_client *client,
@@ -223,10 +213,7 @@ static enum pyr_err change_submit(struct pyr_client *client,
                                   bool adds_partitions,
                                   struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
-
-    enum pyr_err err = client_call_sync(client->client, &call, message, NULL, reterr);
-    client_call_release(client->client, &call);
+    enum pyr_err err = client_call_controller(client->client, message, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", name);
         return err;
@@ -257,7 +244,7 @@ enum pyr_err pyr_topic_create(struct pyr_client *client,
     }
     struct wire_message message = {
         .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = random_request_id(client),
+        .as.topic_create = {.request = client_request_id(client->client),
                             .name = bytes_of_text(name),
                             .partition_count = given->partitions,
                             .settings = settings_of(given),
@@ -283,7 +270,7 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
         const struct wire_topic *topic = call.response.as.metadata_response.topics;
         adds_partitions = options->partitions > topic->partition_count;
         message.as.topic_alter =
-            (struct wire_topic_alter){.request = random_request_id(client),
+            (struct wire_topic_alter){.request = client_request_id(client->client),
                                       .topic = topic->topic,
                                       .version = options->version,
                                       .partition_count = options->partitions,
@@ -307,7 +294,7 @@ static enum pyr_err topic_delete_or_restore(struct pyr_client *client,
     }
     struct wire_message message = {
         .kind = kind,
-        .as.topic_selector = {.request = random_request_id(client),
+        .as.topic_selector = {.request = client_request_id(client->client),
                               .name = bytes_of_text(name),
                               .timeout_ms = client_request_timeout_ms(client->client)}};
     return change_submit(client, name, &message, kind == WIRE_TOPIC_RESTORE, reterr);

@@ -43,12 +43,8 @@ enum pyr_err pyr_consumer_open(struct pyr_client *client,
     }
     consumer->client = client;
     consumer->options = *given;
-    pthread_condattr_t attributes;
     (void)pthread_mutex_init(&consumer->lock, NULL);
-    (void)pthread_condattr_init(&attributes);
-    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    (void)pthread_cond_init(&consumer->wakeup, &attributes);
-    (void)pthread_condattr_destroy(&attributes);
+    client_cond_init(&consumer->wakeup);
     *ret_consumer = consumer;
     return PYR_OK;
 }
@@ -106,11 +102,8 @@ enum pyr_err position_resolve_offset(struct client *client,
         *ret_offset = position->offset;
         return PYR_OK;
     }
-    enum pyr_err err = client_find_offset(client, partition, place_kind(position),
-                                          position->timestamp_ms, ret_offset, reterr);
-    return err != PYR_ERR_NOT_FOUND || !position->is_time
-               ? err /* If all records are older than the requested timestamp, use the log end. */
-               : client_find_offset(client, partition, CLIENT_POSITION_END, 0, ret_offset, reterr);
+    return client_find_offset(client, partition, place_kind(position), position->timestamp_ms,
+                              ret_offset, reterr);
 }
 
 enum pyr_err source_open_reader(struct pyr_consumer *consumer,

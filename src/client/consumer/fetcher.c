@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/consumer/fetcher.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
-#include <time.h>
 
 #include "client/consumer/epoch_history.h"
 #include "client/internal.h"
@@ -115,16 +113,12 @@ static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *
 /* Wait for the in-flight fetch. Return false if @deadline_ns passes first. */
 static bool fetch_wait(struct client_reader *reader, uint64_t deadline_ns)
 {
-    const struct timespec until = {.tv_sec = (time_t)(deadline_ns / (1000 * NS_PER_MS)),
-                                   .tv_nsec = (long)(deadline_ns % (1000 * NS_PER_MS))};
-    int error = 0;
+    bool has_time = true;
     ASSERT(reader->is_fetching);
 
     (void)pthread_mutex_lock(&reader->lock);
-    while (!reader->has_ended && error != ETIMEDOUT) {
-        error = deadline_ns == IO_TIME_NEVER
-                    ? pthread_cond_wait(&reader->ended, &reader->lock)
-                    : pthread_cond_timedwait(&reader->ended, &reader->lock, &until);
+    while (!reader->has_ended && has_time) {
+        has_time = client_cond_wait(&reader->ended, &reader->lock, deadline_ns);
     }
     reader->is_fetching = !reader->has_ended;
     reader->has_ended = false;
@@ -152,11 +146,6 @@ static enum pyr_err position_resolve(struct client_reader *reader,
         }
         err = list_offsets_result(&reader->fetch, &reader->offset, reterr);
         client_call_release(reader->client, &reader->fetch);
-        if (err == PYR_ERR_NOT_FOUND && reader->position == CLIENT_POSITION_TIME) {
-            reader->position = CLIENT_POSITION_END; /* All records are older than the timestamp. */
-            err = PYR_OK;
-            continue;
-        }
         reader->is_resolving = err != PYR_OK;
         reader->offset_next = reader->offset;
     }
@@ -571,11 +560,7 @@ enum pyr_err client_reader_open(struct client *client,
         reader->log = client_partition_log(client, options->partition);
         epoch_history_record(&reader->history, options->epoch, options->offset - 1);
     }
-    pthread_condattr_t attributes;
-    (void)pthread_condattr_init(&attributes);
-    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    (void)pthread_cond_init(&reader->ended, &attributes);
-    (void)pthread_condattr_destroy(&attributes);
+    client_cond_init(&reader->ended);
     (void)pthread_mutex_init(&reader->lock, NULL);
     *ret_reader = reader;
     return PYR_OK;

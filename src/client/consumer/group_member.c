@@ -39,11 +39,9 @@ static enum pyr_err groups_topic_create(struct client *client,
                                .is_idempotent = true,
                                .deadline_ns = client_deadline_ns(client, timeout_ms)};
     struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
-                                   .as.topic_create = {.name = bytes_of_text(GROUPS_TOPIC),
+                                   .as.topic_create = {.request = client_request_id(client),
+                                                       .name = bytes_of_text(GROUPS_TOPIC),
                                                        .timeout_ms = CLIENT_RESPONSE_MS_MAX}};
-    uint64_t request[2] = {io_random_seed(client_io(client)), io_random_seed(client_io(client))};
-    ASSERT(sizeof request == sizeof message.as.topic_create.request);
-    memcpy(message.as.topic_create.request.value, request, sizeof request);
     enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
     client_call_release(client, &call);
     return err == PYR_ERR_EXISTS ? PYR_OK : err;

@@ -6,10 +6,8 @@
  * returns records from one batch of the first reader that has data. If none has, it sleeps until
  * any response arrives.
  */
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "base/assert.h"
 #include "base/time_units.h"
@@ -43,15 +41,11 @@ static uint64_t events_read(struct pyr_consumer *consumer, bool *ret_is_woken)
 /* Wait until the event count exceeds @seen. Return false if @deadline_ns passes first. */
 static bool events_wait(struct pyr_consumer *consumer, uint64_t seen, uint64_t deadline_ns)
 {
-    const struct timespec until = {.tv_sec = (time_t)(deadline_ns / NS_PER_S),
-                                   .tv_nsec = (long)(deadline_ns % NS_PER_S)};
-    int error = 0;
+    bool has_time = true;
 
     (void)pthread_mutex_lock(&consumer->lock);
-    while (consumer->event_count == seen && error == 0) {
-        error = deadline_ns == IO_TIME_NEVER
-                    ? pthread_cond_wait(&consumer->wakeup, &consumer->lock)
-                    : pthread_cond_timedwait(&consumer->wakeup, &consumer->lock, &until);
+    while (consumer->event_count == seen && has_time) {
+        has_time = client_cond_wait(&consumer->wakeup, &consumer->lock, deadline_ns);
     }
     bool has_event = consumer->event_count != seen;
     (void)pthread_mutex_unlock(&consumer->lock);

@@ -28,11 +28,9 @@ void producer_unlock(struct pyr_producer *producer)
 
 void producer_wait(struct pyr_producer *producer, uint64_t until_ns)
 {
-    const struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
-                                   .tv_nsec = (long)(until_ns % NS_PER_S)};
     ASSERT(until_ns != IO_TIME_NEVER);
 
-    (void)pthread_cond_timedwait(&producer->ended, &producer->lock, &until);
+    (void)client_cond_wait(&producer->ended, &producer->lock, until_ns);
 }
 
 static uint64_t now_ns_of(const struct pyr_producer *producer)

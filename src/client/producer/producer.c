@@ -46,17 +46,6 @@ static enum pyr_err options_check(const struct pyr_producer_options *options,
     return PYR_OK;
 }
 
-static void lock_init(struct pyr_producer *producer)
-{
-    pthread_condattr_t attributes;
-
-    (void)pthread_mutex_init(&producer->lock, NULL);
-    (void)pthread_condattr_init(&attributes);
-    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    (void)pthread_cond_init(&producer->ended, &attributes);
-    (void)pthread_condattr_destroy(&attributes);
-}
-
 /* Free @producer, which may be partly initialized. No batch may be pending. */
 static void producer_free(struct pyr_producer *producer)
 {
@@ -126,7 +115,8 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
     /* Without acknowledgements there are no retries. */
     producer->options.is_idempotent = given->is_idempotent && given->acks != PYR_ACKS_NONE;
     producer->timer = (struct client_timer){.run = accumulator_on_timer, .ctx = producer};
-    lock_init(producer);
+    (void)pthread_mutex_init(&producer->lock, NULL);
+    client_cond_init(&producer->ended);
     err = producer_init(producer, topic, reterr);
     if (err != PYR_OK) {
         producer_free(producer);

@@ -237,7 +237,7 @@ static bool on_produce_response(struct fuzz *fuzz,
                                 struct fuzz_stream *stream,
                                 const struct wire_produce_response *response)
 {
-    if (response->error == PYR_ERR_NOT_FOUND || call_is_retriable(fuzz, response->error)) {
+    if (call_is_retriable(fuzz, response->error)) {
         stream->leader = response->leader;
         return false;
     }

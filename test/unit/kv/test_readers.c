@@ -14,6 +14,7 @@
 #include "kv/slab.h"
 #include "kv/table.h"
 #include "lib/case.h"
+#include "unit/kv/kv_case.h"
 
 enum { READERS = 3, KEYS = 500, CHANGES = 60000, VALUE_WORDS_MAX = 40, GROUP = 24 };
 

@@ -9,6 +9,7 @@
 #include "kv/table.h"
 #include "lib/case.h"
 #include "record/compress.h"
+#include "unit/kv/kv_case.h"
 
 /* -- Fixture -- */
 

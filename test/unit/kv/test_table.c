@@ -15,6 +15,7 @@
 #include "kv/hash.h"
 #include "kv/table.h"
 #include "lib/case.h"
+#include "unit/kv/kv_case.h"
 
 enum {
     KEYS = 40,

@@ -11,6 +11,7 @@
 #include "kv/replay.h"
 #include "lib/case.h"
 #include "partition/state/conditions.h"
+#include "unit/kv/kv_case.h"
 
 static void add_node(struct fixture *fixture, int32_t id, int32_t rack_count)
 {
