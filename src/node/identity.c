@@ -25,7 +25,8 @@ enum {
     INCARNATION_POSITION = 8,
     CLUSTER_POSITION = 16,
     PROPOSER_POSITION = CLUSTER_POSITION + CLUSTER_ID_BYTES,
-    COUNT_POSITION = PROPOSER_POSITION + STORAGE_ID_BYTES,
+    NODE_POSITION = PROPOSER_POSITION + STORAGE_ID_BYTES,
+    COUNT_POSITION = NODE_POSITION + 4,
     HEAD_BYTES = COUNT_POSITION + 4,
     VOTER_BYTES = 4 + STORAGE_ID_BYTES,
     CRC_BYTES = 4,
@@ -49,6 +50,7 @@ static bool identity_decode(struct bytes file, struct identity *ret_identity)
     struct identity identity = {.state = (enum identity_state)state,
                                 .incarnation = get_le64(file.data + INCARNATION_POSITION),
                                 .has_peers = has_peers == 1 || voters > 1,
+                                .node = {(int32_t)get_le32(file.data + NODE_POSITION)},
                                 .initial_voter_count = voters};
     memcpy(identity.cluster.value, file.data + CLUSTER_POSITION, CLUSTER_ID_BYTES);
     memcpy(identity.proposer.value, file.data + PROPOSER_POSITION, STORAGE_ID_BYTES);
@@ -73,6 +75,7 @@ static size_t identity_encode(const struct identity *identity, uint8_t *ret_file
     put_le64(ret_file + INCARNATION_POSITION, identity->incarnation);
     memcpy(ret_file + CLUSTER_POSITION, identity->cluster.value, CLUSTER_ID_BYTES);
     memcpy(ret_file + PROPOSER_POSITION, identity->proposer.value, STORAGE_ID_BYTES);
+    put_le32(ret_file + NODE_POSITION, (uint32_t)identity->node.value);
     put_le32(ret_file + COUNT_POSITION, identity->initial_voter_count);
     uint8_t *at = ret_file + HEAD_BYTES;
     for (uint32_t voter = 0; voter < identity->initial_voter_count; voter++, at += VOTER_BYTES) {
@@ -146,13 +149,21 @@ enum pyr_err identity_save(const struct dir *dir,
 }
 
 enum pyr_err identity_start(const struct dir *dir,
+                            struct node_id self,
                             uint32_t nodes,
                             struct identity *ret_identity,
                             struct pyr_error *reterr)
 {
     struct identity identity = {0};
     enum pyr_err err = identity_load(dir, &identity, reterr);
+    if (err == PYR_OK && identity.state != IDENTITY_BLANK && !node_id_equal(identity.node, self)) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "node.data_dir: this directory belongs to node %" PRId32
+                       ", but node.node_id is %" PRId32 ": give each node its own directory",
+                       identity.node.value, self.value);
+    }
     if (err == PYR_OK) {
+        identity.node = self;
         identity.incarnation++; /* NID-2 */
         /* A cluster of one node gains its peers in bootstrap_step() (FRM-3). */
         identity.has_peers |= nodes > 1 && identity.state != IDENTITY_FORMED;
@@ -162,23 +173,4 @@ enum pyr_err identity_start(const struct dir *dir,
         *ret_identity = identity;
     }
     return err;
-}
-
-enum pyr_err identity_check(const struct identity *identity,
-                            const struct replica_id *self,
-                            struct pyr_error *reterr)
-{
-    ASSERT(identity->initial_voter_count <= CLUSTER_SEED_NODES_MAX);
-
-    for (uint32_t index = 0; index < identity->initial_voter_count; index++) {
-        const struct replica_id *voter = &identity->initial_voters[index];
-        bool is_storage = storage_id_equal(&voter->storage, &self->storage);
-        if (is_storage && !node_id_equal(voter->node, self->node)) {
-            return err_set(reterr, PYR_ERR_FOREIGN,
-                           "node.data_dir: this directory belongs to node %" PRId32
-                           ", but node.node_id is %" PRId32 ": give each node its own directory",
-                           voter->node.value, self->node.value);
-        }
-    }
-    return PYR_OK;
 }

@@ -5,7 +5,7 @@
  * The storage id is in the data directory's marker file. The rest is in pyralog.node:
  *
  *      "PNOD"  version (2)  state (1)  has peers (1)  incarnation (8)  cluster id (16)
- *      proposer's storage (16)  voters (4): node (4), storage (16) each          CRC32C (4)
+ *      proposer's storage (16)  node (4)  voters (4): node (4), storage (16) each  CRC32C (4)
  *
  * A node joins a cluster only once; see controller/bootstrap.h. The incarnation counts process
  * starts and is made durable before it is sent, so peers can detect restarts. A node that joins an
@@ -38,7 +38,8 @@ struct identity {
     /* This node's replica of the metadata log has halted, so its metadata is stale (NOD-6). Not
      * persisted. */
     _Atomic bool is_metadata_stale;
-    bool has_peers; /* The node has been part of a cluster with other nodes. */
+    bool has_peers;      /* The node has been part of a cluster with other nodes. */
+    struct node_id node; /* The node that owns the data directory. */
     struct cluster_id cluster;
     struct storage_id proposer; /* Storage id of the node that proposed the cluster. */
     uint32_t initial_voter_count;
@@ -58,16 +59,11 @@ MUST_CHECK enum pyr_err identity_save(const struct dir *dir,
                                       struct pyr_error *reterr);
 
 /** Load the identity, increment its incarnation and save it (NID-2). @nodes is the configured
- * cluster size. Blocks. */
+ * cluster size. Returns PYR_ERR_FOREIGN if @dir belongs to another node than @self. Blocks. */
 MUST_CHECK enum pyr_err identity_start(const struct dir *dir,
+                                       struct node_id self,
                                        uint32_t nodes,
                                        struct identity *ret_identity,
-                                       struct pyr_error *reterr);
-
-/** Return PYR_ERR_FOREIGN if @identity records the storage of @self under another node id. Only
- * initial voters can be checked. */
-MUST_CHECK enum pyr_err identity_check(const struct identity *identity,
-                                       const struct replica_id *self,
                                        struct pyr_error *reterr);
 
 #endif /* NODE_IDENTITY_H */

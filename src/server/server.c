@@ -232,13 +232,8 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
     struct shard_options options = shard_options_of(server, server->dir.shards);
     err = reshard_run(server->loop, &options, (uint32_t)config->shards, &report, reterr);
     if (err == PYR_OK) {
-        err = identity_start(&server->dir, (uint32_t)config->cluster_nodes.count, &server->identity,
-                             reterr);
-    }
-    if (err == PYR_OK) {
-        struct replica_id self = {.node = {(int32_t)config->node_id}};
-        memcpy(self.storage.value, server->dir.storage_id, STORAGE_ID_BYTES);
-        err = identity_check(&server->identity, &self, reterr);
+        err = identity_start(&server->dir, (struct node_id){(int32_t)config->node_id},
+                             (uint32_t)config->cluster_nodes.count, &server->identity, reterr);
     }
     return err;
 }

@@ -134,7 +134,8 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
     node->dir = (struct dir){0};
     enum pyr_err err = dir_open(loop, &options, &node->dir, reterr);
     if (err == PYR_OK) {
-        err = identity_start(&node->dir, cluster->seed_count, &node->identity, reterr);
+        err = identity_start(&node->dir, (struct node_id){node->number + 1}, cluster->seed_count,
+                             &node->identity, reterr);
     }
     node->node =
         (struct broker_node){.dir = &node->dir,
@@ -153,7 +154,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
                              .requests_max = cluster->options.requests_max};
     memcpy(node->node.self.storage.value, node->dir.storage_id, STORAGE_ID_BYTES);
-    return err == PYR_OK ? identity_check(&node->identity, &node->node.self, reterr) : err;
+    return err;
 }
 
 static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_error *reterr)

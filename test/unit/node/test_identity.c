@@ -8,6 +8,8 @@
 #include "lib/case.h"
 #include "node/identity.h"
 
+static const struct node_id self = {1};
+
 struct fixture {
     struct io *io;
     struct io_loop *loop;
@@ -41,10 +43,10 @@ TEST(identity, counts_starts)
     struct identity identity;
     fixture_open(&fixture);
 
-    CHECK_INT(identity_start(&fixture.dir, 1, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, NULL), PYR_OK);
     CHECK_INT(identity.incarnation, 1);
     CHECK_INT(identity.state, IDENTITY_BLANK);
-    CHECK_INT(identity_start(&fixture.dir, 1, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, NULL), PYR_OK);
     CHECK_INT(identity.incarnation, 2);
 
     fixture_close(&fixture);
@@ -57,10 +59,10 @@ TEST(identity, remembers_having_had_peers)
     struct identity identity;
     fixture_open(&fixture);
 
-    CHECK_INT(identity_start(&fixture.dir, 1, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, NULL), PYR_OK);
     CHECK(!identity.has_peers);
-    CHECK_INT(identity_start(&fixture.dir, 2, &identity, NULL), PYR_OK);
-    CHECK_INT(identity_start(&fixture.dir, 1, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 2, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, NULL), PYR_OK);
     CHECK(identity.has_peers);
 
     fixture_close(&fixture);
@@ -77,7 +79,7 @@ TEST(identity, fails_if_missing_while_metadata_exists)
     (void)snprintf(path, sizeof path, "%s/__meta-0", fixture.dir.path);
     CHECK_INT(io_create_dir(fixture.io, path), 0);
 
-    CHECK_INT(identity_start(&fixture.dir, 1, &identity, &error), PYR_ERR_CORRUPT);
+    CHECK_INT(identity_start(&fixture.dir, self, 1, &identity, &error), PYR_ERR_CORRUPT);
 
     CHECK(strstr(error.message, "pyralog.node' is missing") != NULL);
     fixture_close(&fixture);
@@ -146,18 +148,19 @@ TEST(identity, refuses_every_flipped_byte)
 /* Nodes with swapped data directories would vote under each other's identity. */
 TEST(node_identity, refuses_the_directory_of_another_node)
 {
-    struct identity identity = {.state = IDENTITY_FORMED, .initial_voter_count = 2};
-    identity.initial_voters[0] = (struct replica_id){.node = {1}, .storage = {{7}}};
-    identity.initial_voters[1] = (struct replica_id){.node = {2}, .storage = {{8}}};
-    struct replica_id self = identity.initial_voters[0];
+    struct fixture fixture;
+    struct identity identity;
     struct pyr_error error;
-    CHECK_INT(identity_check(&identity, &self, &error), PYR_OK);
+    fixture_open(&fixture);
+    CHECK_INT(identity_start(&fixture.dir, self, 3, &identity, NULL), PYR_OK);
+    identity.state = IDENTITY_FORMED; /* It joins later, so it is not among the initial voters. */
+    CHECK_INT(identity_save(&fixture.dir, &identity, NULL), PYR_OK);
 
-    self.node.value = 2;
-    CHECK_INT(identity_check(&identity, &self, &error), PYR_ERR_FOREIGN);
+    CHECK_INT(identity_start(&fixture.dir, (struct node_id){2}, 3, &identity, &error),
+              PYR_ERR_FOREIGN);
+
     CHECK_TEXT(error.message, "node.data_dir: this directory belongs to node 1, but node.node_id "
                               "is 2: give each node its own directory");
-
-    self.storage.value[0] = 9; /* A replacement disk. */
-    CHECK_INT(identity_check(&identity, &self, &error), PYR_OK);
+    CHECK_INT(identity_start(&fixture.dir, self, 3, &identity, NULL), PYR_OK);
+    fixture_close(&fixture);
 }
