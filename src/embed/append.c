@@ -68,7 +68,6 @@ enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr)
         return err;
     }
     ASSERT(offset == assigned_offset); /* EMB-4 */
-    log->record_end = offset + log->builder.record_count;
     log->is_sealed = false;
     log->has_open_batch = false;
     open_batch_list_remove(log);
@@ -275,19 +274,6 @@ static enum pyr_err check_records(const struct pyr_log *log,
     return PYR_OK;
 }
 
-/* Return the end offset of the last record appended since @log was opened, or 0. */
-static int64_t log_record_end(const struct pyr_log *log)
-{
-    return log->has_open_batch ? log_offset_next(log) : log->record_end;
-}
-
-static enum pyr_err fail_condition(int64_t expected_end, struct pyr_error *reterr)
-{
-    return err_set(reterr, PYR_ERR_CONDITION,
-                   "conditional append failed: the log's records do not end at offset %" PRId64,
-                   expected_end);
-}
-
 /* Add the records to a batch, blocking while the buffers are full. The caller holds the store lock,
  * which is released while waiting. */
 static enum pyr_err add_records(struct pyr_log *log,
@@ -299,8 +285,11 @@ static enum pyr_err add_records(struct pyr_log *log,
     while (err == PYR_ERR_BUSY) {
         /* Recheck after every wait, since other threads may append. */
         const int64_t *end = request->expected_end;
-        if (end && (*end < log_record_end(log) || *end > log_offset_next(log))) {
-            return fail_condition(*end, reterr);
+        if (end && *end != log_offset_next(log)) {
+            return err_set(reterr, PYR_ERR_CONDITION,
+                           "conditional append failed: the log ends at offset %" PRId64
+                           ", not at %" PRId64,
+                           log_offset_next(log), *end);
         }
         err = request->count == 1 ? add_single_record(log, request, reterr)
                                   : add_record_batch(log, request, reterr);
@@ -432,26 +421,6 @@ enum pyr_err pyr_log_append_batch(struct pyr_log *log,
                       reterr);
 }
 
-/* Fail if there is a record at or after @expected_end. For data from before the log was opened,
- * this needs a read: control batches, such as clock records, also use offsets. */
-static enum pyr_err check_no_record_after(struct pyr_log *log,
-                                          int64_t expected_end,
-                                          struct pyr_error *reterr)
-{
-    struct pyr_reader *reader = NULL;
-    struct pyr_record record;
-
-    enum pyr_err err = pyr_reader_open(log, expected_end, &reader, reterr);
-    if (err == PYR_OK) {
-        err = pyr_reader_next(reader, 0, &record, reterr);
-    }
-    pyr_reader_close(reader);
-    if (err == PYR_OK || err == PYR_ERR_OUT_OF_RANGE) {
-        return fail_condition(expected_end, reterr);
-    }
-    return err == PYR_ERR_TIMEOUT ? PYR_OK : err;
-}
-
 enum pyr_err pyr_log_append_if(struct pyr_log *log,
                                int64_t expected_end,
                                const struct pyr_record *records,
@@ -463,18 +432,10 @@ enum pyr_err pyr_log_append_if(struct pyr_log *log,
         return err_set(reterr, PYR_ERR_INVALID, "expected_end must not be negative, got %" PRId64,
                        expected_end);
     }
-    enum pyr_err err = store_check_fork(log->store, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    store_lock(log->store);
-    bool is_known = log->record_end > 0 || expected_end >= log->partition->offset_end;
-    store_unlock(log->store);
-    err = is_known ? PYR_OK : check_no_record_after(log, expected_end, reterr);
     const struct request request = {.records = records,
                                     .count = count,
                                     .expected_end = &expected_end};
-    return err == PYR_OK ? log_append(log, request, ret_receipt, reterr) : err;
+    return log_append(log, request, ret_receipt, reterr);
 }
 
 enum pyr_err pyr_log_append(struct pyr_log *log,

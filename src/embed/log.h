@@ -35,7 +35,6 @@ struct pyr_log {
     uint32_t number; /* Partition number, for receipts. */
     struct pyr_log_options options;
     bool owns_store;
-    int64_t record_end; /* End offset of the last batch finished through this log handle, or 0. */
 
     /* The open batch. */
     struct builder builder;

@@ -260,7 +260,7 @@ static enum pyr_err batch_decompress(struct pyr_reader *reader,
     return PYR_OK;
 }
 
-/* Move to the next fetched batch, and start iterating over it unless it is a control batch. */
+/* Move to the next fetched batch, and start iterating over it. */
 static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *reterr)
 {
     ASSERT(reader->run_position <= reader->run.count);
@@ -273,10 +273,7 @@ static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *rete
         return err;
     }
     reader->run_position += header.bytes;
-    reader->is_in_batch = !batch_is_control(&header);
-    if (!reader->is_in_batch) {
-        return PYR_OK;
-    }
+    reader->is_in_batch = true;
     struct bytes records = {NULL, 0};
     err = batch_decompress(reader, rest, &header, &records, reterr);
     if (err != PYR_OK) {

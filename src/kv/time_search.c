@@ -50,9 +50,11 @@ bool time_search_next(struct time_search *search)
     }
     skip_to(search, partition->offset_start);
     if (search->offset >= partition->offset_committed) {
-        search->offset = partition->offset_committed;
+        search->offset = partition_record_bounds(partition).committed;
         return false;
     }
+    search->record_start = partition->record_start;
+    search->internal_count = search->offset - partition_record_offset(partition, search->offset);
     return partition_view_acquire(partition, search->offset, &cursor, &search->view,
                                   &search->error) == PYR_OK;
 }
@@ -66,9 +68,10 @@ static enum pyr_err scan_records(struct time_search *search, struct bytes batch)
 
     kv_replay_begin(&replay, search->io, batch, search->offset);
     while (!search->is_found && kv_replay_next(&replay, &record)) {
-        if (record.timestamp >= search->wanted_ms) {
+        int64_t offset = record.offset - search->internal_count;
+        if (record.timestamp >= search->wanted_ms && offset >= search->record_start) {
             search->is_found = true;
-            search->offset = record.offset;
+            search->offset = offset;
             search->found_ms = record.timestamp;
         }
     }
@@ -89,6 +92,7 @@ static void scan_batches(struct time_search *search, struct bytes batches, int64
             (scan_records(search, batch) != PYR_OK || search->is_found)) {
             return;
         }
+        search->internal_count += batch_internal_count(batch.data);
         batches = (struct bytes){batches.data + batch.count, batches.count - batch.count};
     }
     /* Always advance, so that the search ends whatever the log contains. */
@@ -115,6 +119,7 @@ static void scan_segment(struct time_search *search)
         err = log_reader_read(&reader, view, want, &error);
     }
     if (err == PYR_OK) {
+        search->internal_count = reader.run.internal_count;
         scan_batches(search, reader.run.data, reader.run.offset_next);
     } else if (err != PYR_ERR_NOT_FOUND || ++search->retries > RETRIES_MAX) {
         search->error = error;

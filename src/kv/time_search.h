@@ -20,8 +20,8 @@
 #include "partition/log/partition.h"
 
 struct time_search {
-    /* The result, once time_search_next() has returned false. If no record was found, the offset
-     * is the commit offset. */
+    /* The result, once time_search_next() has returned false. `offset` is then a record offset
+     * (partition/log/offsets.h): that of the record, or the high watermark if none was found. */
     struct pyr_error error;
     bool is_found;
     int64_t offset;
@@ -30,6 +30,8 @@ struct time_search {
     struct partition *partition; /* This and the following fields are private. */
     struct io *io;
     int64_t wanted_ms;
+    int64_t record_start;   /* The log start. */
+    int64_t internal_count; /* Internal entries before the batch being scanned. */
     uint32_t retries;
     struct partition_view view;
 };

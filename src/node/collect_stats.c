@@ -56,12 +56,13 @@ static void followers_fill(const struct hosted_partition *hosted, struct stats_p
         if (peer_index == consensus->peer) {
             continue;
         }
-        bool is_behind = consensus->matches[peer_index] < consensus->committed;
+        int64_t match = consensus->matches[peer_index];
+        bool is_behind = match < consensus->committed;
         row->followers[row->follower_count++] = (struct stats_follower){
             .node = (uint32_t)node.value,
             .is_live = peer && peer_is_alive(peer),
             .is_learner = peer_index >= consensus->set.member_count,
-            .end = consensus->matches[peer_index] < 0 ? 0 : consensus->matches[peer_index],
+            .end = match > 0 ? partition_record_offset(hosted->partition, match) : 0,
             .lag_ns = is_behind ? silence_ns(broker, peer) + 1 : 0,
         };
     }
@@ -91,9 +92,10 @@ static void collect_partition_stats(const struct hosted_partition *hosted,
     row->role = role_of(consensus);
     row->epoch = consensus->promised_epoch > 0 ? consensus->promised_epoch : 0;
     row->leader = (uint32_t)hosted_leader(hosted).value;
-    row->start = partition->offset_start;
-    row->commit = partition->offset_committed;
-    row->end = partition->offset_end;
+    struct record_bounds bounds = partition_record_bounds(partition);
+    row->start = bounds.start;
+    row->commit = bounds.committed;
+    row->end = bounds.end;
     row->quarantined = partition->quarantined;
     row->bytes = segment_log_bytes(partition->segments);
     row->is_recovering = consensus->is_checking_rollback || consensus->role == CONSENSUS_STOPPED ||

@@ -308,6 +308,13 @@ void request_respond(struct broker_shard *broker,
                      struct request *request,
                      struct wire_message *response);
 
+/** Like request_respond(), with the batches of @run as the payload. The payload size in @response
+ * must be the one that batches_export() returns for them. */
+void request_respond_batches(struct broker_shard *broker,
+                             struct request *request,
+                             struct wire_message *response,
+                             const struct segment_run *run);
+
 /** Fail @request with @error. @leader is a hint where to retry. */
 void request_fail(struct broker_shard *broker,
                   struct request *request,

@@ -12,6 +12,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "base/limits.h"
+#include "base/mutant.h"
 
 ASSERT_STATIC(BATCH_BYTES_MAX <= INT32_MAX, "the batch length must fit in its signed 32-bit field");
 
@@ -266,4 +267,31 @@ int64_t batches_limit(struct bytes *batches, size_t bytes_max)
     }
     batches->count = bytes;
     return offset_end;
+}
+
+int64_t batch_internal_count(const uint8_t *header)
+{
+    unsigned kind = get_be16(header + BATCH_ATTRIBUTES_POSITION) &
+                    (BATCH_ATTRIBUTE_CONTROL | BATCH_ATTRIBUTE_TRANSACTIONAL);
+    return kind == BATCH_ATTRIBUTE_CONTROL
+               ? (int64_t)get_be32(header + BATCH_LAST_OFFSET_DELTA_POSITION) + 1
+               : 0;
+}
+
+size_t batches_export(struct bytes batches, int64_t internal_count, uint8_t *to)
+{
+    size_t exported = 0;
+    for (size_t position = 0; position < batches.count;) {
+        const uint8_t *batch = batches.data + position;
+        size_t bytes = BATCH_LENGTH_END + (size_t)get_be32(batch + BATCH_LENGTH_POSITION);
+        int64_t skipped = batch_internal_count(batch); /* OFS-2 */
+        if (skipped == 0 && to) {
+            memcpy(to + exported, batch, bytes);
+            put_be64(to + exported, get_be64(batch) - (uint64_t)internal_count);
+        }
+        internal_count += MUTANT(export_forgets_internal) ? 0 : skipped;
+        exported += skipped == 0 ? bytes : 0;
+        position += bytes;
+    }
+    return exported;
 }

@@ -198,6 +198,17 @@ MUST_CHECK enum pyr_err batch_check_produced(const struct batch_header *header,
  * @data. */
 struct bytes batch_records(struct bytes data, const struct batch_header *header);
 
+/** Return the number of internal entries (record/control.h) that the batch with the encoded @header
+ * stands for: 0 for a batch of records, and more than 1 only after compaction has merged some. A
+ * transaction marker is a control batch too, but it has a record offset, as in Kafka. */
+int64_t batch_internal_count(const uint8_t *header);
+
+/** Copy the valid @batches, as a log stores them, to @to in the form that consumers get: without
+ * internal entries, and with record offsets (partition/log/offsets.h). @internal_count internal
+ * entries precede them in the log. Returns the size of the copy; if @to is NULL, only computes
+ * it. */
+size_t batches_export(struct bytes batches, int64_t internal_count, uint8_t *to);
+
 /** Set the base offset and leader epoch of the batch @data in place. The CRC stays valid. */
 void batch_set_offset_and_epoch(struct bytes_mut data, int64_t base_offset, int32_t epoch);
 

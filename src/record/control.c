@@ -19,8 +19,9 @@ static size_t value_bytes(uint16_t type)
     switch (type) {
     case CONTROL_CLOCK:
     case CONTROL_TOKEN:
-    case CONTROL_START:
         return 2 + 8;
+    case CONTROL_START:
+        return 2 + 8 + 8;
     case CONTROL_REJECTION:
         return 2 + 2 + 4;
     case CONTROL_GAP:
@@ -47,6 +48,7 @@ static void encode_value(const struct control *control, uint8_t *to)
     case CONTROL_START:
         ASSERT(control->as.start >= 0);
         put_be64(to, (uint64_t)control->as.start);
+        put_be64(to + 8, (uint64_t)control->record_start);
         return;
     case CONTROL_REJECTION:
         ASSERT(rejection->sequence_count > 0);
@@ -114,7 +116,8 @@ static bool decode_value(const uint8_t *from,
         return control->as.token >= 0;
     case CONTROL_START:
         control->as.start = (int64_t)get_be64(from);
-        return control->as.start >= 0;
+        control->record_start = (int64_t)get_be64(from + 8);
+        return control->record_start >= 0 && control->record_start <= control->as.start;
     case CONTROL_REJECTION:
         *rejection = (struct control_rejection){.producer_id = header->producer_id,
                                                 .producer_epoch = header->producer_epoch,

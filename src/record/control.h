@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Pyralog's control batches: internal records that are stored in a log but hidden from consumers.
+ * Pyralog's control batches: the internal entries of a replicated log. Consumers never receive
+ * them, and they have no record offset (partition/log/offsets.h).
  *
- * A control batch has one record and uses one offset. As in Kafka, the key is a 2-byte version (0)
- * and a 2-byte type. Kafka's types end at 6, and its clients skip unknown ones; ours start at 100.
- * Each value starts with a 2-byte version (0). All integers are big-endian.
+ * A control batch has one record and uses one raw offset. As in Kafka, the key is a 2-byte version
+ * (0) and a 2-byte type. Kafka's types end at 6, and its clients skip unknown ones; ours start at
+ * 100. Each value starts with a 2-byte version (0). All integers are big-endian.
  *
  *   type  meaning            value after the version (field sizes in bytes)
  *   100   log clock          milliseconds (8)
@@ -12,7 +13,8 @@
  *   102   rejected append    reason (2), number of sequence numbers consumed (4); the producer
  *                            and the first sequence number are in the batch header
  *   103   gap (lost range)   first offset (8), end offset (8), epoch of the last lost batch (4)
- *   104   log start offset   offset (8); earlier records may be removed once this commits
+ *   104   log start offset   raw offset (8), record offset (8); earlier records may be removed
+ *                            once this commits
  *   105   configuration      voters, learners and quorum rules; see
  *         partition/state/config_history.h
  *
@@ -68,6 +70,7 @@ struct control_gap {
 
 struct control {
     enum control_type type;
+    int64_t record_start; /* For CONTROL_START: the log start as a record offset. */
 
     union {
         int64_t clock_ms;

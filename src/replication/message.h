@@ -72,9 +72,10 @@ struct consensus_batches {
  * deleted. */
 struct consensus_install_snapshot {
     struct quorum_position
-        position;      /* The leader's log start offset, and the epoch of the batch before it. */
-    uint64_t digest;   /* Digest of all batches before the log start offset. */
-    int64_t committed; /* The leader's commit offset. */
+        position;    /* The leader's log start offset, and the epoch of the batch before it. */
+    uint64_t digest; /* Digest of all batches before the log start offset. */
+    int64_t internal_count; /* Internal entries before it; see partition/log/offsets.h. */
+    int64_t committed;      /* The leader's commit offset. */
 };
 
 enum consensus_outcome {

@@ -4,7 +4,7 @@
  *
  * An append writes to a single segment, rolling first if the active one is full or too old, and
  * stops before a batch that does not fit. Rolling renames the preallocated file and needs no fsync;
- * the next sync trims and seals the previous segment.
+ * the next sync trims and seals the previous segment. An append without batches only rolls.
  */
 #include <errno.h>
 
@@ -70,7 +70,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         .bytes_max = log->bytes_max,
         .has_prepared = log->has_prepared,
     };
-    if (must_roll(log, last, clock_ms)) {
+    if (must_roll(log, last, clock_ms) || (part_count == 0 && last->info.end.position > 0)) {
         struct digest_entry end = segment_log_end_entry(log);
         job->info = segment_info_after(&log->log, &end, clock_ms);
         job->new_segment = segment_create(log->io, &job->info, SEGMENT_STATE_OPEN);
@@ -162,7 +162,9 @@ static bool record_epoch(struct segment_append *job, const struct segment_batch 
         return false;
     }
     job->epochs[job->epoch_count++] =
-        (struct segment_epoch){.epoch = batch->epoch, .offset_start = batch->offset_base};
+        (struct segment_epoch){.epoch = batch->epoch,
+                               .offset_start = batch->offset_base,
+                               .internal_count = job->info.end.internal_count};
     return true;
 }
 

@@ -103,6 +103,7 @@ enum pyr_err segment_chain_step(const struct segment_info *info,
     }
     entry->digest = segment_digest_next(entry->digest, &step);
     entry->position += batch.bytes;
+    entry->internal_count += batch_internal_count(header);
     entry->offset = batch.offset_end;
     entry->epoch = batch.epoch;
     *ret_batch = batch;

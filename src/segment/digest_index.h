@@ -2,7 +2,7 @@
 /*
  * Searches a segment's digest index (.digest), and restores segment metadata from it.
  *
- * Entries are ordered by offset, position and timestamp, so one binary search serves all three. A
+ * Entries are ordered by offset, position and timestamp, so one binary search serves them all. A
  * corrupt entry is skipped, which only lengthens the verified scan from the previous one. May be
  * called from any thread.
  */
@@ -22,6 +22,7 @@ struct digest_index {
 /* The field to search by. */
 enum segment_key {
     SEGMENT_KEY_OFFSET,    /* Last entry at or before an offset. */
+    SEGMENT_KEY_RECORD,    /* Last entry at or before a record offset. */
     SEGMENT_KEY_POSITION,  /* Last entry before a file position. */
     SEGMENT_KEY_TIMESTAMP, /* Last entry whose maximum timestamp is below a given time. */
 };

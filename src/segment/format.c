@@ -9,13 +9,13 @@
 #include "base/endian.h"
 
 #define DIGEST_MAGIC        "PYRDIGST"
-#define DIGEST_VERSION      1
+#define DIGEST_VERSION      2
 #define DIGEST_FLAG_CLEANED 1
 
 enum {
     MAGIC_BYTES = 8,
     HEADER_CRC_AT = 60,
-    ENTRY_CRC_AT = 56,
+    ENTRY_CRC_AT = 64,
     STEP_BYTES = 36,
     SEED_BYTES = 28,
     BASE64_TEXT_BYTES = 22, /* Length of 16 bytes in base64 without padding. */
@@ -244,12 +244,14 @@ void digest_entry_put(uint8_t *data,
     put_le32(data + 44, point->batch_delta);
     put_le16(data + 48, point->kind);
     put_le32(data + 52, (uint32_t)point->batch_epoch);
+    put_le64(data + 56, (uint64_t)point->internal_count);
     put_le32(data + ENTRY_CRC_AT, entry_checksum(data, identity, slot));
 }
 
 static bool entry_is_in_range(const struct digest_entry *point, int64_t offset_base)
 {
     if (point->kind == 0 || point->offset < offset_base || point->epoch < -1 ||
+        point->internal_count < 0 || point->internal_count > point->offset ||
         point->timestamp_offset > INT32_MAX) {
         return false;
     }
@@ -277,6 +279,7 @@ bool digest_entry_get(const uint8_t *data,
         .batch_delta = get_le32(data + 44),
         .kind = get_le16(data + 48),
         .batch_epoch = (int32_t)get_le32(data + 52),
+        .internal_count = (int64_t)get_le64(data + 56),
     };
     return entry_is_in_range(ret_point, identity->offset_base);
 }
@@ -373,7 +376,7 @@ size_t segment_metadata_put(char *text, const struct segment_metadata *metadata)
                          topic_text, log_text);
     if (metadata->assignment_epoch > 0) {
         count += snprintf(text + count, SEGMENT_METADATA_BYTES_MAX - (size_t)count,
-                          "stay: %" PRIu32 "\n", metadata->assignment_epoch);
+                          "assignment_epoch: %" PRIu32 "\n", metadata->assignment_epoch);
     }
     ASSERT(count > 0 && count < SEGMENT_METADATA_BYTES_MAX);
     return (size_t)count;
@@ -450,15 +453,15 @@ enum pyr_err segment_metadata_get(struct bytes text, struct segment_metadata *re
         !log_id_get(line, &metadata.log)) {
         return PYR_ERR_CORRUPT;
     }
-    /* The line labeled "stay:" says which partition reassignment created this replica; a missing
-     * line means 0. */
-    int64_t stay = 0;
-    bool has_stay = next_line(&text, &line) && skip_prefix(&line, "stay: ");
-    if (has_stay && (!parse_decimal(&line, SEGMENT_NAME_DIGITS, &stay) || line.count != 0 ||
-                     stay > UINT32_MAX)) {
+    /* The line labeled "assignment_epoch:" says which partition reassignment created this replica;
+     * a missing line means 0. */
+    int64_t epoch = 0;
+    bool has_epoch = next_line(&text, &line) && skip_prefix(&line, "assignment_epoch: ");
+    if (has_epoch && (!parse_decimal(&line, SEGMENT_NAME_DIGITS, &epoch) || line.count != 0 ||
+                      epoch > UINT32_MAX)) {
         return PYR_ERR_CORRUPT;
     }
-    metadata.assignment_epoch = (uint32_t)stay;
+    metadata.assignment_epoch = (uint32_t)epoch;
     *ret_metadata = metadata;
     return PYR_OK;
 }

@@ -19,9 +19,9 @@
  * last log block (segment/tail.h), then at 20480 the other entries. The first block is written
  * once, so later torn writes cannot damage it.
  *
- *   header (64 bytes)             entry (60 bytes)
+ *   header (64 bytes)             entry (68 bytes)
  *    0  8  "PYRDIGST"              0  8  offset
- *    8  2  version, 1              8  8  digest of all batches before the offset
+ *    8  2  version, 2              8  8  digest of all batches before the offset
  *   10  2  flags: 1 = compacted   16  8  maximum timestamp, ms
  *   12  4  entry size             24  8  log clock, ms
  *   16 16  log id                 32  4  position in the .log
@@ -31,7 +31,8 @@
  *   60  4  CRC32C of 0..59        48  2  kind: enum digest_entry_kind bits
  *                                 50  2  zero
  *                                 52  4  epoch of the next batch (START, END: previous)
- *                                 56  4  CRC32C of 0..55, seeded as in SEG-1
+ *                                 56  8  number of internal entries before the offset
+ *                                 64  4  CRC32C of 0..63, seeded as in SEG-1
  *
  * The maximum timestamp of an INDEX entry includes the batch that starts there, as .timeindex
  * requires. The running digest spans segments; each batch adds its log id, base offset, epoch, size
@@ -59,7 +60,7 @@ enum {
     SEGMENT_INDEX_ENTRY_BYTES = 8,
     SEGMENT_TIME_ENTRY_BYTES = 12,
     SEGMENT_DIGEST_HEADER_BYTES = 64,
-    DIGEST_ENTRY_BYTES = 60,
+    DIGEST_ENTRY_BYTES = 68,
     /* Position in the .digest file of two copies of the .log's partial last block, which repair a
      * torn write. */
     SEGMENT_TAIL_AT = 4096,
@@ -79,7 +80,7 @@ enum {
 #define SEGMENT_PREPARED_FILE_NAME "next.prepared"
 #define SEGMENT_QUARANTINE_NAME    "quarantine"
 #define SEGMENT_DELETED_FILE_NAME  "deleted.state" /* See partition/cleanup/trash.h. */
-#define SEGMENT_STATE_FILE_NAME    "fold"          /* See partition/state/state.h. */
+#define SEGMENT_STATE_FILE_NAME    "replica.state" /* See partition/state/state.h. */
 #define SEGMENT_TABLE_FILE_NAME    "table"         /* See kv/snapshot_format.h. */
 #define SEGMENT_NEW_SUFFIX         ".new"          /* Temporary file, before its atomic rename. */
 
@@ -118,6 +119,7 @@ struct digest_entry {
     uint64_t digest;           /* Covers all earlier batches. */
     int64_t timestamp_max;     /* Milliseconds; INT64_MIN if no batch yet. */
     int64_t clock_ms;          /* The log's clock. */
+    int64_t internal_count;    /* Internal entries before `offset`; see partition/log/offsets.h. */
     uint32_t position;         /* Byte position in the .log. */
     int32_t epoch;             /* Epoch of the previous batch; -1 if none. */
     uint32_t timestamp_offset; /* Relative last offset of the batch with timestamp_max. */
@@ -129,6 +131,12 @@ struct digest_entry {
     int32_t batch_epoch;
     uint16_t kind; /* Bits of enum digest_entry_kind. */
 };
+
+/** Return the record offset at @entry (partition/log/offsets.h). */
+static inline int64_t digest_entry_record_offset(const struct digest_entry *entry)
+{
+    return entry->offset - entry->internal_count;
+}
 
 /* Identifies a segment; included in its checksums. */
 struct segment_identity {
@@ -165,6 +173,7 @@ struct segment_metadata {
 struct segment_epoch {
     int32_t epoch;
     int64_t offset_start;
+    int64_t internal_count; /* Internal entries before offset_start. Not stored in the file. */
 };
 
 /** Format the path of a segment file into @path (PATH_BYTES_MAX bytes). Returns false if it does

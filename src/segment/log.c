@@ -199,6 +199,7 @@ struct segment_end segment_end_of(const struct segment_info *shape)
         .offset = shape->end.offset,
         .digest = shape->history_digest,
         .epoch = shape->end.epoch,
+        .internal_count = shape->end.internal_count,
     };
 }
 
@@ -321,6 +322,7 @@ struct segment_end segment_log_end(const struct segment_log *log)
         .offset = log->first.offset,
         .digest = log->first.digest,
         .epoch = log->first.epoch,
+        .internal_count = log->first.internal_count,
     };
 }
 
@@ -358,6 +360,39 @@ int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset)
         return log->rows[index]->info.identity.offset_base;
     }
     return segment_log_end(log).segment;
+}
+
+int64_t segment_log_record_offset(const struct segment_log *log, int64_t offset)
+{
+    size_t index = segment_log_index_of(log, offset);
+    if (index == log->count) {
+        struct digest_entry end = segment_log_end_entry(log);
+        return digest_entry_record_offset(&end);
+    }
+    const struct segment_info *info = &log->rows[index]->info;
+    offset = offset > info->start.offset ? offset : info->start.offset;
+    int64_t count = info->start.internal_count;
+    for (size_t row = 0; row < log->epoch_count && log->epochs[row].offset_start <= offset; row++) {
+        count = log->epochs[row].internal_count > count ? log->epochs[row].internal_count : count;
+    }
+    int64_t end = digest_entry_record_offset(&info->end);
+    return offset - count < end ? offset - count : end;
+}
+
+int64_t segment_log_raw_floor(const struct segment_log *log, int64_t record_offset)
+{
+    size_t low = 0;
+    size_t high = log->count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (digest_entry_record_offset(&log->rows[middle]->info.end) > record_offset) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    return low < log->count ? record_offset + log->rows[low]->info.start.internal_count
+                            : segment_log_end_entry(log).offset;
 }
 
 int64_t segment_log_bytes_max(const struct segment_log *log, bool *ret_is_capped)

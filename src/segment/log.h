@@ -70,6 +70,11 @@ struct recovery_point {
     bool has_end_digest; /* `digest` and `epoch` are set and must match the log at offset_end. */
     uint64_t digest;
     int32_t epoch;
+    int64_t internal_count; /* Internal entries before offset_end. */
+    /* The time to assign to batches whose index entries have to be rebuilt. It is 0 for a
+     * replicated log, which stores its times as internal entries. */
+    int64_t clock_ms;
+    bool has_empty_segment; /* The log was rolled at offset_end, so keep the segment there. */
     /* If a sealed segment's .log file is short or missing, extend it to its expected size, so that
      * it can be repaired from another replica. */
     bool may_repair;
@@ -100,11 +105,12 @@ struct segment_report {
 
 /* The end of a log, as saved in a checkpoint to serve as the recovery point. */
 struct segment_end {
-    int64_t segment; /* Base offset of the segment. */
-    uint32_t bytes;  /* Size of the last segment's .log file. */
-    int64_t offset;  /* The offset after the last record. */
-    uint64_t digest; /* Running hash of every batch ever appended. */
-    int32_t epoch;   /* Epoch of the last batch; -1 if none. */
+    int64_t segment;        /* Base offset of the segment. */
+    uint32_t bytes;         /* Size of the last segment's .log file. */
+    int64_t offset;         /* The offset after the last record. */
+    uint64_t digest;        /* Running hash of every batch ever appended. */
+    int32_t epoch;          /* Epoch of the last batch; -1 if none. */
+    int64_t internal_count; /* Internal entries before `offset`. */
 };
 
 /** Durably create a log directory and its metadata file. The parent must exist. Blocks. Returns
@@ -187,6 +193,12 @@ int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset);
 /** Return the offset, digest and epoch at the start of the segment that holds or will hold
  * @offset. */
 struct segment_end segment_log_base(const struct segment_log *log, int64_t offset);
+
+/** Implement partition_record_offset() for a raw @offset that is not in the write cache. */
+int64_t segment_log_record_offset(const struct segment_log *log, int64_t offset);
+
+/** Implement partition_raw_floor() for a @record_offset that is not in the write cache. */
+int64_t segment_log_raw_floor(const struct segment_log *log, int64_t record_offset);
 
 /** Check whether segment_log_reset may be called now. Returns PYR_ERR_BUSY during a job,
  * PYR_ERR_NO_MEMORY or PYR_ERR_FAILED. */

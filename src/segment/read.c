@@ -237,10 +237,14 @@ static enum pyr_err choose_start(struct reader *reader)
     const struct segment_view *view = reader->view;
     struct digest_range range;
     struct digest_index points = digest_index_of(view);
-    enum pyr_err err = digest_index_floor(&points, SEGMENT_KEY_OFFSET, reader->want->offset, &range,
-                                          reader->reterr);
+    enum segment_key key = reader->want->is_record_offset ? SEGMENT_KEY_RECORD : SEGMENT_KEY_OFFSET;
+    enum pyr_err err =
+        digest_index_floor(&points, key, reader->want->offset, &range, reader->reterr);
     if (err != PYR_OK) {
         return err;
+    }
+    if (reader->want->is_record_offset) {
+        reader->run->offset_next = reader->want->offset + range.before.internal_count;
     }
     reader->point = range.before;
     reader->slot = range.slot;
@@ -269,7 +273,9 @@ static enum pyr_err seek_offset(struct reader *reader)
         struct digest_entry before = reader->point;
         struct segment_batch batch;
         err = step_over(reader, header, &batch);
-        if (err == PYR_OK && batch.offset_end > reader->want->offset) {
+        int64_t end = reader->want->is_record_offset ? digest_entry_record_offset(&reader->point)
+                                                     : reader->point.offset;
+        if (err == PYR_OK && end > reader->want->offset) {
             reader->point = before;
             return PYR_OK;
         }
@@ -453,6 +459,7 @@ static enum pyr_err verify_chain(struct reader *reader)
     }
     if (reader->point.position != next_entry->position ||
         reader->point.digest != next_entry->digest ||
+        reader->point.internal_count != next_entry->internal_count ||
         (!view->info.is_cleaned && (reader->point.offset != next_entry->offset ||
                                     reader->point.epoch != next_entry->epoch))) {
         return report_corruption(
@@ -475,6 +482,7 @@ static enum pyr_err read_run(struct reader *reader)
         return err;
     }
     struct digest_entry after = reader->point;
+    run->internal_count = after.internal_count;
     if (reader->point.position < shape->end.position) {
         struct bytes data = {0};
         err = fetch(reader, &data);
@@ -486,13 +494,16 @@ static enum pyr_err read_run(struct reader *reader)
         return err;
     }
     bool is_unwanted = run->batches == 0 && reader->point.position > after.position;
-    if (!is_unwanted) {
-        after = reader->point;
-        bool is_end = after.position == shape->end.position;
-        run->offset_next = is_end ? shape->end.offset : after.offset;
-    }
+    after = is_unwanted ? after : reader->point;
     err = verify_chain(reader);
-    if (err == PYR_OK && reader->want->cursor) {
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (!is_unwanted) {
+        run->offset_next = after.position == shape->end.position ? shape->end.offset : after.offset;
+    }
+    run->record_next = run->offset_next - after.internal_count;
+    if (reader->want->cursor) {
         *reader->want->cursor = (struct segment_cursor){.serial = reader->view->serial,
                                                         .entry = after,
                                                         .next_entry = reader->next_entry,
@@ -537,7 +548,8 @@ enum pyr_err segment_view_read(struct segment_view *view,
     ASSERT(want->offset >= 0);
     ASSERT(want->offset <= want->offset_end);
 
-    struct segment_run run = {.offset_next = want->offset};
+    int64_t internal_count = want->is_record_offset ? view->info.start.internal_count : 0;
+    struct segment_run run = {.offset_next = want->offset + internal_count};
     struct reader reader;
     reader.view = view;
     reader.want = want;
@@ -551,6 +563,8 @@ enum pyr_err segment_view_read(struct segment_view *view,
     err = read_run(&reader);
     if (err == PYR_ERR_TOO_LARGE) {
         *ret_run = (struct segment_run){.bytes_needed = run.bytes_needed};
+    } else if (err == PYR_ERR_CORRUPT) {
+        *ret_run = (struct segment_run){.offset_next = run.offset_next};
     }
     if (err != PYR_OK) {
         return err;

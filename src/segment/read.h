@@ -31,7 +31,9 @@ struct segment_cursor {
 
 /* A read request. */
 struct segment_read {
-    int64_t offset;     /* The first record wanted. */
+    int64_t offset; /* The first record wanted. */
+    /* `offset` is a record offset (partition/log/offsets.h). `cursor` must then be NULL. */
+    bool is_record_offset;
     int64_t offset_end; /* Return only batches that end at or below this; INT64_MAX for all. */
     size_t bytes_max;   /* Size limit; at least one batch is always returned. */
     /* Read buffer; unused by mmap without a guard. The result may start anywhere in it. */
@@ -41,8 +43,10 @@ struct segment_read {
 
 /* A read result: consecutive whole batches. */
 struct segment_run {
-    struct bytes data;   /* The batches read; empty if none is within the requested limits. */
-    int64_t offset_next; /* The offset to read next. */
+    struct bytes data;      /* The batches read; empty if none is within the requested limits. */
+    int64_t offset_next;    /* The offset to read next. */
+    int64_t internal_count; /* Internal entries in the log before `data`. */
+    int64_t record_next;    /* The record offset to read next. */
     uint32_t batches;
     uint32_t records;    /* Record count, according to the batch headers. */
     size_t bytes_needed; /* Buffer size required, with PYR_ERR_TOO_LARGE. */
@@ -58,9 +62,10 @@ MUST_CHECK enum pyr_err segment_view_open(struct segment_view *view, struct pyr_
  * left a gap. An empty result with offset_next at the segment's end means to continue in the next
  * segment. Blocks.
  *
- * Returns PYR_ERR_CORRUPT with the file, position and offset; PYR_ERR_TOO_LARGE, setting
- * bytes_needed, if the first batch does not fit the buffer; or PYR_ERR_NOT_FOUND if the segment was
- * deleted and a new view is needed.
+ * Returns PYR_ERR_CORRUPT with the file, position and offset, setting offset_next to a raw offset
+ * in the index interval where the read started; PYR_ERR_TOO_LARGE, setting bytes_needed, if the
+ * first batch does not fit the buffer; or PYR_ERR_NOT_FOUND if the segment was deleted and a new
+ * view is needed.
  */
 MUST_CHECK enum pyr_err segment_view_read(struct segment_view *view,
                                           const struct segment_read *want,

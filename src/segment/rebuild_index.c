@@ -460,6 +460,9 @@ static enum pyr_err scan_add_batch(struct walk *walk,
     struct segment_info *shape = &walk->rebuild->info;
     struct digest_entry point = {0};
     int64_t clock_ms = clock_after_batch(data, shape->end.clock_ms);
+    if (walk->rebuild->clock_ms > clock_ms && !MUTANT(rebuild_without_stamps)) {
+        clock_ms = walk->rebuild->clock_ms;
+    }
     if (!walk->rebuild->is_dry_run) {
         return segment_writer_add(&walk->writer, data, clock_ms, ret_batch, ret_why, reterr);
     }

@@ -21,6 +21,7 @@ struct segment_rebuild {
     /* Entries of the existing .digest file below this offset need not be rebuilt. */
     int64_t offset_trusted;
     int64_t offset_end;     /* Valid batches must reach this offset. */
+    int64_t clock_ms;       /* Rebuilt entries get this log time, or a later one. */
     bool may_scan_past_end; /* Continue past offset_end while batches are valid. */
     /* The segment is closed to appends: also write the final .digest entry, trim the files and sync
      * them. */

@@ -186,6 +186,7 @@ static enum pyr_err rebuild_sealed(struct recovery *recovery,
         .io = log->io,
         .dir = log->dir,
         .info = segment_info_after(&log->log, &start, start.clock_ms),
+        .clock_ms = recovery->recovery_point->clock_ms,
         .offset_trusted = offset_end,
         .offset_end = offset_end,
         .is_sealed = true,
@@ -424,6 +425,7 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
         .offset_end =
             recovery_point->offset_end > offset_base ? recovery_point->offset_end : offset_base,
         .may_scan_past_end = recovery_point->may_scan,
+        .clock_ms = recovery_point->clock_ms,
     };
     err = rebuild_tail(recovery, &rebuild);
     if (err == PYR_OK) {
@@ -563,8 +565,8 @@ static enum pyr_err recover_segments(struct recovery *recovery)
     enum pyr_err err = drop_below_start(recovery);
     while (err == PYR_OK && recovery->next < recovery->bases.count && !recovery->found_end) {
         int64_t base = recovery->bases.rows[recovery->next];
-        bool is_beyond = base >= recovery_point->offset_end && !recovery_point->may_scan;
-        if (is_beyond) {
+        bool is_beyond = base >= recovery_point->offset_end + recovery_point->has_empty_segment;
+        if (is_beyond && !recovery_point->may_scan) {
             break;
         }
         recovery->next++;
@@ -595,6 +597,7 @@ static enum pyr_err check_ends(struct recovery *recovery)
             .digest =
                 recovery_point->has_end_digest ? recovery_point->digest : SEGMENT_DIGEST_FIRST,
             .epoch = recovery_point->has_end_digest ? recovery_point->epoch : -1,
+            .internal_count = recovery_point->internal_count,
         };
         return PYR_OK;
     }
@@ -639,7 +642,9 @@ static void visit_epoch(struct digest_visitor *visit, const struct digest_entry 
     }
     if (epochs->err == PYR_OK) {
         log->epochs[log->epoch_count++] =
-            (struct segment_epoch){.epoch = point->batch_epoch, .offset_start = point->offset};
+            (struct segment_epoch){.epoch = point->batch_epoch,
+                                   .offset_start = point->offset,
+                                   .internal_count = point->internal_count};
     }
 }
 
@@ -704,6 +709,7 @@ static enum pyr_err rebuild_indexes(struct segment_log *log,
         .io = log->io,
         .dir = log->dir,
         .info = segment_info_after(&log->log, &shape->start, shape->start.clock_ms),
+        .clock_ms = shape->end.clock_ms,
         .offset_trusted = shape->end.offset,
         .offset_end = shape->end.offset,
         .is_sealed = true,
@@ -909,6 +915,7 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
             .offset = recovery_point->offset_end,
             .digest = recovery_point->digest,
             .epoch = recovery_point->epoch,
+            .internal_count = recovery_point->internal_count,
         };
     }
     log->dir_dirty = true;

@@ -21,7 +21,8 @@ struct segment_end segment_log_base(const struct segment_log *log, int64_t offse
     return (struct segment_end){.segment = start->offset,
                                 .offset = start->offset,
                                 .digest = start->digest,
-                                .epoch = start->epoch};
+                                .epoch = start->epoch,
+                                .internal_count = start->internal_count};
 }
 
 /* Reserve space to remember the current segments for later deletion. */
@@ -74,7 +75,8 @@ void segment_log_reset(struct segment_log *log, const struct segment_end *new_st
     log->pre_reset_end = new_start->offset;
     log->first = (struct digest_entry){.offset = new_start->offset,
                                        .digest = new_start->digest,
-                                       .epoch = new_start->epoch};
+                                       .epoch = new_start->epoch,
+                                       .internal_count = new_start->internal_count};
     log->synced = *new_start;
 }
 

@@ -67,6 +67,7 @@ struct segment_info segment_info_after(const struct log_id *log,
             {
                 .offset = end->offset,
                 .digest = end->digest,
+                .internal_count = end->internal_count,
                 .timestamp_max = INT64_MIN,
                 .clock_ms = clock_ms,
                 .epoch = end->epoch,

@@ -209,7 +209,7 @@ uint64_t wal_entry_payload_bytes(const struct wal_entry *entry)
 
 uint64_t wal_entry_bytes(const struct wal_entry *entry)
 {
-    ASSERT(entry->kind <= WAL_ENTRY_RESTART);
+    ASSERT(entry->kind <= WAL_ENTRY_CLOCK);
 
     bool is_absurd = entry->parts[0].count > (size_t)WAL_FILE_BYTES_MAX ||
                      entry->parts[1].count > (size_t)WAL_FILE_BYTES_MAX;
@@ -291,6 +291,7 @@ static bool kind_is_known(const struct wal_entry *entry, uint32_t payload_bytes)
     case WAL_ENTRY_PROMISE:
     case WAL_ENTRY_COMMIT:
     case WAL_ENTRY_RESTART:
+    case WAL_ENTRY_CLOCK:
         return entry->checked_bytes == payload_bytes;
     case WAL_ENTRY_APPEND_INDIRECT:
         return payload_bytes >= WAL_SEGMENT_REF_BYTES && entry->checked_bytes == payload_bytes;

@@ -95,6 +95,7 @@ enum wal_entry_kind {
     WAL_ENTRY_CHECKPOINT = 5,
     WAL_ENTRY_COMMIT = 6,  /* A replicated log is committed below `offset`. */
     WAL_ENTRY_RESTART = 7, /* Resets a replicated log: it is empty and continues at `offset`. */
+    WAL_ENTRY_CLOCK = 8,   /* Sets the clock of an unreplicated log to `offset` milliseconds. */
 };
 
 /** Return whether @kind is a truncation, promised-epoch or log reset entry. These are rare and

@@ -142,7 +142,8 @@ class Log:
                 if batch.data in known or batch.is_control:
                     continue
                 known.add(batch.data)
-                for offset, key, value in segments.records_of(batch.data):
+                for raw_offset, key, value in segments.records_of(batch.data):
+                    offset = raw_offset - batch.internal_count
                     self.value(offset, history.name_of(key, value), f"the file of {node}")
                     self.epochs[offset] = batch.epoch
 

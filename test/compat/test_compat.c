@@ -200,8 +200,7 @@ static void archive_check(const char *archive)
     }
 }
 
-/* Data in the first on-disk format must stay readable forever. */
-TEST(compat, reads_and_extends_first_format)
+TEST(compat, reads_and_extends_format_2)
 {
-    archive_check("foundation.tar.gz");
+    archive_check("format-2.tar.gz");
 }

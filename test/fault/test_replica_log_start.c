@@ -395,7 +395,7 @@ TEST(replica_log_start, replaces_a_snapshot_that_is_damaged)
     delete_before(leader, node_of(leader)->log->offset_committed);
     segments_wait();
     trio_stop(one, false);
-    flip(one, "replica-0/fold");
+    flip(one, "replica-0/replica.state");
 
     trio_start(one);
     CHECK(node_of(one)->log->offset_start > 0);
@@ -440,7 +440,7 @@ TEST(replica_log_start, keeps_tail_when_first_segment_is_corrupt)
     }
     trio_stop(one, true);
     flip(one, "replica-0/00000000000000000000.log");
-    flip(one, "replica-0/fold");
+    flip(one, "replica-0/replica.state");
 
     trio_start(one);
     CHECK_INT(node_of(one)->log->offset_start, 0);

@@ -260,11 +260,10 @@ class Consumer(Client):
             self.recorder.end(number, "fail", error=error)
             self.hint = fields["leader"] if error == "PYR_ERR_NOT_LEADER" else 0
             raise ConnectionError(f"{error}: {fields['message']}")
-        records, position = [], self.position
+        records, position = [], max(self.position, fields["offset_next"])
         for batch in segments.batches_in(payload, self.cluster.checked):
-            if not batch.is_control:
-                records += [[offset, history.name_of(key, value)] for offset, key, value in
-                            segments.records_of(batch.data) if offset >= self.position]
+            records += [[offset, history.name_of(key, value)] for offset, key, value in
+                        segments.records_of(batch.data) if offset >= self.position]
             position = max(position, batch.end)
         self.recorder.end(number, "ok", records=records, next=position, visible=fields["offset_committed"])
         self.position = position

@@ -105,14 +105,16 @@ def records_of(batch):
 
 
 class Batch:
-    """One batch: its offsets, epoch and bytes."""
+    """One batch: its offsets, epoch and bytes. In a segment file these are raw offsets; subtract `internal_count`,
+    the number of internal entries before the batch, to get the offsets that clients see."""
 
-    __slots__ = ("base", "end", "epoch", "is_control", "data")
+    __slots__ = ("base", "end", "epoch", "is_control", "data", "internal_count")
 
     def __init__(self, data, fields):
         self.base, self.end, self.epoch = fields[0], fields[0] + fields[6] + 1, fields[2]
         self.is_control = bool(fields[5] & CONTROL)
         self.data = data
+        self.internal_count = 0
 
 
 def batch_at(data, at, checked):
@@ -162,12 +164,20 @@ def batches_of(path, checked, is_last):
     return batches
 
 
+def internal_count_at(path):
+    """Return the number of internal entries before the segment @path, from the first entry of its `.digest` file."""
+    if int(path.stem) == 0:
+        return 0
+    with open(path.with_suffix(".digest"), "rb") as file:
+        return struct.unpack_from("<q", file.read(132), 64 + 56)[0]
+
+
 def read_log(directory, checked=None):
     """Return all batches of the replica in @directory, in order. Raises Damaged on a gap or corruption."""
     checked = {} if checked is None else checked
     paths = sorted(path for path in Path(directory).glob("*.log")
                    if re.fullmatch(r"\d{20}\.log", path.name))
-    batches, expected, epoch = [], None, -1
+    batches, expected, epoch, internal_count = [], None, -1, None
     for path in paths:
         found = batches_of(path, checked, path == paths[-1])
         if found and found[0].base != int(path.name[:20]):
@@ -178,6 +188,8 @@ def read_log(directory, checked=None):
             if batch.epoch < epoch:
                 raise Damaged(f"{path}: offset {batch.base}: epoch {batch.epoch} behind {epoch}")
             expected, epoch = batch.end, batch.epoch
+            batch.internal_count = internal_count_at(path) if internal_count is None else internal_count
+            internal_count = batch.internal_count + (batch.end - batch.base if batch.is_control else 0)
         batches += found
     return batches
 

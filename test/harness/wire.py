@@ -247,7 +247,7 @@ def get_bytes(reader):
 
 
 def records_of(batches):
-    """Yield the records in @batches, including control records."""
+    """Yield the records in @batches."""
     reader = Reader(batches)
     while reader.at < len(batches):
         first, count = struct.unpack(">qi", reader.take(12))

@@ -32,12 +32,6 @@ REPLACEMENT = {word: better for better, words in RETIRED.items() for word in wor
 EXCEPTIONS = [
     ("*", r"systemd(?:'s)? journal|file system(?:'s)? journal"),
     ("*", r"(?:ASCII|case|lowercase|uppercase) letters?|letters, (?:digits|\"$)|letter-spacing"),
-    # A key of the data directory's marker file, which changes only with the format.
-    ("*datadir.*", r"(?:\\n|[\"`]|^ *)journals[ \"`]"),
-    # The on-disk name of a replica's snapshot file, which changes only with the format.
-    ("src/segment/format.h", r'"fold"'),
-    ("test/*", r'[/"]fold(\.new)?"'),
-    ("docs/reference/formats/*", r"[`/]fold(\.new)?`"),
 ]
 SKIPPED = ("tools/tidy/rules_words.py", "LICENSE", "test/fuzz/corpus/*", "*.gz", "*__pycache__*")
 WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")

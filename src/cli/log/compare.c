@@ -253,8 +253,9 @@ static enum pyr_err keys_compare(struct comparison *comparison, struct pyr_error
 static void range_json(const char *name, const struct side *side)
 {
     (void)printf(",\"%s\":{\"start\":%" PRId64 ",\"end\":%" PRId64 ",\"committed\":%" PRId64 "}",
-                 name, side->cursor.log->offset_start, side->cursor.offset,
-                 committed_end(side->cursor.log));
+                 name, side->cursor.log->record_start,
+                 offline_record_offset(side->cursor.log, side->cursor.offset),
+                 offline_record_offset(side->cursor.log, committed_end(side->cursor.log)));
 }
 
 static void print_result_json(const struct comparison *comparison, const char *name)
@@ -266,7 +267,8 @@ static void print_result_json(const struct comparison *comparison, const char *n
     range_json("first", &comparison->sides[0]);
     range_json("second", &comparison->sides[1]);
     if (result->undecided >= 0) {
-        (void)printf(",\"undecided_from\":%" PRId64, result->undecided);
+        (void)printf(",\"undecided_from\":%" PRId64,
+                     offline_record_offset(comparison->sides[0].cursor.log, result->undecided));
     }
     (void)printf(",\"findings\":[");
     for (size_t index = 0; index < result->finding_count; index++) {
@@ -279,11 +281,12 @@ static void print_result_json(const struct comparison *comparison, const char *n
 
 static void range_print(const struct side *side, char *text, size_t text_bytes)
 {
-    if (!side->has_batches) {
+    int64_t end = offline_record_offset(side->cursor.log, side->cursor.offset);
+    if (!side->has_batches || end <= side->cursor.log->record_start) {
         (void)snprintf(text, text_bytes, "empty");
     } else {
-        (void)snprintf(text, text_bytes, "%" PRId64 " to %" PRId64, side->cursor.log->offset_start,
-                       side->cursor.offset - 1);
+        (void)snprintf(text, text_bytes, "%" PRId64 " to %" PRId64, side->cursor.log->record_start,
+                       end - 1);
     }
 }
 
@@ -302,7 +305,8 @@ static void print_result(const struct comparison *comparison, const char *name)
     (void)printf("%-24s %-18s %-18s %12s", name, ranges[0], ranges[1],
                  format_count(result->same).text);
     if (result->undecided >= 0) {
-        (void)printf("  uncommitted data differs from offset %" PRId64 "", result->undecided);
+        (void)printf("  uncommitted data differs from offset %" PRId64,
+                     offline_record_offset(comparison->sides[0].cursor.log, result->undecided));
     }
     (void)printf("%s\n", result->finding_count > 0 ? "  DIFFERENT" : "");
 }

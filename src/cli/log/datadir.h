@@ -41,6 +41,7 @@ struct offline_log {
     char name_wanted[LOG_NAME_BYTES_MAX];
     char name_deleted[LOG_NAME_BYTES_MAX]; /* The original name of a deleted log, or empty. */
     int64_t offset_start;
+    int64_t record_start;     /* The log start as a record offset. */
     int64_t offset_segments;  /* End of the synced segments, according to the checkpoint. */
     int64_t offset_end;       /* Log end offset after WAL replay. */
     int64_t offset_committed; /* Last recorded high watermark of a replica. */
@@ -55,7 +56,8 @@ struct offline_log {
     uint64_t entry_checkpointed;
     bool has_gap; /* Some of the log's WAL entries are missing. */
     bool is_replicated;
-    /* A replica's leader epochs and their start offsets, since the checkpoint. */
+    /* A replica's batches since the checkpoint that start a leader epoch or are internal entries.
+     * Here, each row's internal_count includes the batch itself. */
     struct segment_epoch *epochs;
     size_t epoch_count;
     size_t epoch_capacity;
@@ -138,6 +140,10 @@ struct offline_log *offline_log_find(const struct offline *offline,
 MUST_CHECK enum pyr_err offline_log_init(struct offline_log *log,
                                          const struct log_state *state,
                                          struct pyr_error *reterr);
+
+/** Convert the raw @offset of @log, which must be at or after its recovery point, to a record
+ * offset (partition/log/offsets.h). */
+int64_t offline_record_offset(const struct offline_log *log, int64_t offset);
 
 /** Apply the next WAL @entry to @log. Fails only with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err offline_log_apply(struct offline_log *log,

@@ -17,7 +17,7 @@
 #include "cli/commands.h"
 #include "cli/common/format.h"
 #include "cli/common/json.h"
-#include "segment/format.h"
+#include "segment/rebuild_index.h"
 
 /* -- Segments -- */
 
@@ -102,6 +102,22 @@ static void report_bad_batch(const struct offline_log *log,
                             : "; this is past the recovery point and may be a torn write");
 }
 
+/* Load the number of internal entries before the segment at @base from its .digest file. If that is
+ * unreadable, the count continues from the previous segment. */
+static void internal_count_load(struct dump *dump,
+                                const struct offline_log *log,
+                                const char *dir,
+                                int64_t base)
+{
+    const struct segment_identity identity = {log->id, base};
+    enum segment_status status = SEGMENT_STATUS_BAD;
+    struct segment_info info;
+    if (segment_probe(dump->offline->io, dir, &identity, &status, &info, NULL) == PYR_OK &&
+        status != SEGMENT_STATUS_BAD) {
+        dump->internal_count = info.start.internal_count;
+    }
+}
+
 static enum pyr_err segment_dump(struct dump *dump,
                                  const struct offline_log *log,
                                  const char *name,
@@ -166,6 +182,7 @@ static enum pyr_err log_dump(struct dump *dump,
         return err_set_errno(reterr, error, "list '%s'", dir);
     }
     enum pyr_err err = PYR_OK;
+    dump->internal_count = 0;
     for (size_t index = 0; index < entries.count && err == PYR_OK && !dump_is_full(dump); index++) {
         int64_t base = 0;
         enum segment_kind kind = SEGMENT_KIND_LOG;
@@ -173,6 +190,7 @@ static enum pyr_err log_dump(struct dump *dump,
         bool is_segment = segment_name_parse(entries.rows[index].name, &base, &kind, &suffix) &&
                           kind == SEGMENT_KIND_LOG && suffix == SEGMENT_SUFFIX_NONE;
         if (is_segment) {
+            internal_count_load(dump, log, dir, base);
             err = segment_dump(dump, log, entries.rows[index].name, reterr);
         }
     }
@@ -204,6 +222,8 @@ static const char *entry_kind_name(enum wal_entry_kind kind)
         return "commit";
     case WAL_ENTRY_RESTART:
         return "restart";
+    case WAL_ENTRY_CLOCK:
+        return "clock";
     }
     return "unknown";
 }
@@ -218,7 +238,10 @@ static enum pyr_err entry_dump(struct dump *dump,
     const struct offline_log *log = offline_log_find(dump->offline, NULL, &entry->log);
     const char *name = log ? log->name : "-";
     bool is_other = dump->options->log && strcmp(dump->options->log, name) != 0;
-    if (is_other || entry->offset < dump->options->from) {
+    bool has_offset = log && entry->kind != WAL_ENTRY_CLOCK;
+    int64_t offset = has_offset ? offline_record_offset(log, entry->offset) : entry->offset;
+    dump->internal_count = entry->offset - offset;
+    if (is_other || offset < dump->options->from) {
         return PYR_OK;
     }
     ASSERT(entry->parts[1].count == 0);
@@ -236,12 +259,12 @@ static enum pyr_err entry_dump(struct dump *dump,
         json_field(true, "log", name);
         (void)printf(",\"position\":%" PRIu64 ",\"offset\":%" PRId64 ",\"epoch\":%" PRId32
                      ",\"number\":%" PRIu64 ",\"bytes\":%zu,\"is_repeat\":%s}\n",
-                     view->position, entry->offset, entry->epoch, entry->number,
-                     entry->parts[0].count, view->is_repeat ? "true" : "false");
+                     view->position, offset, entry->epoch, entry->number, entry->parts[0].count,
+                     view->is_repeat ? "true" : "false");
         return PYR_OK;
     }
     (void)printf("%16" PRIu64 "  %-15s %-24s %14" PRId64 " %6" PRId32 " %10zu%s\n", view->position,
-                 kind, name, entry->offset, entry->epoch, entry->parts[0].count,
+                 kind, name, offset, entry->epoch, entry->parts[0].count,
                  view->is_repeat ? "  repeated" : "");
     return PYR_OK;
 }

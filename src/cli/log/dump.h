@@ -20,11 +20,12 @@ struct dump_options {
 struct dump {
     const struct dump_options *options;
     struct offline *offline;
-    uint64_t printed;      /* Lines counted against --limit. */
-    uint64_t damaged;      /* Corrupt batches found below the recovery point. */
-    uint8_t *batch;        /* Buffer for the current batch. */
-    size_t batch_bytes;    /* Its capacity. */
-    uint8_t *decompressed; /* Buffer for decompressed records. */
+    uint64_t printed;       /* Lines counted against --limit. */
+    uint64_t damaged;       /* Corrupt batches found below the recovery point. */
+    int64_t internal_count; /* Internal entries in the log before the current batch. */
+    uint8_t *batch;         /* Buffer for the current batch. */
+    size_t batch_bytes;     /* Its capacity. */
+    uint8_t *decompressed;  /* Buffer for decompressed records. */
 };
 
 /** Return whether --limit is reached. */

@@ -180,13 +180,15 @@ static void batch_json(const char *log,
 
 static void batch_print(int64_t position, const struct batch_header *header)
 {
-    char offsets[48];
-    (void)snprintf(offsets, sizeof offsets, "%" PRId64 "..%" PRId64, header->base_offset,
-                   batch_offset_last(header));
+    char offsets[48] = "-";
+    if (header->last_offset_delta >= 0) {
+        (void)snprintf(offsets, sizeof offsets, "%" PRId64 "..%" PRId64, header->base_offset,
+                       batch_offset_last(header));
+    }
     (void)printf("%12" PRId64 "  %-25s %6" PRId32 " %8" PRId32 " %10" PRIu32 "  %-6s  %s%s\n",
                  position, offsets, header->epoch, header->record_count, header->bytes,
                  batch_codec_name(batch_codec(header)), format_time(header->max_timestamp).text,
-                 batch_is_control(header) ? "  control" : "");
+                 batch_is_control(header) ? "  internal" : "");
 }
 
 enum pyr_err dump_batch(struct dump *dump,
@@ -201,10 +203,18 @@ enum pyr_err dump_batch(struct dump *dump,
     if (err == PYR_OK) {
         err = batch_verify(data, &header, reterr);
     }
-    if (err != PYR_OK || batch_offset_last(&header) < dump->options->from || dump_is_full(dump)) {
+    if (err != PYR_OK) {
         return err;
     }
     bool shows_records = dump->options->shows_records;
+    int64_t internal_count = batch_internal_count(data.data);
+    header.base_offset -= dump->internal_count;
+    header.last_offset_delta -= (int32_t)internal_count; /* It has no record offsets. */
+    dump->internal_count += internal_count;
+    if (batch_offset_last(&header) + (internal_count > 0) < dump->options->from ||
+        dump_is_full(dump) || (shows_records && internal_count > 0)) {
+        return PYR_OK;
+    }
     if (!dump->options->is_json) {
         batch_print(position, &header);
     } else if (!shows_records) {

@@ -113,10 +113,11 @@ static enum pyr_err losses_read(const struct offline *offline,
 
 static void loss_print(const struct loss *loss)
 {
-    (void)printf("  %s: will end at offset %" PRId64, loss->log->name, loss->log->offset_end);
+    int64_t end = offline_record_offset(loss->log, loss->log->offset_end);
+    (void)printf("  %s: will end at offset %" PRId64, loss->log->name, end);
     if (loss->offset_end > loss->log->offset_end) {
-        (void)printf("; offsets %" PRId64 " to %" PRId64 " are lost", loss->log->offset_end,
-                     loss->offset_end - 1);
+        (void)printf("; offsets %" PRId64 " to %" PRId64 " are lost", end,
+                     offline_record_offset(loss->log, loss->offset_end) - 1);
     }
     (void)printf("\n    %s (%s) still readable after the damage\n",
                  plural(loss->batches, "batch").text, plural(loss->records, "record").text);
@@ -175,8 +176,9 @@ static void losses_json(const struct offline *offline, uint32_t index, const str
         (void)printf(",\"offset_first\":%" PRId64 ",\"offset_end\":%" PRId64 ",\"batches\":%" PRIu64
                      ",\"records\":%" PRIu64 ",\"entries_unreadable\":%" PRIu64
                      ",\"truncates\":%" PRIu64 "}",
-                     loss->log->offset_end, loss->offset_end, loss->batches, loss->records,
-                     loss->unreadable, loss->truncates);
+                     offline_record_offset(loss->log, loss->log->offset_end),
+                     offline_record_offset(loss->log, loss->offset_end), loss->batches,
+                     loss->records, loss->unreadable, loss->truncates);
         is_next = true;
     }
     (void)printf("]}");

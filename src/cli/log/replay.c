@@ -15,17 +15,30 @@
 
 enum { EPOCHS_MIN = 8, BATCHES_MIN = 64 };
 
-/* Record that @epoch starts at @offset. */
+int64_t offline_record_offset(const struct offline_log *log, int64_t offset)
+{
+    size_t count = log->epoch_count;
+    while (count > 0 && log->epochs[count - 1].offset_start >= offset) {
+        count--;
+    }
+    return offset - (count > 0 ? log->epochs[count - 1].internal_count : 0);
+}
+
+/* Record a batch of @epoch at @offset that adds @internal_count internal entries. */
 static enum pyr_err epoch_add(struct offline_log *log,
                               int32_t epoch,
                               int64_t offset,
+                              int64_t internal_count,
                               struct pyr_error *reterr)
 {
     ASSERT(log->is_replicated);
 
-    if (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].epoch == epoch) {
+    const struct segment_epoch *last =
+        log->epoch_count > 0 ? &log->epochs[log->epoch_count - 1] : NULL;
+    if (last && last->epoch == epoch && internal_count == 0) {
         return PYR_OK;
     }
+    internal_count += last ? last->internal_count : 0;
     if (log->epoch_count == log->epoch_capacity) {
         size_t capacity = log->epoch_capacity ? 2 * log->epoch_capacity : EPOCHS_MIN;
         struct segment_epoch *rows = realloc(log->epochs, capacity * sizeof *rows);
@@ -35,7 +48,7 @@ static enum pyr_err epoch_add(struct offline_log *log,
         log->epochs = rows;
         log->epoch_capacity = capacity;
     }
-    log->epochs[log->epoch_count++] = (struct segment_epoch){epoch, offset};
+    log->epochs[log->epoch_count++] = (struct segment_epoch){epoch, offset, internal_count};
     return PYR_OK;
 }
 
@@ -43,7 +56,7 @@ static enum pyr_err epoch_add(struct offline_log *log,
 static void batch_count(struct offline_log *log, const struct batch_header *header)
 {
     log->wal_batches++;
-    log->wal_records += (uint64_t)header->record_count;
+    log->wal_records += batch_is_control(header) ? 0 : (uint64_t)header->record_count;
     log->wal_bytes += header->bytes;
 }
 
@@ -114,7 +127,7 @@ static enum pyr_err apply_replicated_append(struct offline_log *log,
     log->offset_end = batch_offset_end(header);
     log->epoch = header->epoch;
     batch_count(log, header);
-    return epoch_add(log, header->epoch, offset, reterr);
+    return epoch_add(log, header->epoch, offset, batch_is_control(header), reterr);
 }
 
 static void apply_truncate(struct offline_log *log, int64_t offset)
@@ -144,6 +157,7 @@ enum pyr_err offline_log_init(struct offline_log *log,
     log->wal_records = 0;
     log->wal_bytes = 0;
     log->offset_start = state->offset_start;
+    log->record_start = state->record_start;
     log->offset_segments = state->offset_end;
     log->offset_end = state->offset_end;
     log->offset_committed = state->offset_end;
@@ -158,7 +172,7 @@ enum pyr_err offline_log_init(struct offline_log *log,
     if (err == PYR_OK && log->is_replicated && log->offset_end > 0) {
         /* Seed the epoch table with the last checkpointed record; truncation never goes below
          * it. */
-        err = epoch_add(log, log->epoch, log->offset_end - 1, reterr);
+        err = epoch_add(log, log->epoch, log->offset_end - 1, state->internal_count, reterr);
     }
     struct bytes batches = state->cached;
     while (err == PYR_OK && batches.count > 0) {
@@ -187,8 +201,11 @@ static enum pyr_err apply_reset(struct offline_log *log,
                                 const struct wal_entry *entry,
                                 struct pyr_error *reterr)
 {
+    struct bytes payload = entry->parts[0];
+    int64_t internal_count = payload.count >= 24 ? (int64_t)get_le64(payload.data + 16) : 0;
     log->is_replicated = true;
     log->offset_start = entry->offset;
+    log->record_start = entry->offset - internal_count;
     log->offset_segments = entry->offset;
     log->offset_end = entry->offset;
     log->offset_committed = entry->offset;
@@ -200,7 +217,7 @@ static enum pyr_err apply_reset(struct offline_log *log,
     log->wal_batches = 0;
     log->wal_records = 0;
     log->wal_bytes = 0;
-    return epoch_add(log, log->epoch, log->offset_end - 1, reterr);
+    return epoch_add(log, log->epoch, log->offset_end - 1, internal_count, reterr);
 }
 
 /* Apply a WAL append to an unreplicated log. */

@@ -48,12 +48,12 @@ static void stat_json(const struct offline *offline)
                      ",\"epoch\":%" PRId32 ",\"segments\":%" PRIu64 ",\"segment_bytes\":%" PRIu64
                      ",\"wal_batches\":%" PRIu64 ",\"wal_records\":%" PRIu64
                      ",\"wal_bytes\":%" PRIu64 ",\"is_deleted\":%s",
-                     log->shard, log->offset_start, log->offset_end, log->epoch, log->segments,
-                     log->bytes, log->wal_batches, log->wal_records, log->wal_bytes,
-                     log->is_deleted ? "true" : "false");
+                     log->shard, log->record_start, offline_record_offset(log, log->offset_end),
+                     log->epoch, log->segments, log->bytes, log->wal_batches, log->wal_records,
+                     log->wal_bytes, log->is_deleted ? "true" : "false");
         if (log->is_replicated) {
             (void)printf(",\"is_replicated\":true,\"offset_committed\":%" PRId64,
-                         log->offset_committed);
+                         offline_record_offset(log, log->offset_committed));
         }
         if (log->name_deleted[0] != '\0') {
             json_field(true, "deleted_name", log->name_deleted);
@@ -123,9 +123,9 @@ static void stat_text(const struct offline *offline)
     for (size_t index = 0; index < offline->log_count; index++) {
         const struct offline_log *log = &offline->logs[index];
         (void)printf("%-24s %14s %14s %6" PRId32 " %9s %10s %17s%s%s\n", log->name,
-                     format_count((uint64_t)log->offset_start).text,
-                     format_count((uint64_t)log->offset_end).text, log->epoch,
-                     format_count(log->segments).text, format_bytes(log->bytes).text,
+                     format_count((uint64_t)log->record_start).text,
+                     format_count((uint64_t)offline_record_offset(log, log->offset_end)).text,
+                     log->epoch, format_count(log->segments).text, format_bytes(log->bytes).text,
                      format_count(log->wal_records).text, log_note(log), log->name_deleted);
     }
 }

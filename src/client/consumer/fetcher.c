@@ -163,15 +163,15 @@ static void response_release(struct client_reader *reader)
 }
 
 /* Validate the batches in @batches, fetched from *@offset, and advance *@offset past them. Base
- * offsets are not checksummed, so check that the first batch contains the requested offset and the
- * rest are contiguous (RDR-1). */
+ * offsets are not checksummed, so check that they rise and stay below @offset_next, where the
+ * response ends (RDR-1). They may have gaps where compaction removed records. */
 static enum pyr_err batches_validate(struct bytes batches,
                                      struct epoch_history *history,
                                      int64_t *offset,
+                                     int64_t offset_next,
                                      struct pyr_error *reterr)
 {
     int64_t next = *offset;
-    ASSERT(batches.count > 0);
 
     while (batches.count > 0) {
         struct batch_header header = {0};
@@ -183,8 +183,9 @@ static enum pyr_err batches_validate(struct bytes batches,
             header.base_offset >= INT64_MAX - header.last_offset_delta) {
             return err_set(reterr, PYR_ERR_CORRUPT, "fetched batch has an invalid offset range");
         }
-        bool begins = next == *offset ? header.base_offset <= next : header.base_offset == next;
-        if (!begins || batch_offset_end(&header) <= next) {
+        bool overlaps = next != *offset && header.base_offset < next;
+        if (overlaps || batch_offset_end(&header) <= next ||
+            batch_offset_end(&header) > offset_next) {
             return err_set(reterr, PYR_ERR_CORRUPT,
                            "offset %" PRId64 " was expected, but a batch starting at %" PRId64
                            " arrived",
@@ -194,7 +195,10 @@ static enum pyr_err batches_validate(struct bytes batches,
         next = batch_offset_end(&header);
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
     }
-    *offset = next;
+    if (offset_next > next) {
+        epoch_history_record(history, 0, next); /* The epoch of the removed records is unknown. */
+    }
+    *offset = offset_next > next ? offset_next : next;
     return PYR_OK;
 }
 
@@ -247,14 +251,18 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
     }
     struct bytes batches = err == PYR_OK ? fetch->response.payload : (struct bytes){0};
     int64_t offset_next = reader->offset_next;
-    if (batches.count > 0) {
-        err = batches_validate(batches, &reader->history, &offset_next, reterr);
+    if (err == PYR_OK) {
+        err = batches_validate(batches, &reader->history, &offset_next,
+                               fetch->response.as.fetch_response.offset_next, reterr);
     }
     if (err == PYR_OK && batches.count > 0) {
         reader->frame = fetch->response_frame;
         reader->rest = batches;
         reader->offset_next = offset_next;
         fetch->response_frame = NULL;
+    } else if (err == PYR_OK && offset_next > reader->offset_next) {
+        reader->offset = offset_next;
+        reader->offset_next = offset_next;
     }
     client_call_release(reader->client, fetch);
     bool has_more = !is_past_end(reader, reader->offset_next);
@@ -265,13 +273,13 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
     return err;
 }
 
-/* Fetch until @reader has at least one unread batch. */
+/* Fetch until @reader has at least one unread batch, or has reached the end of its range. */
 static enum pyr_err batches_fill(struct client_reader *reader,
                                  uint64_t deadline_ns,
                                  struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    while (reader->rest.count == 0 && err == PYR_OK) {
+    while (reader->rest.count == 0 && err == PYR_OK && !is_past_end(reader, reader->offset)) {
         response_release(reader);
         if (!reader->is_fetching) {
             err = fetch_start(reader, reterr);
@@ -390,12 +398,9 @@ static enum pyr_err batch_next(struct client_reader *reader,
     }
     if (err == PYR_OK && reader->rest.count == 0) {
         reader->offset = reader->frame ? reader->offset_next : reader->offset;
-        if (is_past_end(reader, reader->offset)) {
-            return PYR_OK;
-        }
         err = batches_fill(reader, deadline_ns, reterr);
     }
-    return err == PYR_OK ? batch_open(reader, reterr) : err;
+    return err == PYR_OK && reader->rest.count > 0 ? batch_open(reader, reterr) : err;
 }
 
 enum pyr_err client_reader_next(struct client_reader *reader,

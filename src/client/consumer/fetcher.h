@@ -101,7 +101,7 @@ MUST_CHECK enum pyr_err client_reader_next(struct client_reader *reader,
  * stay valid. */
 bool client_reader_more(struct client_reader *reader, struct record_view *ret_record);
 
-/** Return the next raw batches, including control batches. Otherwise like client_reader_next.
+/** Return the next batches, undecoded. Otherwise like client_reader_next.
  * Unread records of the current batch are skipped. */
 MUST_CHECK enum pyr_err client_reader_batches(struct client_reader *reader,
                                               uint32_t timeout_ms,

@@ -89,11 +89,12 @@ static void fields_to_wire(const struct consensus_message *message,
                                   .reach = to_wire(message->as.log_end.upper_bound)};
         return;
     case CONSENSUS_INSTALL_SNAPSHOT:
-        ret_message->as.install_snapshot =
-            (struct wire_install_snapshot){.replica = replica,
-                                           .place = to_wire(message->as.install_snapshot.position),
-                                           .digest = message->as.install_snapshot.digest,
-                                           .committed = message->as.install_snapshot.committed};
+        ret_message->as.install_snapshot = (struct wire_install_snapshot){
+            .replica = replica,
+            .place = to_wire(message->as.install_snapshot.position),
+            .digest = message->as.install_snapshot.digest,
+            .internal_count = message->as.install_snapshot.internal_count,
+            .committed = message->as.install_snapshot.committed};
         return;
     case CONSENSUS_REPAIR:
     case CONSENSUS_REPAIR_RESPONSE:
@@ -180,6 +181,7 @@ static const struct wire_replica *inner_from_wire(const struct wire_message *mes
         ret_inner->as.install_snapshot = (struct consensus_install_snapshot){
             .position = from_wire(message->as.install_snapshot.place),
             .digest = message->as.install_snapshot.digest,
+            .internal_count = message->as.install_snapshot.internal_count,
             .committed = message->as.install_snapshot.committed};
         return &message->as.install_snapshot.replica;
     case CONSENSUS_REPAIR:

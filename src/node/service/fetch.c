@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Handles FETCH: returns whole batches up to the high watermark.
+ * Handles FETCH: returns whole batches up to the high watermark. All offsets in requests and
+ * responses are record offsets (partition/log/offsets.h).
  *
  * A fetch first satisfies its consistency level. `local` always passes, `leader` needs a lease or a
  * heartbeat round after the request arrived, and `quorum` queries a read quorum. Cached batches are
@@ -20,46 +21,52 @@ enum { REPAIR_RETRIES = 20 };
 
 /* -- Responses -- */
 
+/* Respond with the batches of @run, which are as the log stores them. */
 static void fetch_respond(struct hosted_partition *hosted,
                           struct request *request,
-                          struct bytes batches)
+                          const struct segment_run *run)
 {
     ASSERT(request->kind == WIRE_FETCH);
     ASSERT(!request->as.fetch.read);
 
-    const struct partition *partition = hosted->partition;
-    struct wire_message response = {
-        .kind = WIRE_FETCH_RESPONSE,
-        .payload = batches,
-        .as.fetch_response = {.offset_start = partition->offset_start,
-                              .offset_committed = partition->offset_committed,
-                              .offset_end = partition->offset_end}};
-    request_respond(hosted->broker, request, &response);
+    struct record_bounds bounds = partition_record_bounds(hosted->partition);
+    struct wire_message response = {.kind = WIRE_FETCH_RESPONSE,
+                                    .payload = {run->data.data, batches_export(run->data, 0, NULL)},
+                                    .as.fetch_response = {.offset_start = bounds.start,
+                                                          .offset_committed = bounds.committed,
+                                                          .offset_end = bounds.end,
+                                                          .offset_next = run->record_next}};
+    request_respond_batches(hosted->broker, request, &response, run);
+}
+
+/* Return the newest epoch of the log that is not above @epoch, and the record offset at which it
+ * ends. */
+static struct wire_position epoch_end(const struct hosted_partition *hosted, int32_t epoch)
+{
+    struct quorum_position end = epochs_end_of(&replica_consensus(hosted->replica)->epochs, epoch);
+
+    return (struct wire_position){.epoch = end.epoch,
+                                  .end = partition_record_offset(hosted->partition, end.end)};
 }
 
 /* Return whether the consumer's position has diverged from this log, which can happen after a
  * forced reconfiguration lost records. */
-static bool has_diverged(const struct hosted_partition *hosted, const struct request *request)
+static bool has_diverged(const struct hosted_partition *hosted,
+                         const struct request *request,
+                         struct record_bounds bounds)
 {
     const struct wire_fetch *args = &request->as.fetch.args;
-    int64_t committed = hosted->partition->offset_committed;
 
-    if (args->epoch <= 0 || args->offset < hosted->partition->offset_start ||
-        MUTANT(reader_by_offset_alone)) {
+    if (args->epoch <= 0 || args->offset < bounds.start || MUTANT(reader_by_offset_alone)) {
         return false;
     }
-    const struct epoch_table *epochs = &replica_consensus(hosted->replica)->epochs;
-    if (args->offset > committed && args->level == WIRE_LEVEL_LOCAL) {
+    if (args->offset > bounds.committed && args->level == WIRE_LEVEL_LOCAL) {
         /* This replica may merely be behind, and its uncommitted batches prove nothing. */
-        return epochs_before(epochs, committed) > args->epoch;
+        const struct epoch_table *epochs = &replica_consensus(hosted->replica)->epochs;
+        return epochs_before(epochs, hosted->partition->offset_committed) > args->epoch;
     }
-    if (args->offset > hosted->partition->offset_end) {
-        /* At `leader` and `quorum` consistency, this replica has everything that a consumer can
-         * have read, so the consumer must have read a divergent log. */
-        return true;
-    }
-    int32_t epoch = epochs_before(epochs, args->offset);
-    return epoch != EPOCH_NONE && epoch != args->epoch;
+    struct wire_position end = epoch_end(hosted, args->epoch);
+    return args->offset > end.end || (end.epoch != EPOCH_NONE && end.epoch != args->epoch);
 }
 
 /* Fail @request with @error, including the log's offsets in the response. */
@@ -69,21 +76,18 @@ static void fetch_fail(struct hosted_partition *hosted,
 {
     ASSERT(!request->as.fetch.read);
 
-    const struct partition *partition = hosted->partition;
+    struct record_bounds bounds = partition_record_bounds(hosted->partition);
     struct wire_message response = {
         .kind = WIRE_FETCH_RESPONSE,
         .as.fetch_response = {.error = error->code,
                               .message = {(const uint8_t *)error->message, strlen(error->message)},
                               .leader = hosted_leader(hosted),
-                              .offset_start = partition->offset_start,
-                              .offset_committed = partition->offset_committed,
-                              .offset_end = partition->offset_end}};
-    if (error->code == PYR_ERR_OUT_OF_RANGE && has_diverged(hosted, request)) {
-        struct quorum_position fork = epochs_end_of(&replica_consensus(hosted->replica)->epochs,
-                                                    request->as.fetch.args.epoch);
+                              .offset_start = bounds.start,
+                              .offset_committed = bounds.committed,
+                              .offset_end = bounds.end}};
+    if (error->code == PYR_ERR_OUT_OF_RANGE && has_diverged(hosted, request, bounds)) {
         response.as.fetch_response.has_diverged = true;
-        response.as.fetch_response.divergence =
-            (struct wire_position){.epoch = fork.epoch, .end = fork.end};
+        response.as.fetch_response.divergence = epoch_end(hosted, request->as.fetch.args.epoch);
     }
     request_respond(hosted->broker, request, &response);
 }
@@ -165,8 +169,11 @@ static enum pyr_err level_check(struct hosted_partition *hosted,
 
 /* -- Reading -- */
 
-/* Park @request until the corrupt range is repaired. Return false if it has waited too long. */
-static bool wait_for_repair(struct hosted_partition *hosted, struct request *request)
+/* Park @request until the corruption that @read found is repaired. Return false if it has waited
+ * too long. */
+static bool wait_for_repair(struct hosted_partition *hosted,
+                            struct request *request,
+                            const struct log_read *read)
 {
     uint64_t now_ns = hosted->broker->now_ns;
 
@@ -176,7 +183,7 @@ static bool wait_for_repair(struct hosted_partition *hosted, struct request *req
     if (now_ns >= request->as.fetch.repair_deadline_ns) {
         return false;
     }
-    partition_report_damage(hosted->partition, request->as.fetch.args.offset);
+    partition_report_damage(hosted->partition, read->reader.run.offset_next);
     queue_push(&hosted->fetching, request);
     hosted_wake_at(hosted, now_ns + REPAIR_WAIT_NS / REPAIR_RETRIES);
     return true;
@@ -189,8 +196,8 @@ static void on_segment_read(struct hosted_partition *hosted, const struct log_re
         queue_push(&hosted->fetching, request);
         hosted_wake(hosted);
     } else if (read->err == PYR_OK) {
-        fetch_respond(hosted, request, read->reader.run.data);
-    } else if (read->err != PYR_ERR_CORRUPT || !wait_for_repair(hosted, request)) {
+        fetch_respond(hosted, request, &read->reader.run);
+    } else if (read->err != PYR_ERR_CORRUPT || !wait_for_repair(hosted, request, read)) {
         fetch_fail(hosted, request, &read->error);
     }
 }
@@ -214,11 +221,16 @@ static bool fetch_cached(struct hosted_partition *hosted,
     if (is_little && !is_late) {
         return false;
     }
-    struct bytes batches = view->data;
-    if (batches.count > fetch_bytes_max(request)) {
-        (void)batches_limit(&batches, fetch_bytes_max(request));
+    int64_t offset = request->as.fetch.args.offset;
+    struct segment_run run = {.data = view->data,
+                              .offset_next = view->offset_next,
+                              .internal_count =
+                                  partition_raw_floor(hosted->partition, offset) - offset};
+    if (run.data.count > fetch_bytes_max(request)) {
+        run.offset_next = batches_limit(&run.data, fetch_bytes_max(request));
     }
-    fetch_respond(hosted, request, batches);
+    run.record_next = partition_record_offset(hosted->partition, run.offset_next);
+    fetch_respond(hosted, request, &run);
     return true;
 }
 
@@ -230,6 +242,7 @@ static void fetch_segment(struct hosted_partition *hosted,
     const struct log_read read = {.ctx = request,
                                   .view = view->segment,
                                   .want = {.offset = request->as.fetch.args.offset,
+                                           .is_record_offset = true,
                                            .offset_end = view->offset_end,
                                            .bytes_max = fetch_bytes_max(request)}};
 
@@ -245,29 +258,35 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct partition_view *ret_view,
                                struct pyr_error *reterr)
 {
+    struct partition *partition = hosted->partition;
     struct cache_cursor place = {0};
     enum pyr_err err = level_check(hosted, request, reterr);
 
     if (err != PYR_OK) {
         return err;
     }
-    if (has_diverged(hosted, request)) {
+    int64_t offset = request->as.fetch.args.offset;
+    struct record_bounds bounds = partition_record_bounds(partition);
+    if (has_diverged(hosted, request, bounds)) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "log diverged: records read before offset %" PRId64
                        " were lost with their disks and have been replaced by other records",
-                       request->as.fetch.args.offset);
+                       offset);
     }
     if (!request->as.fetch.is_allowed) {
         request->as.fetch.is_allowed = true;
         request->deadline_ns = request_until_ns(request, request->as.fetch.args.wait_ms);
     }
-    /* The consumer may have read from a replica whose high watermark was ahead of this one's. It
-     * waits here as at the end of the log, because an error would make it reset its position. */
-    int64_t offset = request->as.fetch.args.offset;
-    if (offset > hosted->partition->offset_committed && offset <= hosted->partition->offset_end) {
-        offset = hosted->partition->offset_committed;
+    if (offset < bounds.start || offset > bounds.end) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "offset %" PRId64 " of log '%s' is outside of %" PRId64 " to %" PRId64,
+                       offset, partition->name, bounds.start, bounds.committed);
     }
-    return partition_view_acquire(hosted->partition, offset, &place, ret_view, reterr);
+    /* A consumer past the high watermark may have read from a replica that is ahead of this one. It
+     * waits as at the end of the log, because an error would make it reset its position. */
+    int64_t raw = offset < bounds.committed ? partition_raw_floor(partition, offset)
+                                            : partition->offset_committed;
+    return partition_view_acquire(partition, raw, &place, ret_view, reterr);
 }
 
 /* Return when @request stops waiting. A local read does not depend on a leader. */
@@ -303,7 +322,8 @@ static bool fetch_try(struct hosted_partition *hosted, struct request *request)
     case PARTITION_VIEW_NONE:
         is_done = is_late;
         if (is_late) {
-            fetch_respond(hosted, request, (struct bytes){0});
+            fetch_respond(hosted, request,
+                          &(struct segment_run){.record_next = request->as.fetch.args.offset});
         }
         break;
     case PARTITION_VIEW_CACHE:

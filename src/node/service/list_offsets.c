@@ -96,10 +96,11 @@ void list_offsets_start(struct hosted_partition *hosted, struct request *request
     struct pyr_error error;
     switch (request->as.find.at) {
     case FIND_START:
-        respond_with_offset(hosted, request, hosted->partition->offset_start, -1);
+        respond_with_offset(hosted, request, hosted->partition->record_start, -1);
         return;
     case FIND_END:
-        respond_with_offset(hosted, request, hosted->partition->offset_committed, -1);
+        respond_with_offset(hosted, request, partition_record_bounds(hosted->partition).committed,
+                            -1);
         return;
     case FIND_TIME:
         if (lookup_start(hosted, request, &error) != PYR_OK) {

@@ -83,7 +83,8 @@ static void produce_respond(struct hosted_partition *hosted, struct request *req
             .as.produce_response = {.error = err,
                                     .message = bytes_of_text(error.message),
                                     .offset = -1,
-                                    .offset_end = hosted->partition->offset_committed}};
+                                    .offset_end =
+                                        partition_record_bounds(hosted->partition).committed}};
         request_respond(broker, request, &refusal);
         return;
     }
@@ -103,10 +104,11 @@ static void produce_respond(struct hosted_partition *hosted, struct request *req
     const struct replica_proposal *proposal = &response->proposal;
     struct wire_message message = {.kind = WIRE_PRODUCE_RESPONSE};
     struct wire_produce_response *receipt = &message.as.produce_response;
-    *receipt = (struct wire_produce_response){.epoch = proposal->epoch,
-                                              .offset = proposal->offset,
-                                              .offset_end = proposal->offset_end,
-                                              .is_old_duplicate = response->result == REPLICA_OLD};
+    *receipt = (struct wire_produce_response){
+        .epoch = proposal->epoch,
+        .offset = response->record_offset,
+        .offset_end = response->record_offset + (proposal->offset_end - proposal->offset),
+        .is_old_duplicate = response->result == REPLICA_OLD};
     struct replica_receipt reached = {0};
     if (proposal->offset >= 0 &&
         replica_receipt(hosted->replica, proposal, &reached, NULL) == PYR_OK) {
@@ -170,7 +172,7 @@ static void respond_to_trims(struct hosted_partition *hosted)
     struct request_queue *queue = &hosted->awaiting_trim;
 
     while (queue->first &&
-           (queue->first->as.produce.args.expected_end <= hosted->partition->offset_start ||
+           (queue->first->as.produce.args.expected_end <= hosted->partition->record_start ||
             queue->first->deadline_ns <= hosted->broker->now_ns)) {
         produce_respond(hosted, queue_pop(queue));
     }
@@ -211,6 +213,17 @@ static size_t batch_copy(const struct hosted_partition *hosted,
     return batch.count;
 }
 
+/* Convert the record offset at which a client expects the log to end into a raw offset for which
+ * the condition has the same outcome. */
+static int64_t raw_expected_end(const struct partition *partition, int64_t record_offset)
+{
+    if (record_offset < 0) {
+        return record_offset;
+    }
+    return record_offset == partition_record_bounds(partition).end ? partition->offset_end
+                                                                   : INT64_MAX;
+}
+
 /* Append the batch of @request. On PYR_ERR_BUSY, retry later. */
 static enum pyr_err produce_append(struct hosted_partition *hosted,
                                    struct request *request,
@@ -228,11 +241,12 @@ static enum pyr_err produce_append(struct hosted_partition *hosted,
     }
     ASSERT(buffer.count >= batch.count);
     size_t bytes = batch_copy(hosted, batch, buffer);
-    const struct replica_request wanted = {.token = args->token,
-                                           .expected_end = args->expected_end,
-                                           .since_ns = request->since_ns,
-                                           .is_strict = args->is_strict,
-                                           .resume_position = args->resume_position};
+    const struct replica_request wanted = {
+        .token = args->token,
+        .expected_end = raw_expected_end(hosted->partition, args->expected_end),
+        .since_ns = request->since_ns,
+        .is_strict = args->is_strict,
+        .resume_position = args->resume_position};
     err = replica_append_if(hosted->replica, bytes, &wanted, &request->as.produce.response, reterr);
     if (err != PYR_OK) {
         replica_unreserve(hosted->replica);
@@ -253,8 +267,8 @@ static enum pyr_err log_trim(struct hosted_partition *hosted,
                              struct pyr_error *reterr)
 {
     struct replica_proposal proposal;
-    enum pyr_err err = replica_delete_before(hosted->replica, request->as.produce.args.expected_end,
-                                             &proposal, reterr);
+    enum pyr_err err = replica_delete_records(
+        hosted->replica, request->as.produce.args.expected_end, &proposal, reterr);
     /* If the log already starts at the trim offset, there is no commit to wait for. */
     if (err == PYR_OK) {
         request->as.produce.response = (struct replica_response){.result = REPLICA_APPENDED,

@@ -52,7 +52,8 @@ static bool response_buffer_acquire(struct broker_shard *broker,
 
 static void send_response(struct broker_shard *broker,
                           uint64_t connection,
-                          struct wire_message *response)
+                          struct wire_message *response,
+                          const struct segment_run *run)
 {
     ASSERT(!wire_is_peer(response->kind));
 
@@ -64,8 +65,8 @@ static void send_response(struct broker_shard *broker,
     struct pyr_error error;
     enum pyr_err err = wire_encode(response, buffer.bytes, &head, &error);
     ASSERT(err == PYR_OK); /* request_respond has checked the protocol's limits. */
-    if (response->payload.count > 0) {
-        memcpy(buffer.bytes.data + head, response->payload.data, response->payload.count);
+    if (run) {
+        (void)batches_export(run->data, run->internal_count, buffer.bytes.data + head);
     }
     buffer.bytes.count = head + response->payload.count;
     broker->env.client_send(broker->env.ctx, connection, &buffer);
@@ -82,7 +83,7 @@ void handle_client_hello(struct broker_shard *broker,
                                     .correlation = message->correlation};
     if (message->kind == WIRE_PING) {
         response.as.ping = message->as.ping;
-        send_response(broker, connection, &response);
+        send_response(broker, connection, &response, NULL);
         return;
     }
     const struct wire_client_hello *hello = &message->as.client_hello;
@@ -97,7 +98,7 @@ void handle_client_hello(struct broker_shard *broker,
     if (node->identity->state == IDENTITY_FORMED) {
         memcpy(body->cluster.value, node->identity->cluster.value, CLUSTER_ID_BYTES);
     }
-    send_response(broker, connection, &response);
+    send_response(broker, connection, &response, NULL);
 }
 
 /* Build the error response to a request of @kind, with @leader as a retry hint. */
@@ -179,7 +180,7 @@ struct request *request_create(struct broker_shard *broker,
         struct wire_message response = error_response(message->kind, &error, (struct node_id){0});
         response.version = message->version;
         response.correlation = message->correlation;
-        send_response(broker, connection, &response);
+        send_response(broker, connection, &response, NULL);
         broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
         return NULL;
     }
@@ -216,9 +217,10 @@ void request_drop(struct broker_shard *broker, struct request *request)
     broker->free_requests = request;
 }
 
-void request_respond(struct broker_shard *broker,
-                     struct request *request,
-                     struct wire_message *response)
+void request_respond_batches(struct broker_shard *broker,
+                             struct request *request,
+                             struct wire_message *response,
+                             const struct segment_run *run)
 {
     ASSERT((int)response->kind == (int)request->kind + 1);
 
@@ -233,8 +235,17 @@ void request_respond(struct broker_shard *broker,
     }
     response->correlation = request->correlation;
     broker_count_response(broker, request, response);
-    send_response(broker, request->connection, response);
+    send_response(broker, request->connection, response, run);
     request_drop(broker, request);
+}
+
+void request_respond(struct broker_shard *broker,
+                     struct request *request,
+                     struct wire_message *response)
+{
+    ASSERT(response->payload.count == 0);
+
+    request_respond_batches(broker, request, response, NULL);
 }
 
 void request_fail(struct broker_shard *broker,

@@ -128,6 +128,7 @@ static void put_partition(const struct hosted_partition *hosted, struct strbuf *
     const struct consensus *consensus = replica_consensus(hosted->replica);
     int32_t promise = consensus->promised_epoch > 0 ? consensus->promised_epoch : 0;
     uint64_t since_ns = hosted->broker->now_ns - hosted->leader_ns;
+    struct record_bounds bounds = partition_record_bounds(partition);
     struct pyr_error error;
     strbuf_put(text, "{\"log\":");
     strbuf_put_json_string(text, string_bytes(partition->name));
@@ -136,9 +137,8 @@ static void put_partition(const struct hosted_partition *hosted, struct strbuf *
                   ",\"role\":\"%s\",\"epoch\":%" PRId32 ",\"leader\":%" PRId32 ",\"start\":%" PRId64
                   ",\"commit\":%" PRId64 ",\"end\":%" PRId64 ",\"since_ms\":%" PRIu64
                   ",\"failed_elections\":%" PRIu32,
-                  roles[consensus->role], promise, hosted_leader(hosted).value,
-                  partition->offset_start, partition->offset_committed, partition->offset_end,
-                  since_ns / NS_PER_MS, consensus->failures);
+                  roles[consensus->role], promise, hosted_leader(hosted).value, bounds.start,
+                  bounds.committed, bounds.end, since_ns / NS_PER_MS, consensus->failures);
     if (partition->quarantined > 0) {
         strbuf_format(text, ",\"quarantine\":%" PRIu64, partition->quarantined);
     }

@@ -573,7 +573,8 @@ static void mark_add(struct cache_chunk *chunk)
     if (chunk->mark_count < CACHE_MARKS_MAX && chunk->bytes_used >= due &&
         chunk->bytes_used <= UINT32_MAX && records <= UINT32_MAX) {
         chunk->marks[chunk->mark_count++] =
-            (struct cache_mark){(uint32_t)chunk->bytes_used, (uint32_t)records};
+            (struct cache_mark){(uint32_t)chunk->bytes_used, (uint32_t)records,
+                                (uint32_t)(chunk->log->internal_count - chunk->internal_first)};
     }
 }
 
@@ -590,8 +591,13 @@ void cache_commit(struct cache *cache,
 
     if (chunk->bytes_used == 0) {
         chunk->offset_first = offset_first;
+        chunk->internal_first = log->internal_count;
     } else {
         mark_add(chunk);
+    }
+    if (bytes >= BATCH_HEADER_BYTES && batch_internal_count(chunk->data + chunk->bytes_used) > 0) {
+        log->internal_count += offset_end - offset_first;
+        chunk->internal_end = offset_end;
     }
     chunk->bytes_used += bytes;
     chunk->offset_end = offset_end;

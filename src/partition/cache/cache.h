@@ -54,7 +54,8 @@ struct cache;
 /* Sparse index entry: the start of a batch in a chunk. */
 struct cache_mark {
     uint32_t position;
-    uint32_t records; /* The batch's log offset minus the first log offset in the chunk. */
+    uint32_t records;        /* The batch's log offset minus the first log offset in the chunk. */
+    uint32_t internal_count; /* Internal entries in the chunk before the batch. */
 };
 
 /* A buffer of consecutive batches from the cached tail of one log. */
@@ -77,7 +78,9 @@ struct cache_chunk {
     /* Highest value that bytes_used had before a log truncation lowered it. */
     size_t bytes_touched;
     int64_t offset_first;
-    int64_t offset_end; /* Exclusive. */
+    int64_t offset_end;     /* Exclusive. */
+    int64_t internal_first; /* Internal entries in the log before offset_first. */
+    int64_t internal_end;   /* The chunk has no internal entry at or after this offset. */
     struct cache_log *log;
     uint32_t mark_count;
     struct cache_mark marks[CACHE_MARKS_MAX]; /* In offset order. */
@@ -98,6 +101,9 @@ struct cache_log {
     size_t bytes;
     size_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
     size_t chunk_bytes;     /* Preferred size of the next chunk. */
+    /* Internal entries in the whole log (partition/log/offsets.h). The cache counts appends; the
+     * partition sets the count when it is opened, truncated or reset. */
+    int64_t internal_count;
 };
 
 /* The chunks of one shard. */

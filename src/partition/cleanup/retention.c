@@ -45,6 +45,7 @@ enum pyr_err partition_delete_before(struct partition *partition,
     }
     if (offset > partition->offset_start) {
         partition->offset_start = offset;
+        partition->record_start = offset;
         shard_checkpoint_request(partition->shard);
     }
     return PYR_OK;
@@ -165,6 +166,7 @@ static void retention_apply(struct partition *partition)
         return;
     }
     retention_advance_clock(partition);
+    flush_roll_idle(partition);
     if (options->retention_ms == 0 && options->retention_bytes == 0) {
         return;
     }

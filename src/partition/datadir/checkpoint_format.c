@@ -5,11 +5,11 @@
 #include "base/endian.h"
 
 enum {
-    STATE_VERSION = 4,
+    STATE_VERSION = 5,
     STATE_HEADER_BYTES = 16,
     ROW_FIXED_BYTES = 96, /* Size of the fixed fields that start a log's checkpoint entry. */
     /* Size of the second group of fixed-size fields in a log's checkpoint entry. */
-    ROW_END_BYTES = 32,
+    ROW_END_BYTES = 48,
     ROW_FLAG_REPLICATED = 1,
     ROW_FLAG_RELAXED = 2,
     ROW_EPOCH_BYTES = 12,
@@ -17,7 +17,6 @@ enum {
 };
 
 static const uint8_t state_magic[4] = {'P', 'S', 'T', 'A'};
-static const size_t row_end_bytes[] = {0, 0, 8, 16, ROW_END_BYTES}; /* Indexed by version. */
 
 size_t checkpoint_header_bytes(void)
 {
@@ -81,6 +80,8 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
     put_le32(cursor + 16, (uint32_t)state->peer_acks.count);
     put_le32(cursor + 20, (uint32_t)state->previous_log_end.epoch);
     put_le64(cursor + 24, (uint64_t)state->previous_log_end.end);
+    put_le64(cursor + 32, (uint64_t)state->record_start);
+    put_le64(cursor + 40, (uint64_t)state->internal_count);
     cursor += ROW_END_BYTES;
     if (state->peer_acks.count > 0) {
         memcpy(cursor, state->peer_acks.data, state->peer_acks.count);
@@ -100,11 +101,12 @@ enum pyr_err checkpoint_header_decode(struct bytes body,
                        "the checkpoint body is not a state table (bad magic)");
     }
     uint16_t version = get_le16(body.data + 4);
-    if (version > STATE_VERSION) {
-        return err_set(reterr, PYR_ERR_VERSION,
-                       "the checkpoint has state version %u, but this program supports only up to "
-                       "%d; upgrade it",
-                       version, STATE_VERSION);
+    if (version != STATE_VERSION) {
+        return err_set(
+            reterr, PYR_ERR_VERSION,
+            "the checkpoint has state version %u, but this program reads only version %d; "
+            "use the version of Pyralog that wrote it",
+            version, STATE_VERSION);
     }
     *ret_count = get_le32(body.data + 8);
     return PYR_OK;
@@ -128,35 +130,26 @@ static void row_fixed_get(const uint8_t *data, struct log_state *state)
 
 /* Decode @end, the last fields of a checkpoint entry, which follow its copy of the segment's last
  * block. */
-static bool row_end_get(struct bytes body, struct bytes end, struct log_state *state)
+static bool row_end_get(struct bytes end, struct log_state *state)
 {
-    ASSERT(body.count >= STATE_HEADER_BYTES);
-    ASSERT(end.data + end.count <= body.data + body.count);
-
-    uint16_t version = get_le16(body.data + 4);
-    ASSERT(version <= STATE_VERSION);
-    size_t bytes = row_end_bytes[version];
-    if (bytes == 0) {
-        return end.count == 0;
-    }
-    if (end.count < bytes) {
+    if (end.count < ROW_END_BYTES) {
         return false;
     }
-    size_t peer_acks_bytes = version < 4 ? 0 : get_le32(end.data + 16);
-    size_t left = end.count - bytes;
+    size_t peer_acks_bytes = get_le32(end.data + 16);
+    size_t left = end.count - ROW_END_BYTES;
     if (peer_acks_bytes > left || get_le32(end.data + 4) != left - peer_acks_bytes) {
         return false;
     }
     state->is_replicated = (get_le32(end.data) & ROW_FLAG_REPLICATED) != 0;
     state->has_relaxed_acks = (get_le32(end.data) & ROW_FLAG_RELAXED) != 0;
-    state->purged_to = version == 2 ? 0 : (int64_t)get_le64(end.data + 8);
-    if (version >= 4) {
-        state->previous_log_end = (struct quorum_position){(int32_t)get_le32(end.data + 20),
-                                                           (int64_t)get_le64(end.data + 24)};
-    }
-    state->peer_acks = (struct bytes){end.data + bytes, peer_acks_bytes};
-    state->cached = (struct bytes){end.data + bytes + peer_acks_bytes, left - peer_acks_bytes};
-    return state->purged_to >= 0;
+    state->purged_to = (int64_t)get_le64(end.data + 8);
+    state->previous_log_end = (struct quorum_position){(int32_t)get_le32(end.data + 20),
+                                                       (int64_t)get_le64(end.data + 24)};
+    state->record_start = (int64_t)get_le64(end.data + 32);
+    state->internal_count = (int64_t)get_le64(end.data + 40);
+    state->peer_acks = (struct bytes){end.data + ROW_END_BYTES, peer_acks_bytes};
+    state->cached = (struct bytes){state->peer_acks.data + peer_acks_bytes, left - peer_acks_bytes};
+    return state->purged_to >= 0 && state->record_start >= 0 && state->internal_count >= 0;
 }
 
 enum pyr_err checkpoint_entry_decode(struct bytes body,
@@ -190,7 +183,7 @@ enum pyr_err checkpoint_entry_decode(struct bytes body,
     }
     size_t used = ROW_FIXED_BYTES + epoch_bytes + name_bytes + tail_bytes;
     bool is_valid = has_tail && tail_bytes < BLOCK_BYTES && used <= bytes &&
-                    row_end_get(body, (struct bytes){data + used, bytes - used}, &state);
+                    row_end_get((struct bytes){data + used, bytes - used}, &state);
     if (!is_valid || name_bytes == 0 || name_bytes >= LOG_NAME_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "checkpoint state table: invalid name or tail in the entry at byte %zu",
@@ -215,5 +208,6 @@ struct segment_epoch checkpoint_entry_epoch(const struct log_state *state, uint3
     ASSERT(index < state->epoch_count);
 
     const uint8_t *row = state->epoch_bytes.data + (size_t)ROW_EPOCH_BYTES * index;
-    return (struct segment_epoch){(int32_t)get_le32(row), (int64_t)get_le64(row + 4)};
+    return (struct segment_epoch){.epoch = (int32_t)get_le32(row),
+                                  .offset_start = (int64_t)get_le64(row + 4)};
 }

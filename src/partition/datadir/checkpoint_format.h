@@ -3,7 +3,7 @@
  * Encoding of a checkpoint body: one entry per log.
  *
  * Integers are little-endian. The WAL's checkpoint file provides the checksum. The 16-byte header
- * is "PSTA", version (2 bytes, currently 4), zero (2), entry count (4), zero (4). Each entry is:
+ * is "PSTA", version (2 bytes, currently 5), zero (2), entry count (4), zero (4). Each entry is:
  *
  *   at  bytes
  *    0   4  size of this entry
@@ -26,6 +26,8 @@
  *    .   8  offset below which tombstones may have been purged
  *    .   4  size of the peer acknowledgements (partition/replica/peer_acks.c)
  *    .  12  epoch and end offset before a tail was lost (partition/log/lost_tail.c), or zeros
+ *    .   8  log start as a record offset (partition/log/offsets.h)
+ *    .   8  number of internal entries before the recovery point
  *    .      the peer acknowledgements, then the cached batches
  *
  * The tail is the partial block before the recovery point. A later append rewrites that block and a
@@ -34,11 +36,8 @@
  * The cached batches are the uncommitted batches after the recovery point. They are in no segment
  * (PAR-9), and the WAL is about to drop them.
  *
- * A version 1 entry ends after the tail, version 2 lacks the purge offset, and version 3 lacks the
- * peer acknowledgements and the lost tail.
- *
  * Invariants:
- *   STA-1  decoding a checkpoint body returns exactly what was encoded. A body in a newer format
+ *   STA-1  decoding a checkpoint body returns exactly what was encoded. A body in another format
  *          version is rejected
  *
  * All functions are pure. See docs/reference/formats/checkpoint.md.
@@ -60,7 +59,9 @@ struct log_state {
     int32_t promised_epoch;
     int32_t epoch_last;
     int64_t offset_start;
+    int64_t record_start;
     int64_t offset_end;
+    int64_t internal_count;
     int64_t segment_base;
     uint32_t segment_position;
     uint64_t digest;

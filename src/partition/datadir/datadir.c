@@ -17,7 +17,7 @@
 #include "base/checksum.h"
 
 #define MARKER_NEW_NAME  "pyralog.store.new"
-#define FORMAT_VERSION   1
+#define FORMAT_VERSION   2
 #define STATE_NEW        "new"
 #define STATE_READY      "ready"
 #define MARKER_BYTES_MAX 1024
@@ -183,8 +183,8 @@ static int marker_print(const struct dir *dir, char *text)
         (void)snprintf(id + 2 * index, 3, "%02x", dir->storage_id[index]);
     }
     int written = snprintf(text, MARKER_BYTES_MAX,
-                           "pyralog-store %d\nstorage %s\nshards %" PRIu32 "\njournals %" PRIu32
-                           "\nstate %s\ncreated-by %s\n",
+                           "pyralog-store %d\nstorage %s\nshards %" PRIu32
+                           "\nwal-generation %" PRIu32 "\nstate %s\ncreated-by %s\n",
                            FORMAT_VERSION, id, dir->shards, dir->wal_generation,
                            dir->is_new ? STATE_NEW : STATE_READY, PYR_VERSION);
     ASSERT(written > 0);
@@ -324,10 +324,17 @@ static enum pyr_err marker_parse(struct dir *dir,
                        ", but this program supports only up to %d; use a newer version",
                        dir->path, version, FORMAT_VERSION);
     }
+    if (has_version && is_intact && version < FORMAT_VERSION) {
+        return err_set(reterr, PYR_ERR_VERSION,
+                       "directory '%s' has format %" PRIu32
+                       ", which this program no longer reads; copy the records out with the "
+                       "version of Pyralog that wrote them",
+                       dir->path, version);
+    }
     bool is_good = is_intact && has_version &&
                    id_parse(line_value(&cursor, "storage"), dir->storage_id) &&
                    number_parse(line_value(&cursor, "shards"), &shards) &&
-                   number_parse(line_value(&cursor, "journals"), &dir->wal_generation) &&
+                   number_parse(line_value(&cursor, "wal-generation"), &dir->wal_generation) &&
                    state_parse(line_value(&cursor, "state"), &dir->is_new);
     if (!is_good || shards == 0) {
         return err_set(reterr, PYR_ERR_CORRUPT,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The log's clock: time is stored in the log as clock records (record/control.h).
+ * The log's clock: time is stored as clock records. A replicated log holds them as internal entries
+ * (record/control.h). An unreplicated log writes them only to the WAL, so they take no offset.
  *
  * Retention uses only this clock, never client timestamps or the raw wall clock. The clock is the
  * newest clock record and never goes backward. A record is written before an append if the newest
@@ -100,10 +101,34 @@ bool clock_is_due(struct partition *partition)
     return has_use && clock_now_ms(partition) - partition->clock_ms > CLOCK_RECORD_INTERVAL_MS;
 }
 
+static enum pyr_err append_wal_record(struct partition *partition, struct pyr_error *reterr)
+{
+    struct shard *shard = partition->shard;
+    const struct wal_entry entry = {.kind = WAL_ENTRY_CLOCK,
+                                    .log = partition->id,
+                                    .offset = clock_now_ms(partition),
+                                    .number = partition->entry_number + 1};
+    uint64_t position = 0;
+    enum pyr_err err = wal_append(
+        shard->wal, &entry, append_durability(partition, partition->epoch, 0), &position, reterr);
+    if (err != PYR_OK) {
+        shard_checkpoint_on_wal_full(shard, err);
+        err_wrap(reterr, "log '%s'", partition->name);
+        return err;
+    }
+    partition->entry_number++;
+    partition->clock_ms = entry.offset;
+    shard->position_end = position;
+    return PYR_OK;
+}
+
 enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr)
 {
     ASSERT(!cache_is_reserved(&partition->cached));
 
+    if (!partition->is_replicated) {
+        return append_wal_record(partition, reterr);
+    }
     struct shard *shard = partition->shard;
     size_t space_bytes = 0;
     enum pyr_err err = PYR_OK;

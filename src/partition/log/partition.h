@@ -35,6 +35,7 @@
 #ifndef LOG_PARTITION_H
 #define LOG_PARTITION_H
 
+#include "partition/log/offsets.h"
 #include "partition/shard/shard.h"
 
 /** Return the current time for retention. It ignores large wall-clock jumps and is never below the
@@ -133,9 +134,10 @@ MUST_CHECK enum pyr_err partition_truncate(struct partition *partition,
 /* The offset at which a reset log continues, and a summary of the batches before it. */
 struct partition_reset_point {
     int64_t offset;
-    int32_t epoch;    /* Epoch of the batch just before `offset`. */
-    uint64_t digest;  /* Digest of all preceding batches. */
-    int64_t clock_ms; /* The log's clock. */
+    int32_t epoch;          /* Epoch of the batch just before `offset`. */
+    uint64_t digest;        /* Digest of all preceding batches. */
+    int64_t clock_ms;       /* The log's clock. */
+    int64_t internal_count; /* Internal entries before `offset`. */
 };
 
 /** Return PYR_OK if @partition can be reset now. Errors are those of partition_truncate(). */
@@ -148,9 +150,9 @@ MUST_CHECK enum pyr_err partition_reset(struct partition *partition,
                                         const struct partition_reset_point *head,
                                         struct pyr_error *reterr);
 
-/** Advance the start offset of the replicated @partition to the committed offset @start. This is
- * the replicated counterpart of partition_delete_before(). */
-void partition_advance_start(struct partition *partition, int64_t start);
+/** Advance the start offset of the replicated @partition to the committed offset @start, which
+ * users see as @record_start. This is the replicated counterpart of partition_delete_before(). */
+void partition_advance_start(struct partition *partition, int64_t start, int64_t record_start);
 
 /** Return the offset up to which the log's current contents are on stable storage. */
 int64_t partition_durable_end(const struct partition *partition);

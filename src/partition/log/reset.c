@@ -16,7 +16,7 @@
 #include "partition/log/internal.h"
 #include "partition/state/state.h"
 
-enum { RESTART_BYTES = 16 };
+enum { RESTART_BYTES = 24 };
 
 /* -- Reset steps shared with crash recovery -- */
 
@@ -24,10 +24,12 @@ enum { RESTART_BYTES = 16 };
 static void reset_now(struct partition *partition, const struct partition_reset_point *head)
 {
     struct shard *shard = partition->shard;
-    const struct segment_end end = {.segment = head->offset,
-                                    .offset = head->offset,
-                                    .digest = head->digest,
-                                    .epoch = head->epoch};
+    const struct segment_end end = {
+        .segment = head->offset,
+        .offset = head->offset,
+        .digest = head->digest,
+        .epoch = head->epoch,
+        .internal_count = MUTANT(reset_forgets_internal_count) ? 0 : head->internal_count};
     ASSERT(head->offset >= partition->offset_committed); /* PAR-3 */
     ASSERT(!cache_is_reserved(&partition->cached));
 
@@ -39,6 +41,8 @@ static void reset_now(struct partition *partition, const struct partition_reset_
     cache_clear(&shard->cache, &partition->cached);
     partition->commit_cursor = (struct cache_cursor){0};
     segment_log_reset(partition->segments, &end);
+    partition->cached.internal_count = end.internal_count;
+    partition->record_start = end.offset - end.internal_count;
     partition->offset_start = head->offset;
     partition->offset_end = head->offset;
     partition->offset_committed = head->offset;
@@ -100,6 +104,7 @@ enum pyr_err partition_reset(struct partition *partition,
     uint8_t payload[RESTART_BYTES];
     put_le64(payload, head->digest);
     put_le64(payload + 8, (uint64_t)head->clock_ms);
+    put_le64(payload + 16, (uint64_t)head->internal_count);
     const struct wal_entry entry = {.kind = WAL_ENTRY_RESTART,
                                     .log = partition->id,
                                     .offset = head->offset,
@@ -145,11 +150,12 @@ enum pyr_err reset_replay(struct partition *partition,
     }
     enum pyr_err err = segment_log_reset_check(partition->segments, reterr);
     if (err == PYR_OK) {
-        reset_now(partition,
-                  &(struct partition_reset_point){.offset = entry->offset,
-                                                  .epoch = entry->epoch,
-                                                  .digest = get_le64(payload.data),
-                                                  .clock_ms = (int64_t)get_le64(payload.data + 8)});
+        reset_now(partition, &(struct partition_reset_point){
+                                 .offset = entry->offset,
+                                 .epoch = entry->epoch,
+                                 .digest = get_le64(payload.data),
+                                 .clock_ms = (int64_t)get_le64(payload.data + 8),
+                                 .internal_count = (int64_t)get_le64(payload.data + 16)});
         partition->is_replicated = true;
     }
     return err;

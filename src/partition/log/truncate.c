@@ -83,6 +83,9 @@ void truncate_cache(struct partition *partition, int64_t offset)
     ASSERT(offset <= partition->offset_end);
 
     struct shard *shard = partition->shard;
+    if (!MUTANT(truncate_keeps_internal_count)) {
+        partition->cached.internal_count = offset - partition_record_offset(partition, offset);
+    }
     cache_truncate(&shard->cache, &partition->cached, offset);
     partition->offset_end = offset;
     if (partition->offset_durable > offset) {
@@ -172,12 +175,13 @@ enum pyr_err partition_truncate(struct partition *partition,
     return PYR_OK;
 }
 
-void partition_advance_start(struct partition *partition, int64_t start)
+void partition_advance_start(struct partition *partition, int64_t start, int64_t record_start)
 {
     ASSERT(partition->is_replicated);
-    ASSERT(start > partition->offset_start);
     ASSERT(start <= partition->offset_committed);
 
-    partition->offset_start = start;
+    partition->offset_start = start > partition->offset_start ? start : partition->offset_start;
+    partition->record_start =
+        record_start > partition->record_start ? record_start : partition->record_start;
     shard_checkpoint_request(partition->shard);
 }

@@ -112,6 +112,10 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .quarantines_tail = partition->lost_tail != NULL,
         .digest = state->digest,
         .epoch = state->epoch_last,
+        .internal_count = state->internal_count,
+        .clock_ms = state->is_replicated ? 0 : state->clock_ms,
+        .has_empty_segment = !state->is_replicated && state->offset_end > 0 &&
+                             state->segment_base == state->offset_end,
     };
     enum pyr_err err = segment_log_open(&options, &claim, ret_found, &partition->segments, reterr);
     if (err != PYR_OK) {
@@ -149,6 +153,7 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     partition->clock_written_ms = state->clock_ms;
     partition->clock_synced_ms = state->clock_ms;
     partition->offset_start = state->offset_start;
+    partition->record_start = state->record_start;
     partition->cleaned_to = state->cleaned_to;
     partition->purge_wanted = state->purged_to;
     partition->purge_written = state->purged_to;
@@ -233,6 +238,8 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
     if (err != PYR_OK) {
         return err;
     }
+    int64_t record_end = segment_log_record_offset(partition->segments, left.offset_end);
+    partition->record_start = left.record_start < record_end ? left.record_start : record_end;
     partition->clock_ms = segment_log_clock(partition->segments);
     partition->clock_written_ms = partition->clock_ms;
     partition->clock_synced_ms = partition->clock_ms;
@@ -261,6 +268,10 @@ static void load_run(struct log_load *load)
     if (load->err == PYR_ERR_CORRUPT && state->is_replicated &&
         state->segment_base < state->offset_end) {
         load->err = partition_open_without_tail(partition, state, &load->found, &load->error);
+    } else if (load->err == PYR_OK &&
+               segment_log_synced(partition->segments).segment != state->segment_base) {
+        /* Retention removed the checkpoint's segment, so its saved last block is obsolete. */
+        load->err = partition_tail_read(partition, &load->error);
     }
     if (load->err != PYR_OK) {
         segment_log_close(partition->segments);
@@ -277,6 +288,7 @@ static void load_run(struct log_load *load)
     partition->offset_durable = offset_end;
     partition->offset_committed = offset_end;
     partition->epoch_last = segment_log_end(partition->segments).epoch;
+    partition->cached.internal_count = segment_log_end(partition->segments).internal_count;
     partition->assignment_epoch = load->found.assignment_epoch;
     partition->quarantined = load->found.quarantine_total;
     load->partition = partition;

@@ -457,6 +457,11 @@ static enum pyr_err recover_entry(struct shard *shard,
     case WAL_ENTRY_COMMIT: /* recover_commit() has already applied the entry's commit offset. */
         peer_acks_store(partition, entry->entry.parts[0]);
         break;
+    case WAL_ENTRY_CLOCK:
+        if (entry->entry.offset > partition->clock_ms && !MUTANT(clock_not_replayed)) {
+            partition->clock_ms = entry->entry.offset;
+        }
+        break;
     case WAL_ENTRY_PROMISE:
     case WAL_ENTRY_CHECKPOINT:
     case WAL_ENTRY_RESTART:

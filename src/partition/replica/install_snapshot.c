@@ -41,6 +41,7 @@ void install_snapshot_send(struct replica *replica,
     /* If no snapshot could be built, try again when the follower next rejects an append. */
     if (data) {
         head.as.install_snapshot.digest = base.digest;
+        head.as.install_snapshot.internal_count = base.internal_count;
         replica->counts.snapshots_sent++;
         replica_send(replica, number, &head, (struct bytes){data, count});
         io_free(partition->shard->io, data);
@@ -56,7 +57,8 @@ enum pyr_err install_snapshot_check(const struct replica *replica,
     ASSERT(msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT);
 
     enum pyr_err err = partition_state_inspect(msg->batches, &replica->partition->id, &position);
-    if (err == PYR_OK && position.position.end >= head->position.end) {
+    if (err == PYR_OK && position.position.end >= head->position.end && head->internal_count >= 0 &&
+        head->internal_count <= head->position.end) {
         return PYR_OK;
     }
     return err_set(reterr, err == PYR_OK ? PYR_ERR_INVALID : err,
@@ -102,6 +104,7 @@ enum pyr_err install_snapshot_apply(struct replica *replica,
     const struct partition_reset_point where = {.offset = head->position.end,
                                                 .epoch = head->position.epoch,
                                                 .digest = head->digest,
+                                                .internal_count = head->internal_count,
                                                 .clock_ms = position.clock_ms};
     err = partition_reset(partition, &where, reterr);
     if (err == PYR_OK) {

@@ -71,39 +71,77 @@ int64_t replica_start_limit(struct replica *replica, int64_t wanted)
     return has_timed_out ? wanted : slowest;
 }
 
-enum pyr_err replica_delete_before(struct replica *replica,
-                                   int64_t offset,
-                                   struct replica_proposal *ret_proposal,
-                                   struct pyr_error *reterr)
+/* Check that @replica can propose @offset, which must not exceed @committed, as the log start. */
+static enum pyr_err start_check(struct replica *replica,
+                                int64_t offset,
+                                int64_t committed,
+                                struct pyr_error *reterr)
 {
-    struct partition *partition = replica->partition;
-    ASSERT(partition->is_replicated);
-
+    const char *name = replica->partition->name;
     enum pyr_err err = propose_check(replica, reterr);
     if (err == PYR_OK && !replica_can_propose(replica)) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': the leader is not ready; retry",
-                      partition->name);
+        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': the leader is not ready; retry", name);
     }
-    if (err == PYR_OK && (offset < 0 || offset > partition->offset_committed)) {
+    if (err == PYR_OK && (offset < 0 || offset > committed)) {
         err = err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                      "log '%s': offset %" PRId64 " is past the committed end %" PRId64,
-                      partition->name, offset, partition->offset_committed);
+                      "log '%s': offset %" PRId64 " is past the committed end %" PRId64, name,
+                      offset, committed);
     }
-    *ret_proposal = (struct replica_proposal){0};
-    if (err != PYR_OK || offset <= partition->offset_start) {
-        return err;
-    }
+    return err;
+}
+
+static enum pyr_err start_propose(struct replica *replica,
+                                  int64_t offset,
+                                  int64_t record_offset,
+                                  struct replica_proposal *ret_proposal,
+                                  struct pyr_error *reterr)
+{
     struct bytes_mut space;
-    const struct control control = {.type = CONTROL_START, .as.start = offset};
-    err = replica_reserve(replica, CONTROL_BATCH_BYTES_MAX, &space, reterr);
+    const struct control control = {.type = CONTROL_START,
+                                    .as.start = offset,
+                                    .record_start = record_offset};
+    enum pyr_err err = replica_reserve(replica, CONTROL_BATCH_BYTES_MAX, &space, reterr);
     if (err == PYR_OK) {
         err = propose_control(replica, &control, ret_proposal, reterr);
         replica_unreserve(replica);
     }
     if (err == PYR_OK) {
-        clock_note_idle(partition, ret_proposal->offset);
+        clock_note_idle(replica->partition, ret_proposal->offset);
     }
     return err;
+}
+
+enum pyr_err replica_delete_before(struct replica *replica,
+                                   int64_t offset,
+                                   struct replica_proposal *ret_proposal,
+                                   struct pyr_error *reterr)
+{
+    const struct partition *partition = replica->partition;
+    enum pyr_err err = start_check(replica, offset, partition->offset_committed, reterr);
+    *ret_proposal = (struct replica_proposal){0};
+    if (err != PYR_OK || offset <= partition->offset_start) {
+        return err;
+    }
+    return start_propose(replica, offset, partition_record_offset(partition, offset), ret_proposal,
+                         reterr);
+}
+
+enum pyr_err replica_delete_records(struct replica *replica,
+                                    int64_t record_offset,
+                                    struct replica_proposal *ret_proposal,
+                                    struct pyr_error *reterr)
+{
+    const struct partition *partition = replica->partition;
+    struct record_bounds bounds = partition_record_bounds(partition);
+    enum pyr_err err = start_check(replica, record_offset, bounds.committed, reterr);
+    *ret_proposal = (struct replica_proposal){0};
+    if (err != PYR_OK || record_offset <= bounds.start) {
+        return err;
+    }
+    int64_t offset = record_offset == bounds.committed
+                         ? partition->offset_committed
+                         : partition_raw_floor(partition, record_offset);
+    return start_propose(replica, offset, record_offset, ret_proposal, reterr);
 }
 
 /* -- Advancing the log start, on every replica -- */
@@ -143,14 +181,15 @@ void replica_start_step(struct replica *replica)
     if (MUTANT(start_not_committed)) {
         start = replica->state.conditions.start;
     }
-    if (start <= partition->offset_start) {
+    int64_t record_start = conditions_record_start(&replica->state.conditions);
+    if (start <= partition->offset_start && record_start <= partition->record_start) {
         return;
     }
     if (!replica_snapshot_covers(replica, start)) { /* STR-2 */
         replica->start_retry_ns = io_now_mono_ns(partition->shard->io) + STATE_RETRY_NS;
         return;
     }
-    partition_advance_start(partition, start);
+    partition_advance_start(partition, start, record_start);
     report_first_offset(replica);
     replica->counts.starts++;
 }

@@ -241,6 +241,12 @@ MUST_CHECK enum pyr_err replica_delete_before(struct replica *replica,
                                               struct replica_proposal *ret_proposal,
                                               struct pyr_error *reterr);
 
+/** Like replica_delete_before(), but takes a record offset (partition/log/offsets.h). */
+MUST_CHECK enum pyr_err replica_delete_records(struct replica *replica,
+                                               int64_t record_offset,
+                                               struct replica_proposal *ret_proposal,
+                                               struct pyr_error *reterr);
+
 /* How far an append has been replicated. */
 struct replica_receipt {
     /* Leader epoch of the append; together with `offset`, it identifies the append. */
@@ -300,6 +306,7 @@ struct replica_response {
     /* Log position of the appended batch. For a refused append, the position of the control batch
      * that records the refusal. The offset is -1 if nothing was written. */
     struct replica_proposal proposal;
+    int64_t record_offset; /* proposal.offset as users see it; -1 if that is -1. */
 
     /* The remaining fields determine when the response may be sent; see
      * replica_response_status(). */

@@ -103,6 +103,7 @@ static struct replica_response response_of(const struct replica *replica,
         .result = append_result_of(producer->result, result->reason),
         .reason = result->reason,
         .proposal = {.offset = -1},
+        .record_offset = -1,
         .depends_on = batch_before(replica, producer->offset_end),
         .epoch = replica->consensus.promised_epoch,
         .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
@@ -114,6 +115,8 @@ static struct replica_response response_of(const struct replica *replica,
     if (is_repeat) {
         response.proposal = batch_before(replica, producer->entry.offset_end);
         response.proposal.offset = producer->entry.offset_first;
+        response.record_offset = MUTANT(repeat_gets_raw_offset) ? producer->entry.offset_first
+                                                                : producer->entry.record_offset;
     }
     response.needs_barrier =
         response.result == REPLICA_GAP || response.result == REPLICA_UNKNOWN ||
@@ -130,13 +133,14 @@ static struct replica_response response_appended(const struct replica *replica,
 {
     ASSERT(reason <= CONDITION_END);
 
-    return (struct replica_response){.result = reason == CONDITION_HOLDS ? REPLICA_APPENDED
-                                                                         : REPLICA_REFUSED,
-                                     .reason = reason,
-                                     .proposal = *proposal,
-                                     .depends_on = *proposal,
-                                     .epoch = replica->consensus.promised_epoch,
-                                     .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
+    return (struct replica_response){
+        .result = reason == CONDITION_HOLDS ? REPLICA_APPENDED : REPLICA_REFUSED,
+        .reason = reason,
+        .proposal = *proposal,
+        .record_offset = partition_record_offset(replica->partition, proposal->offset),
+        .depends_on = *proposal,
+        .epoch = replica->consensus.promised_epoch,
+        .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
 }
 
 /* Record that the append condition of @batch failed, by appending a control batch that uses up its
@@ -300,6 +304,7 @@ enum pyr_err replica_raise_token(struct replica *replica,
                                                   .entry = {.offset_end = conditions->offset_end},
                                                   .offset_end = conditions->offset_end}});
         ret_response->proposal = (struct replica_proposal){.offset = -1};
+        ret_response->record_offset = -1;
         return PYR_OK;
     }
     struct bytes_mut space;

@@ -226,6 +226,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
     ASSERT(partition->offset_written <= partition->offset_end);
 
     struct segment_end end = segment_log_synced(partition->segments);
+    int64_t record_end = end.offset - end.internal_count;
     ASSERT(log_is_ready(partition)); /* SHD-1 */
     ASSERT(partition->tail_bytes == end.bytes % BLOCK_BYTES);
 
@@ -234,7 +235,9 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .promised_epoch = partition->epoch,
         .epoch_last = end.epoch,
         .offset_start = entry_start_offset(partition, &end),
+        .record_start = partition->record_start < record_end ? partition->record_start : record_end,
         .offset_end = end.offset,
+        .internal_count = end.internal_count,
         .segment_base = end.segment,
         .segment_position = end.bytes,
         .tail = {partition->tail, partition->tail_bytes},

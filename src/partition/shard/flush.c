@@ -20,6 +20,7 @@
 #include "partition/shard/internal.h"
 #include "partition/state/clock_record.h"
 #include "record/batch.h"
+#include "segment/remove.h"
 
 void shard_flush_request(struct shard *shard)
 {
@@ -275,14 +276,9 @@ static void on_plan_error(struct shard *shard, enum pyr_err err, const struct py
     }
 }
 
-bool flush_plan_append(struct partition *partition, struct work *work)
+/* Plan a segment write of the batches in work->parts. */
+static bool plan_write(struct partition *partition, struct work *work)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-
-    if (partition->works[WORK_APPEND] || partition->offset_written == flush_end(partition)) {
-        return false;
-    }
-    parts_acquire(partition, &work->parts);
     work->parts.clock_ms = parts_clock(partition, &work->parts);
     struct pyr_error error;
     enum pyr_err err = segment_append_plan(partition->segments, &work->as.append, work->parts.spans,
@@ -298,11 +294,50 @@ bool flush_plan_append(struct partition *partition, struct work *work)
     return true;
 }
 
+bool flush_plan_append(struct partition *partition, struct work *work)
+{
+    if (partition->works[WORK_APPEND] || partition->offset_written == flush_end(partition)) {
+        return false;
+    }
+    parts_acquire(partition, &work->parts);
+    return plan_write(partition, work);
+}
+
+/* Return whether the log has rolled to an empty segment, and the previous one is not sealed yet. */
+static bool has_unsynced_roll(const struct partition *partition)
+{
+    return !partition->is_replicated && partition->offset_synced == partition->offset_end &&
+           segment_log_synced(partition->segments).segment !=
+               segment_log_end(partition->segments).segment;
+}
+
+void flush_roll_idle(struct partition *partition)
+{
+    struct work *work = shard_work_free(partition->shard);
+    if (!work || partition->is_replicated || partition->works[WORK_APPEND] ||
+        partition->offset_written < partition->offset_end) {
+        return;
+    }
+    int64_t base = 0;
+    bool is_due = segment_roll_due_ms(partition->segments, &base) <= partition->clock_ms;
+    /* Segments from before the log's first clock record age from the first segment after it. */
+    is_due |= partition->clock_ms > 0 && segment_log_clock(partition->segments) == 0 &&
+              segment_log_end(partition->segments).bytes > 0;
+    work->parts.count = 0;
+    work->parts.ends_at_clock_record = false;
+    if (is_due ? plan_write(partition, work)
+               : has_unsynced_roll(partition) && flush_plan_sync(partition, work)) {
+        work_start(work, partition->shard->loop);
+    }
+}
+
 bool flush_plan_sync(struct partition *partition, struct work *work)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
 
-    if (partition->works[WORK_SYNC] || partition->offset_synced == partition->offset_written) {
+    bool is_synced =
+        partition->offset_synced == partition->offset_written && !has_unsynced_roll(partition);
+    if (partition->works[WORK_SYNC] || is_synced) {
         return false;
     }
     struct pyr_error error;
@@ -390,7 +425,9 @@ static void append_apply(struct partition *partition, struct work *work)
     ASSERT(partition->offset_written <= flush_end(partition)); /* PAR-1, PAR-9 */
     partition->is_large = partition->cached.bytes_unwritten >= FLUSH_BYTES_TARGET;
     partition->flush_continues = false;
-    dirty_unlink(partition);
+    if (partition->is_dirty) {
+        dirty_unlink(partition);
+    }
     if (partition->offset_written < flush_end(partition)) {
         /* After a partial flush, keep the old dirty_since_ns so that the remaining data is flushed
          * at once. */
@@ -572,7 +609,8 @@ static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
 static void flush_start_follow_up(struct shard *shard, struct partition *partition)
 {
     struct work *work = shard_work_free(shard);
-    bool wants_sync = !partition->options.is_cached && partition->options.sync_on_write;
+    bool wants_sync = (!partition->options.is_cached && partition->options.sync_on_write) ||
+                      has_unsynced_roll(partition);
     if (work && wants_sync && flush_plan_sync(partition, work)) {
         work_start(work, shard->loop);
         work = shard_work_free(shard);

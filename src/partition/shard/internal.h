@@ -291,6 +291,10 @@ bool flush_plan_append(struct partition *partition, struct work *work);
  * sync can start. */
 bool flush_plan_sync(struct partition *partition, struct work *work);
 
+/** Start a new segment in the idle, unreplicated @partition if the active one is too old. A
+ * replicated log needs no such call: it rolls when it writes a clock record. */
+void flush_roll_idle(struct partition *partition);
+
 /** Apply the result of the finished background job @work, and free its slot. */
 void flush_apply(struct work *work);
 

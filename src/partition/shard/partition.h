@@ -120,6 +120,9 @@ struct partition {
 
     /* Log start offset. For this and the offsets below, see the diagram in log/partition.h. */
     int64_t offset_start;
+    /* The log start that users see, as a record offset (log/offsets.h). After a trim in the middle
+     * of a segment, offset_start may lie a little before that record. */
+    int64_t record_start;
     int64_t offset_end;
     int64_t offset_committed;
     int64_t offset_durable;
@@ -141,7 +144,7 @@ struct partition {
     uint64_t entry_checkpointed;
     uint64_t position_end; /* WAL position after this log's last append since startup. */
 
-    /* Retention measures age by timestamps stored in the log as control records; see clock.c. */
+    /* Retention measures age by the times that the log has recorded; see log/clock.c. */
     int64_t clock_ms; /* The newest clock record. */
     /* Replicated logs only: the time in the newest timestamp control batch written to a segment. */
     int64_t clock_written_ms;

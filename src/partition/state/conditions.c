@@ -106,13 +106,19 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
                                     .before = conditions->offset_end,
                                     .last_data_offset = conditions->last_data_offset,
                                     .token = conditions->token,
-                                    .start = conditions->start};
+                                    .start = conditions->start,
+                                    .record_start = conditions->record_start,
+                                    .internal_count = conditions->internal_count};
         conditions->undo_count++;
     }
+    conditions->internal_count += batch->is_control ? offset_end - conditions->offset_end : 0;
     conditions->offset_end = offset_end;
     conditions->last_data_offset = batch->is_control ? conditions->last_data_offset : offset_end;
     conditions->token = batch->token > conditions->token ? batch->token : conditions->token;
     conditions->start = batch->start > conditions->start ? batch->start : conditions->start;
+    if (batch->record_start > conditions->record_start) {
+        conditions->record_start = batch->record_start;
+    }
 }
 
 int64_t conditions_start(const struct conditions *conditions)
@@ -126,6 +132,15 @@ int64_t conditions_start(const struct conditions *conditions)
     /* The oldest undo record holds the log start offset from before the first uncommitted batch. */
     return conditions->undo_count > 0 ? conditions->undos[conditions->undo_first].start
                                       : conditions->start;
+}
+
+int64_t conditions_record_start(const struct conditions *conditions)
+{
+    if (conditions->undo_start > conditions->committed) {
+        return 0;
+    }
+    return conditions->undo_count > 0 ? conditions->undos[conditions->undo_first].record_start
+                                      : conditions->record_start;
 }
 
 void conditions_commit(struct conditions *conditions, int64_t offset_end)
@@ -157,6 +172,8 @@ bool conditions_truncate(struct conditions *conditions, int64_t offset_end)
         conditions->last_data_offset = undo->last_data_offset;
         conditions->token = undo->token;
         conditions->start = undo->start;
+        conditions->record_start = undo->record_start;
+        conditions->internal_count = undo->internal_count;
         conditions->undo_count--;
     }
     ASSERT(conditions->offset_end <= offset_end); /* CND-3 */

@@ -38,6 +38,8 @@ struct condition_undo {
     int64_t last_data_offset;
     int64_t token;
     int64_t start;
+    int64_t record_start;
+    int64_t internal_count;
 };
 
 struct conditions {
@@ -53,6 +55,8 @@ struct conditions {
     /* The highest log start offset set by any control batch, committed or not; see
      * conditions_start(). */
     int64_t start;
+    int64_t record_start;   /* The same log start, as a record offset. */
+    int64_t internal_count; /* Internal entries before the log end. */
 };
 
 /* The conditions of an append. */
@@ -107,6 +111,7 @@ struct condition_batch {
     int64_t token; /* The fencing token that a control batch sets, or CONDITION_NONE. */
     int64_t start; /* Log start offset set by the batch, or CONDITION_NONE. */
     int64_t offset_end;
+    int64_t record_start; /* `start` as a record offset, or 0. */
 };
 
 /** Apply @batch, the next batch of the log. */
@@ -114,6 +119,9 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
 
 /** Return the committed log start offset, or 0 if it cannot be determined. */
 int64_t conditions_start(const struct conditions *conditions);
+
+/** Return the committed log start as a record offset, or 0 if it cannot be determined. */
+int64_t conditions_record_start(const struct conditions *conditions);
 
 /** Advance the commit offset to @offset_end and drop the undo records below it. */
 void conditions_commit(struct conditions *conditions, int64_t offset_end);

@@ -18,7 +18,7 @@ enum {
     STATE_VERSION = 1,
     STATE_HEADER_BYTES = 56,
     STATE_ROW_BYTES = 24,
-    STATE_ENTRY_BYTES = 32,
+    STATE_ENTRY_BYTES = 40,
     REFUSAL_MAX = 2,
 };
 
@@ -426,6 +426,7 @@ void producers_append(struct producers *producers, const struct producer_batch *
     row->epoch = batch->epoch;
     row->stamp_ms = producers->clock.stamp_ms;
     row->entries[row->next_slot] = (struct producer_entry){.offset_first = batch->offset_first,
+                                                           .record_offset = batch->record_offset,
                                                            .offset_end = batch->offset_end,
                                                            .sequence_first = batch->sequence_first,
                                                            .sequence_count = batch->sequence_count,
@@ -506,7 +507,8 @@ bool producers_truncate(struct producers *producers, int64_t offset_end)
 
 static bool entry_equal(const struct producer_entry *left, const struct producer_entry *right)
 {
-    return left->offset_first == right->offset_first && left->offset_end == right->offset_end &&
+    return left->record_offset == right->record_offset &&
+           left->offset_first == right->offset_first && left->offset_end == right->offset_end &&
            left->sequence_first == right->sequence_first &&
            left->sequence_count == right->sequence_count && left->refusal == right->refusal;
 }
@@ -592,6 +594,7 @@ static uint8_t *row_encode(const struct producer_row *row, uint8_t *to)
         put_le32(to + 16, (uint32_t)entry->sequence_first);
         put_le32(to + 20, (uint32_t)entry->sequence_count);
         to[24] = entry->refusal;
+        put_le64(to + 32, (uint64_t)entry->record_offset);
         to += STATE_ENTRY_BYTES;
     }
     return to;
@@ -665,9 +668,11 @@ static bool entry_decode(struct producer_row *row, int64_t offset_end, const uin
                                    .offset_end = (int64_t)get_le64(from + 8),
                                    .sequence_first = (int32_t)get_le32(from + 16),
                                    .sequence_count = (int32_t)get_le32(from + 20),
-                                   .refusal = from[24]};
+                                   .refusal = from[24],
+                                   .record_offset = (int64_t)get_le64(from + 32)};
     if (entry.offset_first < 0 || entry.offset_end <= entry.offset_first ||
         entry.offset_end > offset_end || entry.sequence_first < 0 || entry.sequence_count < 1 ||
+        entry.record_offset < 0 || entry.record_offset > entry.offset_first ||
         from[24] > REFUSAL_MAX || !is_zero(from + 25, 7)) {
         return false;
     }

@@ -62,6 +62,7 @@ struct producer_batch {
     int32_t sequence_count; /* At least 1. */
     int64_t offset_first;   /* Ignored by producers_check(). */
     int64_t offset_end;
+    int64_t record_offset; /* offset_first as users see it (partition/log/offsets.h). */
 
     /* Only producers_check() reads these fields, which come from the request. */
     bool is_strict;
@@ -74,6 +75,7 @@ struct producer_batch {
 struct producer_entry {
     int64_t offset_first;
     int64_t offset_end;
+    int64_t record_offset;
     int32_t sequence_first;
     int32_t sequence_count;
     uint8_t refusal;

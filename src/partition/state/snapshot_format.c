@@ -13,18 +13,18 @@
 static const uint8_t magic[4] = {'P', 'F', 'L', 'D'};
 
 enum {
-    SNAPSHOT_VERSION = 2,
-    HEAD_BYTES = 64,
+    SNAPSHOT_VERSION = 3,
+    HEAD_BYTES = 80,
     CRC_BYTES = 4,
     PRODUCERS_BYTES_MIN = 56,  /* Size of the producer state's header. */
-    PRODUCERS_BYTES_ROW = 536, /* Maximum size of one producer row. */
+    PRODUCERS_BYTES_ROW = 664, /* Maximum size of one producer row. */
     MEMBERS_BYTES_MAX = 8 + CONTROL_CONFIG_BYTES_MAX,
     PRODUCERS_CLOCK_POSITION = 16,
 };
 
 size_t partition_state_encoded_bytes_max(void)
 {
-    ASSERT_STATIC(PRODUCERS_BYTES_ROW == 24 + PRODUCER_BATCHES_REMEMBERED * 32, "producers.h");
+    ASSERT_STATIC(PRODUCERS_BYTES_ROW == 24 + PRODUCER_BATCHES_REMEMBERED * 40, "producers.h");
 
     return HEAD_BYTES + CRC_BYTES + PRODUCERS_BYTES_MIN +
            (size_t)STATE_PRODUCERS_MAX * PRODUCERS_BYTES_ROW + MEMBERS_BYTES_MAX;
@@ -67,6 +67,8 @@ static uint8_t *encode_state(struct io *io,
     put_le64(data + 40, (uint64_t)conditions->last_data_offset);
     put_le64(data + 48, (uint64_t)conditions->token);
     put_le64(data + 56, (uint64_t)conditions->start);
+    put_le64(data + 64, (uint64_t)conditions->record_start);
+    put_le64(data + 72, (uint64_t)conditions->internal_count);
     producers_encode(producers, (struct bytes_mut){data + HEAD_BYTES, bytes});
     if (members_bytes > 0) {
         memcpy(data + HEAD_BYTES + bytes, members, members_bytes);
@@ -226,8 +228,10 @@ enum pyr_err partition_state_decode(struct partition_state *state,
     int64_t users_end = (int64_t)get_le64(data.data + 40);
     int64_t token = (int64_t)get_le64(data.data + 48);
     int64_t start = (int64_t)get_le64(data.data + 56);
+    uint64_t record_start = get_le64(data.data + 64);
+    uint64_t internal_count = get_le64(data.data + 72);
     if (offset < 0 || users_end < 0 || users_end > offset || token < CONDITION_NONE || start < 0 ||
-        start > offset) {
+        start > offset || record_start > (uint64_t)offset || internal_count > (uint64_t)offset) {
         return PYR_ERR_CORRUPT;
     }
     bool is_in_log = offset <= epochs->offset_end && epochs_before(epochs, offset) == epoch;
@@ -238,6 +242,8 @@ enum pyr_err partition_state_decode(struct partition_state *state,
     state->conditions.last_data_offset = users_end;
     state->conditions.token = token;
     state->conditions.start = start;
+    state->conditions.record_start = (int64_t)record_start;
+    state->conditions.internal_count = (int64_t)internal_count;
     size_t producers_bytes = get_le32(data.data + 36);
     err = load_producers(state, (struct bytes){data.data + HEAD_BYTES, producers_bytes});
     if (err == PYR_OK && state->producers.offset_end > offset) {

@@ -170,6 +170,7 @@ struct step {
     int64_t stamp_ms; /* -1: none. */
     int64_t token;    /* CONDITION_NONE: none. */
     int64_t start;    /* Likewise. */
+    int64_t record_start;
 };
 
 static struct step step_read(struct bytes batch, const struct batch_header *header)
@@ -192,6 +193,7 @@ static struct step step_read(struct bytes batch, const struct batch_header *head
         break;
     case CONTROL_START:
         step.start = control.as.start;
+        step.record_start = control.record_start;
         break;
     case CONTROL_REJECTION:
         step.has_producer = true;
@@ -234,6 +236,7 @@ void partition_state_append(struct partition_state *state,
         return;
     }
     if (step.has_producer) {
+        step.producer.record_offset = header->base_offset - state->conditions.internal_count;
         producers_append(&state->producers, &step.producer);
     }
     if (step.stamp_ms >= 0) {
@@ -244,6 +247,7 @@ void partition_state_append(struct partition_state *state,
                       &(struct condition_batch){.is_control = batch_is_control(header),
                                                 .token = step.token,
                                                 .start = step.start,
+                                                .record_start = step.record_start,
                                                 .offset_end = offset_end});
     state->bytes_since_snapshot += header->bytes;
 }
@@ -303,5 +307,6 @@ bool partition_state_equal(const struct partition_state *left, const struct part
     return producers_equal(&left->producers, &right->producers) &&
            left->conditions.offset_end == right->conditions.offset_end &&
            left->conditions.last_data_offset == right->conditions.last_data_offset &&
+           left->conditions.internal_count == right->conditions.internal_count &&
            left->conditions.token == right->conditions.token;
 }

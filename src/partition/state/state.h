@@ -15,7 +15,7 @@
  *
  *   position  bytes  contents, little-endian
  *   0         4      "PFLD"
- *   4         2      version, 2
+ *   4         2      version, 3
  *   6         2      size of the configuration, or 0
  *   8         16     log id
  *   24        8      offset below which all batches are applied
@@ -24,7 +24,9 @@
  *   40        8      end offset of the last data batch
  *   48        8      token, or -1
  *   56        8      log start offset from control batches
- *   64        ...    producer state (partition/state/producers.h)
+ *   64        8      the same log start, as a record offset (partition/log/offsets.h)
+ *   72        8      number of internal entries below the snapshot's offset
+ *   80        ...    producer state (partition/state/producers.h)
  *   .         ...    newest configuration: its end offset (8), then its encoding
  *                    (partition/state/config_history.h)
  *   .         4      CRC32C of all the above

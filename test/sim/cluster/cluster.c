@@ -513,6 +513,9 @@ static void node_step(struct cluster_sim_node *node)
     if (broker_health(broker->broker, &error) != PYR_OK) {
         /* Only the process ends, so the page cache keeps its contents. */
         const struct cluster_sim_options *options = &node->cluster->options;
+        if (!options->on_exit) {
+            (void)fprintf(stderr, "node %d failed: %s\n", node->number + 1, error.message);
+        }
         ASSERT(options->on_exit);
         node_abort(node);
         options->on_exit(options->ctx, node->number, &error);

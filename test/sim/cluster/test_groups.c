@@ -277,7 +277,11 @@ TEST(groups, reload_with_backoff_after_read_errors)
         commit_post(&readers, "orders-app", number);
         cluster_sim_run(cluster, 2 * MS);
     }
-    cluster_sim_run(cluster, 60 * S); /* Now most of the data is only in segments. */
+    /* After a clean stop the data is only in segments, and no checkpoint is due. */
+    cluster_sim_stop(cluster, 0);
+    cluster_sim_run(cluster, 10 * S);
+    cluster_sim_start(cluster, 0);
+    cluster_sim_run(cluster, 10 * S);
 
     start_unreadable(cluster, "__offsets", 20 * MS); /* Replicas open, groups not loaded. */
     CHECK(errors > 0);

@@ -32,7 +32,8 @@ static struct world_batch batch_of(const struct batch_header *header)
     return (struct world_batch){.offset = header->base_offset,
                                 .offset_end = batch_offset_end(header),
                                 .epoch = header->epoch,
-                                .crc = header->crc};
+                                .crc = header->crc,
+                                .is_internal = batch_is_control(header)};
 }
 
 static bool is_same(const struct world_batch *left, const struct world_batch *right)
@@ -115,7 +116,9 @@ static void history_add(struct world_log *log, const struct world_batch *batch)
     for (int64_t offset = batch->offset; offset < batch->offset_end; offset++) {
         log->places[offset] = (uint32_t)log->committed_count;
     }
-    log->committed[log->committed_count++] = *batch;
+    log->committed[log->committed_count] = *batch;
+    log->committed[log->committed_count++].record_offset = log->record_end;
+    log->record_end += batch->is_internal ? 0 : batch->offset_end - batch->offset;
     log->committed_end = batch->offset_end;
 }
 
@@ -304,6 +307,7 @@ void checker_check_replica(struct world *world, struct world_replica *replica)
         check_committed(world, replica);
     }
     check_log_start(world, replica);
+    offsets_check_bounds(world, replica);
     if (world->options->sync_ns > 0) {
         relaxed_ack_check(world, replica);
     }
@@ -393,7 +397,9 @@ void checker_on_ack(struct world *world,
     bool is_there = known && known->offset == place->offset &&
                     known->offset_end == place->offset_end &&
                     (known->epoch == place->epoch || (is_gone && place->epoch == EPOCH_NONE)) &&
-                    (is_refused || known->crc == proposal->crc);
+                    (is_refused || (known->crc == proposal->crc &&
+                                    (!proposal->offer.is_validated ||
+                                     known->record_offset == proposal->response.record_offset)));
     if (!is_there) {
         world_violate(world,
                       "node %d log %u: acknowledges %" PRId64
@@ -423,6 +429,7 @@ void checker_read(struct world *world, struct world_replica *replica)
     if (end <= replica->partition->offset_start) {
         return;
     }
+    offsets_check_read(world, replica);
     int64_t start = replica->partition->offset_start;
     int64_t offset = start + (int64_t)prng_below(&world->checker_prng, (uint64_t)(end - start));
     const struct world_batch *first = history_at(log, offset);

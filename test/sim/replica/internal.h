@@ -122,6 +122,8 @@ struct world_batch {
     uint32_t crc;
     int32_t committed_epoch; /* Epoch of the replica that first reported it committed. */
     bool is_acknowledged;
+    bool is_internal;
+    int64_t record_offset; /* Number of records before it; set once it is committed. */
 };
 
 struct world_epoch_start {
@@ -155,6 +157,7 @@ struct world_log {
     size_t committed_capacity;
     uint32_t *places; /* Maps an offset to an index in `committed`. */
     size_t places_capacity;
+    int64_t record_end; /* Number of records in the committed batches. */
     int64_t committed_end;
     int64_t acknowledged_end;
     uint64_t acknowledged;
@@ -693,6 +696,12 @@ void checker_lease_read(struct world *world, struct world_replica *replica);
 
 /** Read and check a random committed range of @replica. */
 void checker_read(struct world *world, struct world_replica *replica);
+
+/** Check the record offsets of the start, high watermark and end of @replica. */
+void offsets_check_bounds(struct world *world, const struct world_replica *replica);
+
+/** Read @replica at a random record offset, as a fetch does, and check the result. */
+void offsets_check_read(struct world *world, struct world_replica *replica);
 
 /** Compare the whole log of @replica with the history. If @is_final, also verify checksums and
  * completeness. */

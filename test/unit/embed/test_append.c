@@ -728,7 +728,7 @@ TEST(append_if, requires_the_end_of_the_last_data_record)
     CHECK_ERR(pyr_log_append_if(log, -1, &record, 1, NULL, &error), PYR_ERR_INVALID, error);
     CHECK_ERR(pyr_log_append_if(log, 9, &record, 1, NULL, &error), PYR_ERR_CONDITION, error);
     CHECK_OK(pyr_log_append_if(log, 0, &record, 1, &first, &error), error);
-    CHECK(first.offset > 0); /* A clock record comes first. */
+    CHECK_INT(first.offset, 0);
     CHECK_ERR(pyr_log_append_if(log, first.offset, &record, 1, NULL, &error), PYR_ERR_CONDITION,
               error);
     CHECK_OK(pyr_log_append_if(log, first.offset_end, &record, 1, &second, &error), error);

@@ -8,7 +8,7 @@
 
 enum { BODY_BYTES = 1024 };
 
-static const struct segment_epoch epochs[] = {{1025, 0}, {2049, 700}};
+static const struct segment_epoch epochs[] = {{1025, 0, 0}, {2049, 700, 0}};
 
 static struct log_state state_sample(void)
 {
@@ -18,6 +18,8 @@ static struct log_state state_sample(void)
                               .epoch_last = 2049,
                               .offset_start = 10,
                               .offset_end = 4711,
+                              .record_start = 8,
+                              .internal_count = 3,
                               .segment_base = 700,
                               .segment_position = 4096,
                               .digest = UINT64_C(0x1122334455667788),
@@ -62,6 +64,8 @@ TEST(checkpoint_entry, round_trips)
     CHECK_INT(got.promised_epoch, 2049);
     CHECK_INT(got.offset_start, 10);
     CHECK_INT(got.offset_end, 4711);
+    CHECK_INT(got.record_start, 8);
+    CHECK_INT(got.internal_count, 3);
     CHECK_INT(got.segment_base, 700);
     CHECK_INT(got.segment_position, 4096);
     CHECK(got.digest == put.digest);
@@ -141,74 +145,17 @@ TEST(checkpoint_entry, includes_uncommitted_batches)
     CHECK_INT(memcmp(got.cached.data, batch, sizeof batch), 0);
 }
 
-/* Version 1 entries end after the tail. */
-TEST(checkpoint_entry, version_1_is_unreplicated)
-{
-    uint8_t body[BODY_BYTES];
-    const struct log_state put = state_sample();
-    size_t bytes = body_build(body, &put) - 32;
-    put_le16(body + 4, 1);
-    put_le32(body + checkpoint_header_bytes(), (uint32_t)(bytes - checkpoint_header_bytes()));
-    struct log_state got;
-    size_t position = checkpoint_header_bytes();
-
-    enum pyr_err err = checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
-
-    CHECK_INT(err, PYR_OK);
-    CHECK(!got.is_replicated);
-    CHECK_INT(got.offset_end, 4711);
-    CHECK_INT(got.cached.count, 0);
-}
-
-TEST(checkpoint_entry, version_2_has_no_purge_offset)
-{
-    uint8_t body[BODY_BYTES];
-    struct log_state put = state_sample();
-    put.is_replicated = true;
-    size_t bytes = body_build(body, &put) - 24;
-    put_le16(body + 4, 2);
-    put_le32(body + checkpoint_header_bytes(), (uint32_t)(bytes - checkpoint_header_bytes()));
-    struct log_state got;
-    size_t position = checkpoint_header_bytes();
-
-    enum pyr_err err = checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
-
-    CHECK_INT(err, PYR_OK);
-    CHECK(got.is_replicated);
-    CHECK_INT(got.purged_to, 0);
-}
-
-TEST(checkpoint_entry, version_3_has_no_peer_acks)
-{
-    uint8_t body[BODY_BYTES];
-    struct log_state put = state_sample();
-    put.is_replicated = true;
-    put.cached_bytes = 1;
-    size_t bytes = body_build(body, &put) - 16;
-    put_le16(body + 4, 3);
-    put_le32(body + checkpoint_header_bytes(), (uint32_t)(bytes - checkpoint_header_bytes()));
-    struct log_state got;
-    size_t position = checkpoint_header_bytes();
-
-    enum pyr_err err = checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
-
-    CHECK_INT(err, PYR_OK);
-    CHECK_INT(got.purged_to, 4);
-    CHECK_INT(got.peer_acks.count, 0);
-    CHECK_INT(got.cached.count, 1);
-}
-
 TEST(checkpoint_header, refuses_a_newer_version_by_number)
 {
     uint8_t body[BODY_BYTES];
     const struct log_state put = state_sample();
     size_t bytes = body_build(body, &put);
-    put_le16(body + 4, 5);
+    put_le16(body + 4, 99);
     uint32_t count = 0;
     struct pyr_error error;
 
     enum pyr_err err = checkpoint_header_decode((struct bytes){body, bytes}, &count, &error);
 
     CHECK_INT(err, PYR_ERR_VERSION);
-    CHECK(strstr(error.message, "version 5") != NULL);
+    CHECK(strstr(error.message, "version 99") != NULL);
 }

@@ -323,8 +323,8 @@ TEST(dir_open, refuses_more_shards_than_it_can_open)
     struct fixture fixture = fixture_open();
     char text[512];
     int bytes = snprintf(text, sizeof text,
-                         "pyralog-store 1\nstorage 00112233445566778899aabbccddeeff\nshards %d\n"
-                         "journals 1\nstate ready\ncreated-by 0.1.0\n",
+                         "pyralog-store 2\nstorage 00112233445566778899aabbccddeeff\nshards %d\n"
+                         "wal-generation 1\nstate ready\ncreated-by 0.1.0\n",
                          DIR_SHARDS_MAX + 1);
     uint32_t crc = checksum_crc32c(0, (struct bytes){(const uint8_t *)text, (size_t)bytes});
     (void)snprintf(text + bytes, sizeof text - (size_t)bytes, "check %08x\n", crc);

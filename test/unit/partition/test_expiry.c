@@ -103,8 +103,8 @@ TEST(retention, by_bytes_removes_the_oldest)
     sim_disk_destroy(disk);
 }
 
-/* A quiet log has clock records after its segment's last digest entry. Recovery must find them, or
- * the segment would expire early. */
+/* A quiet log's clock has advanced since its segment's last digest entry. Recovery must not take
+ * the time from that entry, or the segment would expire early. */
 TEST(retention, keeps_segment_age_across_a_restart)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -171,7 +171,7 @@ TEST(clock, follows_small_steps_and_never_goes_back)
     sim_disk_destroy(disk);
 }
 
-/* The clock record precedes the append and survives a restart. */
+/* The clock record precedes the append, takes no offset, and survives a crash. */
 TEST(clock, is_recorded_for_time_retention)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -183,11 +183,11 @@ TEST(clock, is_recorded_for_time_retention)
     CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
 
     partition_unreserve(log);
-    CHECK_INT(log->offset_end, 1); /* The clock record takes one offset. */
+    CHECK_INT(log->offset_end, 0);
     int64_t stamp_ms = log->clock_ms;
     CHECK(stamp_ms > 0);
-    CHECK_INT(shard_case_settle(&life), PYR_OK);
-    shard_case_end(&life);
+    run_for(&life, 1);
+    shard_case_crash(&life);
     life = open_store(disk);
     CHECK_INT(life.logs[2]->clock_ms, stamp_ms);
     shard_case_end(&life);
@@ -210,6 +210,46 @@ TEST(retention, by_time_turned_on_later_deletes_nothing_at_once)
 
     CHECK(log->clock_ms > 0);
     CHECK_INT(log->offset_start, 0);
+    shard_case_end(&life);
+    sim_disk_destroy(disk);
+}
+
+/* Check that the store on @disk opens after a power failure, and that log 0 goes on from @end. */
+static void check_after_power_failure(struct sim_disk *disk, uint64_t seed, int64_t end)
+{
+    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, seed);
+    for (int64_t run = 0; run < 2; run++) {
+        struct shard_fixture after = open_store(image);
+        assert_int_equal(after.logs[0]->offset_end, end + run);
+        assert_true(shard_case_check(&after, 0, false));
+        assert_int_equal(shard_case_append(&after, 0, 1), PYR_OK);
+        assert_int_equal(shard_case_settle(&after), PYR_OK);
+        shard_case_end(&after);
+    }
+    sim_disk_destroy(image);
+}
+
+TEST(retention, rolls_and_expires_an_idle_log_without_taking_an_offset)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life = open_store(disk);
+    struct partition *log = life.logs[0];
+    log->options.retention_ms = 4000;
+    log->options.segment_age_ms = 2000;
+    segment_log_configure(log->segments, 0, 2000, false);
+    fill(&life, 3);
+
+    for (uint64_t turn = 0; turn < 100; turn++) {
+        sim_advance(life.sim, turn % 10 == 0 ? UINT64_C(1000000000) : 0);
+        shard_case_tick(&life);
+        check_after_power_failure(disk, turn, 30);
+    }
+
+    run_for(&life, 3);
+    CHECK_INT(log->offset_start, 30);
+    CHECK_INT(log->offset_end, 30);
+    CHECK_INT(segment_log_bytes(log->segments), 0);
+    check_after_power_failure(disk, 1, 30);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }

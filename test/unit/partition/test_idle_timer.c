@@ -170,7 +170,7 @@ TEST(idle, writes_the_first_clock_record)
     (void)run_idle(&life, 10);
 
     CHECK(log->clock_ms > 0);
-    CHECK_INT(log->offset_end, 401);
+    CHECK_INT(log->offset_end, 400);
     CHECK_INT(log->offset_start, 0);
     (void)run_idle(&life, DAY_S + 60);
     CHECK(log->offset_start > 300);
@@ -214,7 +214,7 @@ TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
 /* -- Age of segments -- */
 
 /* The active segment rolls once so that it can expire. Further rolls would fill the directory with
- * segments of clock records. */
+ * empty segments. */
 TEST(idle, rolls_an_old_segment_once)
 {
     struct shard_fixture life;
@@ -225,22 +225,21 @@ TEST(idle, rolls_an_old_segment_once)
     CHECK_INT(segment_log_segments(log->segments), 1);
 
     (void)run_idle(&life, 3500);
-    CHECK_INT(log->offset_end, end);
+    CHECK_INT(segment_log_segments(log->segments), 1);
     (void)run_idle(&life, 36000);
-    CHECK_INT(log->offset_end, end + 1);
     CHECK_INT(segment_log_segments(log->segments), 2);
     (void)run_idle(&life, DAY_S);
 
-    CHECK_INT(log->offset_start, end); /* All data records are gone. */
-    int64_t stamps_end = log->offset_end;
-    CHECK(stamps_end <= end + 2);
+    CHECK_INT(log->offset_start, end); /* All records are gone. */
+    uint64_t entries = log->entry_number;
     int turns = run_idle(&life, 40 * DAY_S);
-    CHECK_INT(log->offset_end, stamps_end); /* No more clock records are written. */
+    CHECK_INT(log->entry_number, entries); /* No more clock records are written. */
     CHECK(turns < 10);
     reopen(&life, 1U << ORDERS);
     log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
     (void)run_idle(&life, 40 * DAY_S);
-    CHECK(log->offset_end <= stamps_end + 1);
+    CHECK_INT(log->offset_end, end);
+    CHECK_INT(segment_log_segments(log->segments), 1);
     teardown(&life);
 }
 

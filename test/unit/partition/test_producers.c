@@ -506,8 +506,8 @@ static enum producer_result verdict_of(const struct producers *producers,
  * table size. */
 TEST(producers, do_not_depend_on_table_capacity)
 {
-    struct fixture small;
-    struct fixture large;
+    static struct fixture small;
+    static struct fixture large;
     fixture_init(&small, UNDOS, EXPIRY_MS);
     fixture_init(&large, UNDOS, EXPIRY_MS);
     small.producers.row_count = 2;
@@ -715,7 +715,7 @@ TEST(producers, reject_damaged_encodings)
 /* Covers duplicate producers, overlapping batches and sequence gaps. */
 TEST(producers, reject_inconsistent_encodings)
 {
-    enum { ENTRY = 56 + 24 + 32, ROW = ENTRY + 32 };
+    enum { ENTRY = 56 + 24 + 40, ROW = ENTRY + 40 };
 
     static const struct {
         size_t position;
@@ -728,7 +728,7 @@ TEST(producers, reject_inconsistent_encodings)
         append(&fixture.producers, batch_of(id, 1, 2, 1));
     }
     for (size_t index = 0; index < sizeof changes / sizeof changes[0]; index++) {
-        uint8_t data[256];
+        uint8_t data[512];
         size_t count = producers_encoded_bytes(&fixture.producers);
         CHECK_INT(count, ROW + ROW - 56);
         producers_encode(&fixture.producers, (struct bytes_mut){data, count});

@@ -398,29 +398,36 @@ TEST(state, rejects_a_damaged_snapshot)
 /* The format must never change; see docs/reference/formats/snapshot.md. */
 TEST(state, encodes_the_golden_bytes)
 {
-    static const uint8_t golden[] = {
-        'P', 'F', 'L', 'D', 2, 0, 0, 0,                   /* Magic, version.
-                                                                                   */
-        7, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,   /* Log id. */
-        4, 0, 0, 0, 0, 0, 0, 0, 1, 4, 0, 0, 112, 0, 0, 0, /* Offset 4, epoch 1025,
-                                                                               112 bytes. */
-        2, 0, 0, 0, 0, 0, 0, 0, 42,
-        /* Data end 2, token 42,. */
-        0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0,    /* start 1. */
-        1, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, /* Producers: version, a
-                                                                               row, end 2, */
-        0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 0, /* no clock, */
-        0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 0, /* no eviction. */
-        0xff, 0xff, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
-        0xff, 0xff,                                      /* Producer 9, */
-        1, 0, 1, 0, 0, 0, 0, 0,                          /* epoch 1, one
-                                                                                     batch: */
-        0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0,  /* at 0 to 2, */
-        0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}; /* sequences 0 and 1,
-                                                                                no refusal. */
+    static const uint64_t golden[] = {
+        0x3444c4650, /* "PFLD", version 3, no configuration. */
+        0x0707,
+        0, /* Log id. */
+        4,
+        1025 | 120ULL << 32, /* Offset, epoch, size of the producer state. */
+        2,
+        42, /* End of the data, fencing token. */
+        1,
+        1,
+        2, /* Log start (raw and record offset), internal entries. */
+        1 | 1ULL << 32,
+        2, /* Producer state: version, one row, end offset. */
+        UINT64_MAX,
+        0, /* No clock. */
+        UINT64_MAX,
+        0,
+        0, /* No eviction. */
+        9,
+        UINT64_MAX,
+        1 | 1 << 16, /* Producer 9, no time, epoch 1, one batch. */
+        0,
+        2,
+        2ULL << 32,
+        0,
+        0, /* Its offsets, sequence numbers, refusal and record offset. */
+    };
     struct partition_state state;
     const struct control token = {.type = CONTROL_TOKEN, .as.token = 42};
-    const struct control start = {.type = CONTROL_START, .as.start = 1};
+    const struct control start = {.type = CONTROL_START, .as.start = 1, .record_start = 1};
     model_begin();
     partition_state_init(&state, io);
     partition_state_start(&state, 0, 0);
@@ -432,7 +439,9 @@ TEST(state, encodes_the_golden_bytes)
     uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs, &count);
 
     CHECK_INT(count, sizeof golden + 4);
-    CHECK_BYTES(data, golden, sizeof golden);
+    for (size_t index = 0; index < sizeof golden / 8; index++) {
+        CHECK(get_le64(data + 8 * index) == golden[index]);
+    }
     io_free(io, data);
     partition_state_clear(&state);
     model_end();

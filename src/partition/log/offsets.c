@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "partition/log/offsets.h"
+
+#include "base/assert.h"
+#include "record/batch.h"
+
+/* The offset to search the write cache for. */
+struct target {
+    int64_t offset;
+    bool is_record_offset;
+};
+
+/* Return whether the batch boundary at the raw @offset, which @internal_count internal entries
+ * precede, is at or before @target. */
+static bool is_reached(struct target target, int64_t offset, int64_t internal_count)
+{
+    return offset - (target.is_record_offset ? internal_count : 0) <= target.offset;
+}
+
+/* Count the internal entries before @target by scanning @chunk from its nearest index entry. */
+static int64_t chunk_internal_count(const struct cache_chunk *chunk, struct target target)
+{
+    struct cache_mark from = {0};
+    for (uint32_t index = 0; index < chunk->mark_count; index++) {
+        const struct cache_mark *mark = &chunk->marks[index];
+        if (is_reached(target, chunk->offset_first + mark->records,
+                       chunk->internal_first + mark->internal_count)) {
+            from = *mark;
+        }
+    }
+    int64_t count = chunk->internal_first + from.internal_count;
+    for (size_t position = from.position; position < chunk->bytes_used;) {
+        struct batch_header header;
+        struct bytes rest = {chunk->data + position, chunk->bytes_used - position};
+        enum pyr_err err = batch_header_read(rest, &header, NULL);
+        ASSERT(err == PYR_OK); /* The batch was validated before it entered the cache. */
+        int64_t count_after = count + batch_internal_count(rest.data);
+        if (!is_reached(target, batch_offset_end(&header), count_after)) {
+            break;
+        }
+        count = count_after;
+        position += header.bytes;
+    }
+    return count;
+}
+
+/* Return the number of internal entries before @target, or -1 if it is below the cached range. */
+static int64_t cached_internal_count(const struct partition *partition, struct target target)
+{
+    const struct cache_chunk *first = partition->cached.first;
+    int64_t count_after = partition->cached.internal_count;
+    if (is_reached(target, partition->offset_end, count_after)) {
+        return count_after;
+    }
+    if (!first || first->bytes_used == 0 ||
+        !is_reached(target, first->offset_first, first->internal_first)) {
+        return -1;
+    }
+    const struct cache_chunk *chunk = partition->cached.last;
+    while (chunk->bytes_used == 0 ||
+           !is_reached(target, chunk->offset_first, chunk->internal_first)) {
+        count_after = chunk->bytes_used == 0 ? count_after : chunk->internal_first;
+        chunk = chunk->prev;
+    }
+    return is_reached(target, chunk->internal_end, count_after)
+               ? count_after
+               : chunk_internal_count(chunk, target);
+}
+
+int64_t partition_record_offset(const struct partition *partition, int64_t offset)
+{
+    int64_t count = cached_internal_count(partition, (struct target){.offset = offset});
+    return count >= 0 ? offset - count : segment_log_record_offset(partition->segments, offset);
+}
+
+int64_t partition_raw_floor(const struct partition *partition, int64_t record_offset)
+{
+    int64_t count = cached_internal_count(partition, (struct target){record_offset, true});
+    int64_t offset = count >= 0 ? record_offset + count
+                                : segment_log_raw_floor(partition->segments, record_offset);
+    return offset > partition->offset_start ? offset : partition->offset_start;
+}
+
+struct record_bounds partition_record_bounds(const struct partition *partition)
+{
+    return (struct record_bounds){
+        .start = partition->record_start,
+        .committed = partition_record_offset(partition, partition->offset_committed),
+        .end = partition->offset_end - partition->cached.internal_count};
+}

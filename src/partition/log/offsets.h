@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Translates between the two kinds of offset in a replicated log.
+ *
+ * The log numbers everything that it stores, including internal entries such as the start of a
+ * leader epoch (record/control.h). These are raw offsets. Consensus, the WAL and the segment files
+ * use them, and so does every variable below the service layer whose name does not say "record".
+ * Users see only record offsets, which count records alone:
+ *
+ *      entry            epoch   a   b   clock   c   epoch   d
+ *      raw offset       0       1   2   3       4   5       6
+ *      record offset            0   1           2           3
+ *
+ * A record offset is the raw offset minus the number of internal entries before it. There is no
+ * translation table, because clients can cause any number of internal entries. Instead, the indexes
+ * of the write cache and of the segments store the running count next to each raw offset.
+ *
+ * An unreplicated log has no internal entries, so its two kinds of offset are equal.
+ *
+ * Invariants:
+ *   OFS-1  the records of a log have consecutive record offsets that start at 0, and a record has
+ *          the same record offset on every replica
+ *   OFS-2  no internal entry is sent to a consumer
+ *
+ * Threads: only the thread that owns the shard. See
+ * docs/internals/decisions/0021-record-offsets.md.
+ */
+#ifndef LOG_OFFSETS_H
+#define LOG_OFFSETS_H
+
+#include "partition/shard/partition.h"
+
+/* The extent of a log, in record offsets. */
+struct record_bounds {
+    int64_t start;
+    int64_t committed;
+    int64_t end;
+};
+
+/** Return the log start, high watermark and log end of @partition as record offsets. */
+struct record_bounds partition_record_bounds(const struct partition *partition);
+
+/**
+ * Return the number of records before the raw @offset, without reading from disk.
+ *
+ * The result is exact in the write cache, which holds everything from the high watermark on, at
+ * segment boundaries, and where a leader epoch starts. Elsewhere it may be too high by the number
+ * of internal entries between the nearest of these points and @offset.
+ */
+int64_t partition_record_offset(const struct partition *partition, int64_t offset);
+
+/**
+ * Return a raw offset from which a reader finds the record at @record_offset, which must be within
+ * partition_record_bounds().
+ *
+ * The result is the raw offset of that record if it is in the write cache. Otherwise the result is
+ * in the record's segment, at or before the record.
+ */
+int64_t partition_raw_floor(const struct partition *partition, int64_t record_offset);
+
+#endif /* LOG_OFFSETS_H */

@@ -1,0 +1,81 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests that every interface of a cluster shows offsets that start at 0 and have no gaps."""
+import json
+import subprocess
+import unittest
+
+import harness
+import wire
+
+APPEND = {"acks": 2, "timeout_ms": 30000, "token": -1, "expected_end": -1}
+
+
+class Offsets(unittest.TestCase):
+    def setUp(self):
+        self.cluster = self.enterContext(harness.Cluster(3, with_proxy=False))
+        self.cluster.start()
+        self.run_one("topic", "create", "--partitions=1", "--retention=1h", "orders")
+        with self.cluster.connect(1) as client:
+            self.log = client.partition("orders", 0)["log"]
+
+    def run_one(self, *words, lines=""):
+        done = self.cluster.type(*words, lines=lines)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stdout
+
+    def ask(self, kind, payload=b"", **fields):
+        """Send a request to the leader, whichever node that is, and return the fields of the response."""
+        def attempt():
+            for number, node in self.cluster.nodes.items():
+                if node.is_running():
+                    with self.cluster.connect(number, timeout_s=60) as client:
+                        found, _ = client.ask(kind, payload, log=self.log, **fields)
+                    if wire.TABLES.errors[found["error"]] in ("PYR_OK", "PYR_ERR_CONDITION"):
+                        return found | {"node": number}
+            return None
+        return harness.wait_for(f"a leader that answers {kind}", attempt)
+
+    def append(self, number, **fields):
+        """Append the value @number as the producer's batch with that sequence number."""
+        batch = wire.batch_of([b"%d" % number], producer=(7, 0, number))
+        return self.ask("PRODUCE", batch, **APPEND | fields)
+
+    def consumed(self, *options):
+        rows = [json.loads(line) for line in self.run_one("consume", "--json", *options, "orders").splitlines()]
+        self.assertEqual([row["offset"] for row in rows], [int(row["value"]) for row in rows])
+        return [row["offset"] for row in rows]
+
+    def test_dense(self):
+        """offsets: fencing tokens, rejections, elections, trims and restarts take no offset"""
+        self.assertEqual(self.ask("FIND_OFFSET", at=1)["offset"], 0)
+        for number in range(6):
+            self.ask("RAISE_TOKEN", token=number, timeout_ms=30000)
+            rejected = wire.batch_of([b"x"], producer=(8, 0, number))
+            self.assertEqual(self.ask("PRODUCE", rejected, **APPEND | {"expected_end": number + 1})["offset_end"], number)
+            receipt = self.append(number, expected_end=number)
+            self.assertEqual((receipt["offset"], receipt["offset_end"]), (number, number + 1))
+
+        self.cluster.kill(receipt["node"])
+        self.assertEqual(self.append(4)["offset"], 4)  # A retry gets the offset of the first attempt.
+        self.assertEqual(self.append(6)["offset"], 6)
+        self.assertEqual(self.consumed("--last=4"), [3, 4, 5, 6])
+
+        self.cluster.launch(receipt["node"])
+        self.cluster.wait_ready()
+        self.cluster.stop()
+        self.cluster.start()  # The records are now in segments only.
+        self.assertEqual(self.consumed(), list(range(7)))
+        self.assertEqual(self.ask("FIND_OFFSET", at=2, timestamp_ms=0)["offset"], 0)
+        self.ask("LOG_TRIM", offset=3, timeout_ms=30000)
+        self.assertEqual(self.ask("FIND_OFFSET", at=2, timestamp_ms=0)["offset"], 3)
+        self.assertEqual(self.consumed("--group=billing"), [3, 4, 5, 6])
+        receipt = self.append(7)
+        self.assertEqual([row["lag"] for row in json.loads(self.run_one("group", "describe", "--json", "billing"))["partitions"]], [1])
+
+        self.cluster.stop()
+        offline = lambda *words: subprocess.run([harness.program(), "log", *words, "--json", self.cluster.nodes[receipt["node"]].data],
+                                                capture_output=True, check=True).stdout
+        log, = (log for log in json.loads(offline("stat"))["logs"] if log["name"] == "orders-0")
+        self.assertEqual((log["offset_first"], log["offset_end"]), (3, 8))
+        rows = [json.loads(line) for line in offline("dump", "--records", "--log=orders-0", "--from=2").splitlines()]
+        self.assertEqual([(row["offset"], row["value"]) for row in rows][:5], [(number, str(number)) for number in range(2, 7)])

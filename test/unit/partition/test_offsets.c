@@ -1,0 +1,168 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests the translation between raw offsets and record offsets: partition/log/offsets.c.
+ */
+#include "base/prng.h"
+#include "fault/shard_case.h"
+#include "lib/case.h"
+#include "partition/log/internal.h"
+#include "partition/log/reader.h"
+#include "record/control.h"
+
+enum { OFFSETS_MAX = 8000, VALUE_BYTES = 60 };
+
+static struct shard_fixture life;
+static int64_t records_before[OFFSETS_MAX]; /* The expected record offset of each raw offset. */
+
+static struct partition *replica_log_open(struct sim_disk *disk)
+{
+    const struct partition_options options = {.is_cached = true,
+                                              .is_replicated = true,
+                                              .id = {.value = {7, 8}},
+                                              .segment_bytes = 32 << 10};
+    struct partition *log = NULL;
+    shard_case_init(&life, disk, 1);
+    life.mask = 0;
+    assert_int_equal(shard_case_open(&life), PYR_OK);
+    assert_int_equal(shard_partition_open(life.shard, "replica-0", &options, &log, NULL), PYR_OK);
+    assert_int_equal(partition_promise(log, 1025, NULL), PYR_OK);
+    return log;
+}
+
+/* Append a batch of @count records, or an internal entry if @count is 0. Each record's timestamp is
+ * its expected record offset. */
+static void append(struct partition *log, int64_t count)
+{
+    static const uint8_t value[VALUE_BYTES];
+    uint8_t data[1024];
+    struct bytes_mut batch = {data, sizeof data};
+    int64_t offset = log->offset_end;
+    struct builder builder;
+    builder_init(&builder, batch);
+    records_before[offset + 1] = records_before[offset];
+    for (int64_t index = 0; index < count; index++) {
+        const struct record record = {.timestamp = records_before[offset + index],
+                                      .value = {value, sizeof value}};
+        assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+        records_before[offset + index + 1] = record.timestamp + 1;
+    }
+    batch = count > 0 ? builder_seal(&builder, &BATCH_IDENTITY_NONE)
+                      : control_build(batch, &(struct control){.type = CONTROL_TOKEN}, 0);
+    batch_set_offset_and_epoch(batch, offset, 1025);
+    size_t taken = 0;
+    assert_int_equal(
+        partition_append_follower(log, (struct bytes){data, batch.count}, 0, &taken, NULL), PYR_OK);
+    shard_case_tick(&life);
+}
+
+/* Append and commit @batches batches, a third of them internal. */
+static void fill(struct partition *log, int batches)
+{
+    struct prng prng = prng_of(5, 0);
+    for (int index = 0; index < batches; index++) {
+        append(log, prng_below(&prng, 3) == 0 ? 0 : 1 + (int64_t)prng_below(&prng, 4));
+        assert_int_equal(partition_commit_to(log, log->offset_end, NULL), PYR_OK);
+    }
+}
+
+/* Fetch at @record_offset, and check that the response starts with the batch that holds this record
+ * and continues without a gap or an internal entry (OFS-1, OFS-2). */
+static void check_fetch(struct partition *log, int64_t record_offset)
+{
+    static uint8_t exported[1 << 20];
+    struct log_reader reader = {.buffer_bytes_min = 4096};
+    struct partition_view view;
+    int64_t raw = partition_raw_floor(log, record_offset);
+    assert_int_equal(partition_view_acquire(log, raw, &(struct cache_cursor){0}, &view, NULL),
+                     PYR_OK);
+    struct segment_run run = {.data = view.data, .internal_count = raw - record_offset};
+    if (view.kind == PARTITION_VIEW_SEGMENT) {
+        const struct segment_read want = {.offset = record_offset,
+                                          .is_record_offset = true,
+                                          .offset_end = view.offset_end,
+                                          .bytes_max = 4096};
+        assert_int_equal(log_reader_read(&reader, &view.segment, want, NULL), PYR_OK);
+        run = reader.run;
+    }
+    struct bytes rest = {exported, batches_export(run.data, run.internal_count, exported)};
+    assert_true(rest.count > 0);
+    for (int64_t next = record_offset; rest.count > 0;) {
+        struct batch_header header;
+        assert_int_equal(batch_header_read(rest, &header, NULL), PYR_OK);
+        assert_int_equal(batch_verify(rest, &header, NULL), PYR_OK);
+        assert_false(batch_is_control(&header));
+        assert_int_equal(header.base_offset, header.base_timestamp);
+        assert_in_range(next, header.base_offset, batch_offset_last(&header));
+        next = batch_offset_end(&header);
+        rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
+    }
+    log_reader_deinit(&reader);
+    partition_view_release(log, &view);
+}
+
+static void check_every_record(struct partition *log)
+{
+    struct record_bounds bounds = partition_record_bounds(log);
+    assert_int_equal(bounds.committed, records_before[log->offset_committed]);
+    assert_int_equal(bounds.end, records_before[log->offset_end]);
+    for (int64_t offset = bounds.start; offset < bounds.committed; offset++) {
+        check_fetch(log, offset);
+    }
+}
+
+TEST(record_offsets, are_dense_in_the_cache_in_segments_and_after_a_restart)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct partition *log = replica_log_open(disk);
+
+    fill(log, 1500);
+
+    CHECK(cache_first(&log->cached) > 0);
+    for (int64_t raw = cache_first(&log->cached); raw <= log->offset_end; raw++) {
+        CHECK_INT(partition_record_offset(log, raw), records_before[raw]);
+    }
+    check_every_record(log);
+    shard_case_end(&life);
+    log = replica_log_open(disk);
+    CHECK(log->offset_committed > 1500);
+    check_every_record(log);
+    shard_case_end(&life);
+    sim_disk_destroy(disk);
+}
+
+TEST(record_offsets, are_reused_after_a_truncation)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct partition *log = replica_log_open(disk);
+    fill(log, 10);
+    append(log, 0);
+    append(log, 2);
+    append(log, 0);
+
+    CHECK_INT(partition_truncate(log, log->offset_committed, NULL), PYR_OK);
+
+    fill(log, 10);
+    check_every_record(log);
+    shard_case_end(&life);
+    sim_disk_destroy(disk);
+}
+
+TEST(record_offsets, continue_after_a_reset)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct partition *log = replica_log_open(disk);
+    const struct partition_reset_point head = {.offset = 100, .epoch = 1025, .internal_count = 30};
+    records_before[100] = 70;
+
+    CHECK_INT(partition_reset(log, &head, NULL), PYR_OK);
+
+    fill(log, 10);
+    CHECK_INT(log->record_start, 70);
+    check_every_record(log);
+    shard_case_end(&life);
+    log = replica_log_open(disk);
+    CHECK_INT(log->record_start, 70);
+    check_every_record(log);
+    shard_case_end(&life);
+    sim_disk_destroy(disk);
+}
