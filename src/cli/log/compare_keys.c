@@ -13,6 +13,7 @@
 #include "base/checksum.h"
 #include "cli/log/compare.h"
 #include "kv/replay.h"
+#include "kv/skiplist.h"
 
 /* What one replica has of a key. */
 struct newest {
