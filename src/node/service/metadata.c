@@ -192,17 +192,23 @@ static void nodes_add(const struct metadata_manager *manager, struct rows *rows)
 }
 
 /* Return the controller. This node names itself only after applying all earlier records, because
- * clients trust the controller when it says that a topic does not exist. */
-static struct node_id controller_of(const struct metadata_manager *manager)
+ * clients trust the controller when it says that a topic does not exist. If @rows say that, the
+ * node also needs its lease, or a successor could have created the topic. */
+static struct node_id controller_of(const struct metadata_manager *manager, const struct rows *rows)
 {
     if (!manager->log) {
         return (struct node_id){0};
     }
     const struct consensus *consensus = replica_consensus(manager->log->replica);
-    bool is_new = consensus->role == CONSENSUS_LEADER &&
-                  (consensus->epoch_start_offset < 0 ||
-                   metadata_image_end(manager->meta) <= consensus->epoch_start_offset);
-    if (is_new) {
+    bool has_missing = false;
+    for (uint32_t index = 0; index < rows->topic_count; index++) {
+        has_missing |= rows->topics[index].error != PYR_OK;
+    }
+    bool may_be_stale = consensus->role == CONSENSUS_LEADER &&
+                        (consensus->epoch_start_offset < 0 ||
+                         metadata_image_end(manager->meta) <= consensus->epoch_start_offset ||
+                         (has_missing && !replica_lease_holds(manager->log->replica)));
+    if (may_be_stale) {
         return (struct node_id){0};
     }
     return hosted_leader(manager->log);
@@ -256,12 +262,13 @@ void handle_metadata(struct metadata_manager *manager,
     rows.node_count = rows.topic_count = rows.partition_count = rows.replica_count = 0;
     nodes_add(manager, &rows);
     topics_add(manager, &message->as.metadata, &rows);
-    struct wire_message response = {.kind = WIRE_METADATA_RESPONSE,
-                                    .as.metadata_response = {.controller = controller_of(manager),
-                                                             .nodes = rows.nodes,
-                                                             .node_count = rows.node_count,
-                                                             .topics = rows.topics,
-                                                             .topic_count = rows.topic_count}};
+    struct wire_message response = {
+        .kind = WIRE_METADATA_RESPONSE,
+        .as.metadata_response = {.controller = controller_of(manager, &rows),
+                                 .nodes = rows.nodes,
+                                 .node_count = rows.node_count,
+                                 .topics = rows.topics,
+                                 .topic_count = rows.topic_count}};
     memcpy(response.as.metadata_response.cluster.value, broker->node->identity->cluster.value,
            CLUSTER_ID_BYTES);
     request_respond(broker, request, &response);

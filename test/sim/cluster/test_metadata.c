@@ -329,3 +329,37 @@ TEST(cluster_sim, keeps_restorable_topics)
     }
     cluster_sim_destroy(cluster);
 }
+
+/* Return the controller that node @number names in a response about the topic @name. */
+static int32_t controller_named(struct cluster_sim *cluster, int32_t number, const char *name)
+{
+    struct wire_topic_name row = {.name = ask_text(name)};
+    struct wire_message request = {.kind = WIRE_METADATA,
+                                   .as.metadata = {.topics = &row, .topic_count = 1}};
+    struct wire_message response;
+
+    CHECK(cluster_sim_request(cluster, number, &request, S, &response));
+    CHECK_INT(response.as.metadata_response.topics[0].error, PYR_ERR_NOT_FOUND);
+    return response.as.metadata_response.controller.value;
+}
+
+/* Clients believe the controller that a topic does not exist. A controller whose lease has expired
+ * may have a successor that has created the topic, so it must not name itself. */
+TEST(metadata, missing_topic_needs_the_controller_lease)
+{
+    struct cluster_sim *cluster = cluster_sim_bootstrap(3, 1);
+    int32_t number = controller_named(cluster, 0, "none") - 1;
+    CHECK_INT(controller_named(cluster, number, "none"), number + 1);
+    struct replica *replica = cluster_sim_broker(cluster, number, 0)->manager->log->replica;
+    int32_t epoch = 0;
+
+    cluster_sim_cut(cluster, number, (number + 1) % 3, true);
+    cluster_sim_cut(cluster, number, (number + 2) % 3, true);
+    while (replica_lease_holds(replica)) {
+        cluster_sim_run(cluster, S / 1000);
+    }
+
+    CHECK_INT(controller_named(cluster, number, "none"), 0);
+    CHECK(replica_leads(replica, &epoch));
+    cluster_sim_destroy(cluster);
+}
