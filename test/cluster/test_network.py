@@ -88,8 +88,11 @@ class SlowClients(Case):
         self.check_round_trip(cluster, "orders", lines)
         with cluster.connect(1) as client:
             log = client.partition("orders", 0)["log"]
-        fetch = wire.encode("FETCH", {"log": log, "offset": 0, "bytes_max": 8 * MIB, "level": 0})
-        self.drip([self.open_socket(cluster.nodes[1].client, fetch * 3) for _ in range(12)], bytes(4), 1)
+        fetch = {"log": log, "offset": 0, "bytes_max": MIB, "level": 0}
+        greedy = [self.open_socket(cluster.nodes[1].client, wire.encode("FETCH", fetch) * 30) for _ in range(6)]
+        self.drip(greedy, bytes(4), 1)
+        with cluster.connect(1, SECONDS_MAX) as client:  # While they hold all memory for responses, nothing is dropped.
+            self.assertIn(wire.TABLES.errors[client.ask("FETCH", **fetch)[0]["error"]], ("PYR_OK", "PYR_ERR_BUSY"))
         self.check_round_trip(cluster, "clicks", lines)
 
     def test_health_during_a_stall(self):
