@@ -52,9 +52,10 @@ struct pyr_store_options {
     uint32_t wal_files_max;      /* Maximum number of WAL files; full ones are checkpointed. */
     /* How long a deleted log can be restored, counting only time that the store is open. */
     uint64_t delete_grace_ms;
-    uint64_t scrub_bytes_per_s; /* Read rate of the background scrub; 0 disables it. */
-    uint64_t scrub_interval_ms; /* Time from the start of one scrub pass to the next. */
-    bool accept_clock_step;     /* Accept a jump of the wall clock that has paused retention. */
+    uint64_t scrub_bytes_per_s;      /* Read rate of the background scrub; 0 disables it. */
+    uint64_t scrub_interval_ms;      /* Time from the start of one scrub pass to the next. */
+    uint64_t compaction_bytes_per_s; /* Read rate limit of compaction; 0: unlimited. */
+    bool accept_clock_step; /* Accept a jump of the wall clock that has paused retention. */
     /* Number of shards, each with its own WAL and a share of the logs. 0 keeps the current number
      * (1 for a new store). Any other number reshards the store; see pyr_store_open. */
     uint32_t shards;

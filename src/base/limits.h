@@ -360,6 +360,17 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define COMPACT_MAP_BYTES     ((uint64_t)(32 * MIB))
 #define COMPACT_STEP_BYTES    ((uint64_t)(8 * MIB))
 
+/* Logs that a shard compacts at the same time. Each has its own key map. */
+#define COMPACTIONS_MAX 2
+
+/* A compacted log rolls its active segment at this fraction of its compacted size, but not below
+ * the minimum. */
+#define COMPACT_SEGMENT_SHARE     8
+#define COMPACT_SEGMENT_BYTES_MIN ((uint64_t)(16 * MIB))
+
+/* Time until a failed compaction is tried again. */
+#define COMPACT_RETRY_MS 30000
+
 /* Kafka's defaults for delete.retention.ms and min.cleanable.dirty.ratio. */
 #define TOMBSTONE_RETENTION_MS_DEFAULT 86400000
 #define DIRTY_PERCENT_DEFAULT          50

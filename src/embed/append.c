@@ -270,6 +270,15 @@ static enum pyr_err check_records(const struct pyr_log *log,
     if (err != PYR_OK) {
         return err;
     }
+    bool needs_keys = log->options.is_compacted && !log->allows_keyless;
+    for (size_t index = 0; needs_keys && index < request->count; index++) {
+        if (!request->records[index].key) {
+            return err_set(
+                reterr, PYR_ERR_INVALID,
+                "record %zu has no key, but log '%s' is compacted, so every record needs one",
+                index, log->partition->name);
+        }
+    }
     request->bytes_max = bytes - BATCH_HEADER_BYTES;
     return PYR_OK;
 }

@@ -108,7 +108,11 @@ static enum pyr_err open_log(struct pyr_store *store,
     log_options.is_compacted = true;
     /* A table's tombstones are purged once a snapshot covers them, never by age. */
     log_options.compaction.tombstone_retention_ms = PYR_FOREVER;
-    return pyr_store_log(store, name, 0, &log_options, ret_log, reterr);
+    enum pyr_err err = pyr_store_log(store, name, 0, &log_options, ret_log, reterr);
+    if (err == PYR_OK) {
+        (*ret_log)->allows_keyless = true;
+    }
+    return err;
 }
 
 enum pyr_err pyr_kv_open(struct pyr_store *store,

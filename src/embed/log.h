@@ -35,6 +35,7 @@ struct pyr_log {
     uint32_t number; /* Partition number, for receipts. */
     struct pyr_log_options options;
     bool owns_store;
+    bool allows_keyless; /* The log belongs to a table, whose events have no key. */
 
     /* The open batch. */
     struct builder builder;

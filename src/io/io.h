@@ -286,6 +286,7 @@ struct io_job {
     void (*run)(struct io_job *job);
     void (*done)(struct io_job *job);
     void *ctx;
+    bool is_bulk; /* Bulk jobs together get at most half of the pool's threads. */
     struct io_loop *loop;
     struct io_job *next; /* Private to the job pool. */
 };

@@ -7,18 +7,34 @@
 #include "io/loop.h"
 #include "io/system.h"
 
-/* Take the oldest job, or NULL when the pool stops. */
-static struct io_job *pool_take(struct pool *pool)
+/* Remove the oldest job that may start now from the queue, or return NULL. */
+static struct io_job *pool_dequeue(struct pool *pool)
+{
+    struct io_job *before = NULL;
+    struct io_job **link = &pool->first;
+    while (*link && (*link)->is_bulk && pool->bulk_count == pool->bulk_count_max) {
+        before = *link;
+        link = &before->next;
+    }
+    struct io_job *job = *link;
+    if (job) {
+        *link = job->next;
+        pool->last = job->next ? pool->last : before;
+        pool->bulk_count += job->is_bulk;
+        job->next = NULL;
+    }
+    return job;
+}
+
+/* Wait for a job, or return NULL when the pool stops. @was_bulk describes the thread's last job. */
+static struct io_job *pool_take(struct pool *pool, bool was_bulk)
 {
     (void)pthread_mutex_lock(&pool->lock);
-    while (!pool->first && !pool->is_stopping) {
+    pool->bulk_count -= was_bulk;
+    struct io_job *job = pool_dequeue(pool);
+    while (!job && !pool->is_stopping) {
         (void)pthread_cond_wait(&pool->arrived, &pool->lock);
-    }
-    struct io_job *job = pool->first;
-    if (job) {
-        pool->first = job->next;
-        pool->last = pool->first ? pool->last : NULL;
-        job->next = NULL;
+        job = pool_dequeue(pool);
     }
     (void)pthread_mutex_unlock(&pool->lock);
     return job;
@@ -29,7 +45,9 @@ static void *pool_run(void *ctx)
     struct pool *pool = ctx;
 
     kernel_set_time_slice(false); /* Let request-handling threads preempt long jobs. */
-    for (struct io_job *job = pool_take(pool); job; job = pool_take(pool)) {
+    bool is_bulk = false;
+    for (struct io_job *job = pool_take(pool, false); job; job = pool_take(pool, is_bulk)) {
+        is_bulk = job->is_bulk;
         job->run(job);
         loop_job_finished(job->loop, job);
     }
@@ -40,7 +58,7 @@ int pool_start(struct pool *pool, uint32_t thread_count)
 {
     ASSERT(thread_count <= IO_JOB_THREADS_MAX);
 
-    *pool = (struct pool){0};
+    *pool = (struct pool){.bulk_count_max = thread_count > 1 ? thread_count / 2 : 1};
     (void)pthread_mutex_init(&pool->lock, NULL);
     (void)pthread_cond_init(&pool->arrived, NULL);
     for (uint32_t index = 0; index < thread_count; index++) {

@@ -23,6 +23,8 @@ struct pool {
     struct io_job *last;
     bool is_stopping;
     uint32_t thread_count;
+    uint32_t bulk_count; /* Running jobs that have is_bulk set. */
+    uint32_t bulk_count_max;
     pthread_t threads[IO_JOB_THREADS_MAX];
 };
 

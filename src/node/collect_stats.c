@@ -8,6 +8,7 @@
 
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
+#include "partition/cleanup/cleanup.h"
 #include "segment/log.h"
 
 ASSERT_STATIC(offsetof(struct wire_produce_response, error) == 0, "error must be the first field");
@@ -129,10 +130,24 @@ static void collect_wal_stats(const struct broker_shard *broker)
                            : 0;
 }
 
-void broker_collect_stats(const struct broker_shard *broker, struct stats_slot *slot)
+static void collect_compaction_stats(struct broker_shard *broker)
+{
+    const struct shard_compaction_report *report = shard_compaction_report(broker->shard);
+    if (report->errors > broker->counters->compaction_errors) {
+        broker_log(broker, "compaction_error", "compaction failed and will be retried: %s",
+                   report->error.message);
+    }
+    broker->counters->compaction_backlog_bytes = report->backlog_bytes;
+    broker->counters->compaction_work_bytes = report->work_bytes;
+    broker->counters->compaction_removed_bytes = report->removed_bytes;
+    broker->counters->compaction_errors = report->errors;
+}
+
+void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
 {
     if (broker->counters) {
         collect_wal_stats(broker);
+        collect_compaction_stats(broker);
     }
 
     for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {

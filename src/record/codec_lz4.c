@@ -349,7 +349,7 @@ enum pyr_err compress_encode(struct bytes records,
                              struct pyr_error *reterr)
 {
     ASSERT(records.data);
-    ASSERT((int64_t)records.count <= BATCH_BYTES_MAX);
+    ASSERT((int64_t)records.count <= BATCH_DECOMPRESSED_BYTES_MAX);
     ASSERT(workspace.count >= compress_encode_workspace_bytes());
     ASSERT((uintptr_t)workspace.data % COMPRESS_WORKSPACE_ALIGNMENT == 0);
 

@@ -124,9 +124,6 @@ size_t compress_copy_batch(enum batch_codec codec,
                            struct bytes_mut workspace,
                            struct bytes_mut out)
 {
-    const struct codec_ops *ops = find_codec(codec);
-    ASSERT(ops);
-    ASSERT(workspace.count >= ops->encode_workspace_bytes());
     ASSERT(out.count >= batch.count);
 
     struct batch_header header;
@@ -135,12 +132,24 @@ size_t compress_copy_batch(enum batch_codec codec,
         return 0;
     }
     struct bytes records = batch_records(batch, &header);
-    size_t bytes = ops->compress(
-        records, workspace, (struct bytes_mut){out.data + BATCH_HEADER_BYTES, records.count - 1});
+    size_t bytes =
+        compress_records(codec, records, workspace,
+                         (struct bytes_mut){out.data + BATCH_HEADER_BYTES, records.count - 1});
     if (bytes == 0) {
         return 0;
     }
     header.attributes |= (uint16_t)codec;
     batch_seal((struct bytes_mut){out.data, BATCH_HEADER_BYTES + bytes}, &header);
     return BATCH_HEADER_BYTES + bytes;
+}
+
+size_t compress_records(enum batch_codec codec,
+                        struct bytes records,
+                        struct bytes_mut workspace,
+                        struct bytes_mut out)
+{
+    const struct codec_ops *ops = find_codec(codec);
+    ASSERT(ops);
+    ASSERT(workspace.count >= ops->encode_workspace_bytes());
+    return ops->compress(records, workspace, out);
 }

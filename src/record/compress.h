@@ -105,4 +105,11 @@ size_t compress_copy_batch(enum batch_codec codec,
                            struct bytes_mut workspace,
                            struct bytes_mut out);
 
+/** Compress @records with the built-in @codec into @out. @workspace must hold
+ * compress_copy_workspace_bytes(). Returns the size, or 0 if it does not fit. */
+size_t compress_records(enum batch_codec codec,
+                        struct bytes records,
+                        struct bytes_mut workspace,
+                        struct bytes_mut out);
+
 #endif /* RECORD_COMPRESS_H */

@@ -64,6 +64,7 @@ struct segment_compact {
     /* The key-to-offset map holds all keys from offset_clean up to this offset. */
     int64_t mapped_end;
     bool is_full;       /* The offset map is full. */
+    uint64_t work_end;  /* The current step ends when rewrite.work_bytes reaches this. */
     int64_t group_next; /* Base offset of the next group of segments to merge. */
     struct group group;
     struct digest_entry *history;
@@ -132,44 +133,41 @@ static struct bytes next_batch(struct bytes *data, struct segment_batch *ret_bat
 
 /* -- Building the offset map -- */
 
-static enum pyr_err map_batches(struct segment_compact *compact, struct bytes data)
+static bool has_budget(const struct segment_compact *compact)
 {
-    ASSERT(compact->phase == PHASE_BUILD_MAP);
-    ASSERT(!compact->is_full);
+    return compact->rewrite.work_bytes < compact->work_end;
+}
 
-    while (data.count > 0 && !compact->is_full) {
+static enum pyr_err map_run(struct segment_compact *compact, struct segment_run *run)
+{
+    while (run->data.count > 0 && !compact->is_full && has_budget(compact)) {
         struct segment_batch batch = {0};
-        struct bytes one = next_batch(&data, &batch);
-        enum pyr_err err = segment_rewrite_map_keys(&compact->rewrite, one, &compact->is_full);
+        struct bytes one = next_batch(&run->data, &batch);
+        enum pyr_err err = segment_rewrite_map_keys(&compact->rewrite, one, &compact->mapped_end);
         if (err != PYR_OK) {
             return err_set(&compact->error, err, "no memory to compact '%s'", compact->dir);
         }
-        if (!compact->is_full) {
-            compact->mapped_end = batch.offset_end;
-        }
+        compact->is_full = offset_map_space(&compact->rewrite.map) == 0;
+    }
+    if (run->data.count == 0 && !compact->is_full) {
+        compact->mapped_end = run->offset_next;
     }
     return PYR_OK;
 }
 
-static enum pyr_err build_map(struct segment_compact *compact, uint64_t bytes)
+static enum pyr_err build_map(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_BUILD_MAP);
     ASSERT(compact->has_view);
 
-    uint64_t done = 0;
     enum pyr_err err = PYR_OK;
     int64_t end = compact->view.info.end.offset;
-    while (err == PYR_OK && done < bytes && compact->mapped_end < end && !compact->is_full) {
+    while (err == PYR_OK && has_budget(compact) && compact->mapped_end < end && !compact->is_full) {
         struct segment_run run = {0};
         err = read_run(compact, &compact->view, compact->mapped_end, &compact->cursor, &run);
-        if (err != PYR_OK) {
-            break;
-        }
-        err = map_batches(compact, run.data);
-        segment_handle_release(run.handle);
-        done += run.data.count + 1;
-        if (!compact->is_full && err == PYR_OK) {
-            compact->mapped_end = run.offset_next;
+        if (err == PYR_OK) {
+            err = map_run(compact, &run);
+            segment_handle_release(run.handle);
         }
     }
     return err;
@@ -343,18 +341,19 @@ static enum pyr_err start_output(struct segment_compact *compact)
     return err;
 }
 
-static enum pyr_err write_run(struct segment_compact *compact, struct bytes data)
+static enum pyr_err write_run(struct segment_compact *compact, struct segment_run *run)
 {
     ASSERT(compact->group.is_writing);
     ASSERT(compact->group.input < compact->group.count);
 
     struct group *group = &compact->group;
     enum pyr_err err = PYR_OK;
-    while (data.count > 0 && err == PYR_OK) {
+    while (run->data.count > 0 && err == PYR_OK && has_budget(compact)) {
         struct segment_batch batch = {0};
         struct bytes kept = {0};
         const char *why = NULL;
-        struct bytes one = next_batch(&data, &batch);
+        struct bytes one = next_batch(&run->data, &batch);
+        group->offset = batch.offset_end;
         err = segment_rewrite_batch(&compact->rewrite, one, &kept);
         if (err != PYR_OK) {
             return err_set(&compact->error, err, "no memory to compact '%s'", compact->dir);
@@ -364,6 +363,9 @@ static enum pyr_err write_run(struct segment_compact *compact, struct bytes data
             err = segment_writer_add(&group->writer, kept, clock_ms, &batch, &why, &compact->error);
             ASSERT(!why); /* The input batches were verified, so the writer cannot reject them. */
         }
+    }
+    if (run->data.count == 0) {
+        group->offset = run->offset_next;
     }
     return err;
 }
@@ -408,7 +410,7 @@ static enum pyr_err finish_output(struct segment_compact *compact)
     return err;
 }
 
-static enum pyr_err write_group(struct segment_compact *compact, uint64_t bytes)
+static enum pyr_err write_group(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_WRITE);
     ASSERT(compact->group.count > 0);
@@ -417,8 +419,7 @@ static enum pyr_err write_group(struct segment_compact *compact, uint64_t bytes)
 
     struct group *group = &compact->group;
     enum pyr_err err = group->is_writing ? PYR_OK : start_output(compact);
-    uint64_t done = 0;
-    while (err == PYR_OK && done < bytes && group->input < group->count) {
+    while (err == PYR_OK && has_budget(compact) && group->input < group->count) {
         struct segment_view *view = &group->views[group->input];
         if (group->offset >= view->info.end.offset) {
             group->input++;
@@ -429,10 +430,8 @@ static enum pyr_err write_group(struct segment_compact *compact, uint64_t bytes)
         if (err != PYR_OK) {
             break;
         }
-        err = write_run(compact, run.data);
+        err = write_run(compact, &run);
         segment_handle_release(run.handle);
-        done += run.data.count + 1;
-        group->offset = run.offset_next;
     }
     if (err == PYR_OK && group->input == group->count) {
         err = finish_output(compact);
@@ -443,15 +442,26 @@ static enum pyr_err write_group(struct segment_compact *compact, uint64_t bytes)
 void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
 {
     ASSERT(compact->err == PYR_OK);
+
+    /* The map is allocated here, because clearing it would hold up the log's thread. */
+    struct segment_rewrite *rewrite = &compact->rewrite;
+    if (!rewrite->map.rows &&
+        offset_map_init(&rewrite->map, compact->io, compact->options.map_bytes,
+                        compact->options.seed) != PYR_OK) {
+        compact->err = err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory for the keys of '%s'",
+                               compact->dir);
+        return;
+    }
+    compact->work_end = rewrite->work_bytes + bytes;
     switch (compact->phase) {
     case PHASE_BUILD_MAP:
-        compact->err = build_map(compact, bytes);
+        compact->err = build_map(compact);
         return;
     case PHASE_OPEN:
         compact->err = open_group(compact);
         return;
     case PHASE_WRITE:
-        compact->err = write_group(compact, bytes);
+        compact->err = write_group(compact);
         return;
     case PHASE_GROUP:
     case PHASE_DONE:
@@ -586,6 +596,16 @@ static enum segment_compact_step next_group(struct segment_compact *compact)
     ASSERT(compact->phase == PHASE_GROUP);
 
     if (!claim_group(compact)) {
+        if (compact->rewrite.has_stale_records && !MUTANT(compaction_forgets_stale_records)) {
+            /* SEG-13: fail, so that the next compaction maps the same keys again. It would
+             * otherwise take the stale records for live ones and purge their tombstones. */
+            compact->err = err_set(&compact->error, PYR_ERR_TOO_LARGE,
+                                   "a batch in '%s' keeps its obsolete records, because it would "
+                                   "exceed the batch size limit when compressed again",
+                                   compact->dir);
+            compact->phase = PHASE_FAILED;
+            return SEGMENT_COMPACT_FAILED;
+        }
         compact->phase = PHASE_DONE;
         return SEGMENT_COMPACT_DONE;
     }
@@ -708,6 +728,23 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
     return step;
 }
 
+struct segment_dirty segment_compact_dirty(const struct segment_log *log,
+                                           int64_t offset_clean,
+                                           int64_t offset_limit)
+{
+    struct segment_dirty dirty = {0};
+    for (size_t index = 0; index + 1 < log->count; index++) {
+        const struct segment_info *info = &log->rows[index]->info;
+        if (info->end.offset <= offset_clean) {
+            dirty.clean_bytes += info->end.position;
+        } else if (info->end.offset <= offset_limit) {
+            dirty.since_ms = dirty.bytes == 0 ? info->start.clock_ms : dirty.since_ms;
+            dirty.bytes += info->end.position;
+        }
+    }
+    return dirty;
+}
+
 enum pyr_err segment_compact_create(struct segment_log *log,
                                     const struct segment_compact_options *options,
                                     struct segment_compact **ret_compact,
@@ -741,16 +778,13 @@ enum pyr_err segment_compact_create(struct segment_log *log,
         compact->mapped_end = options->offset_clean;
     }
     compact->report.offset_end = compact->mapped_end;
-    bool has_work = log->count > 0 && eligible_segment(compact, compact->mapped_end);
+    bool has_work =
+        log->count > 0 &&
+        eligible_segment(compact, options->is_forced ? compact->group_next : compact->mapped_end);
     if (!has_work) {
         io_free(log->io, compact);
         *ret_compact = NULL;
         return PYR_OK;
-    }
-    err = offset_map_init(&compact->rewrite.map, log->io, options->map_bytes, options->seed);
-    if (err != PYR_OK) {
-        io_free(log->io, compact);
-        return err_set(reterr, err, "no memory for the keys of '%s'", log->dir);
     }
     log->is_compacting = true;
     *ret_compact = compact;
@@ -763,6 +797,8 @@ struct segment_compact_report segment_compact_report(const struct segment_compac
     report.records_dropped = compact->rewrite.records_dropped;
     report.tombstones_dropped = compact->rewrite.tombstones_dropped;
     report.batches_undecodable = compact->rewrite.batches_undecodable;
+    report.tombstones_end = compact->rewrite.tombstones_end;
+    report.work_bytes = compact->rewrite.work_bytes;
     return report;
 }
 

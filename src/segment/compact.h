@@ -35,10 +35,20 @@ struct segment_compact_options {
     int64_t keyless_end; /* Drop keyless records below this offset; 0 drops none. */
     uint64_t map_bytes;  /* Memory for the offset map. */
     uint64_t seed;       /* Random seed for the map's hash. */
+    bool is_forced;      /* Filter the clean range even if there is no dirty segment. */
+};
+
+/* How much of a log awaits compaction. The active segment counts as neither clean nor dirty. */
+struct segment_dirty {
+    uint64_t clean_bytes;
+    uint64_t bytes;
+    int64_t since_ms; /* The log's clock at the start of the first dirty segment. */
 };
 
 struct segment_compact_report {
-    int64_t offset_end; /* Compaction scanned all keys below this offset. */
+    int64_t offset_end;     /* Compaction scanned all keys below this offset. */
+    int64_t tombstones_end; /* The offset after the last tombstone that remains, or 0. */
+    uint64_t work_bytes;    /* Bytes read plus bytes decompressed. */
     uint64_t segments_read;
     uint64_t segments_made;
     uint64_t bytes_before; /* Size of the input segments. */
@@ -58,6 +68,12 @@ enum segment_compact_step {
     SEGMENT_COMPACT_FAILED,
 };
 
+/** Measure the segments of @log that end at or below @offset_clean, and the later ones up to
+ * @offset_limit. */
+struct segment_dirty segment_compact_dirty(const struct segment_log *log,
+                                           int64_t offset_clean,
+                                           int64_t offset_limit);
+
 /** Start a compaction; free it with segment_compact_destroy. *@ret_compact is NULL if there is
  * nothing to do. Returns PYR_ERR_BUSY during another compaction or a truncation. */
 MUST_CHECK enum pyr_err segment_compact_create(struct segment_log *log,
@@ -68,7 +84,7 @@ MUST_CHECK enum pyr_err segment_compact_create(struct segment_log *log,
 /** Apply the result of the last step and prepare the next one. */
 enum segment_compact_step segment_compact_next(struct segment_compact *compact);
 
-/** Process about @bytes of input. Blocks; may run on any thread. */
+/** Read and decompress about @bytes. Blocks; may run on any thread. */
 void segment_compact_run(struct segment_compact *compact, uint64_t bytes);
 
 /** Return the statistics so far. */

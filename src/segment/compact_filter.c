@@ -71,6 +71,7 @@ static enum pyr_err decompress_records(struct segment_rewrite *rewrite,
         return err;
     }
     size_t got = 0;
+    rewrite->work_bytes += count;
     *ret_is_readable = compress_decode(codec, packed, rewrite->workspace, rewrite->decompressed,
                                        &got, NULL) == PYR_OK;
     *ret_records = (struct bytes){.data = rewrite->decompressed.data, .count = got};
@@ -97,7 +98,8 @@ enum pyr_err segment_rewrite_decode(struct segment_rewrite *rewrite,
     bool is_readable = false;
     enum pyr_err err = batch_header_read(data, ret_header, NULL);
     ASSERT(err == PYR_OK); /* The batch was already verified. */
-    *ret_must_keep = batch_is_control(ret_header) || batch_is_transactional(ret_header);
+    *ret_must_keep = batch_is_control(ret_header);
+    rewrite->work_bytes += data.count;
     if (*ret_must_keep) {
         return PYR_OK;
     }
@@ -125,10 +127,9 @@ static struct bytes producer_key(const struct batch_header *header, uint8_t *mem
 
 enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
                                       struct bytes data,
-                                      bool *ret_is_full)
+                                      int64_t *offset)
 {
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
-    ASSERT(rewrite->map.rows);
+    ASSERT(offset_map_space(&rewrite->map) > 0);
 
     struct batch_header header;
     struct bytes records = {0};
@@ -142,33 +143,37 @@ enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
     /* Restore the count of undecodable batches; they are counted later, when compaction writes its
      * output. */
     rewrite->batches_undecodable = undecodable;
-    *ret_is_full = offset_map_space(&rewrite->map) < (uint64_t)header.record_count + 1;
-    if (*ret_is_full) {
-        return PYR_OK;
-    }
     if (header.producer_id >= 0) {
         offset_map_put(&rewrite->map, OFFSET_MAP_PRODUCER, producer_key(&header, memory),
                        header.base_offset);
     }
-    struct record_iter walk;
-    struct record_view view;
-    if (must_keep) {
-        return PYR_OK;
-    }
-    record_iter_init(&walk, &header, records);
-    while (record_iter_next(&walk, &view)) {
-        if (!record_is_null(view.key)) {
+    if (!must_keep && !batch_is_transactional(&header)) {
+        struct record_iter walk;
+        struct record_view view;
+        record_iter_init(&walk, &header, records);
+        while (record_iter_next(&walk, &view)) {
+            if (view.offset < *offset || record_is_null(view.key)) {
+                continue;
+            }
+            if (offset_map_space(&rewrite->map) == 0) {
+                *offset = MUTANT(compaction_skips_rest_of_batch)
+                              ? header.base_offset + header.last_offset_delta + 1
+                              : view.offset;
+                return PYR_OK;
+            }
             offset_map_put(&rewrite->map, OFFSET_MAP_RECORD, view.key, view.offset);
         }
     }
-    ASSERT(record_iter_end(&walk, NULL) == PYR_OK);
+    *offset = header.base_offset + header.last_offset_delta + 1;
     return PYR_OK;
 }
 
 /* -- Rewriting -- */
 
 /* Return whether to keep the record, and count it if it is dropped. */
-static bool keep_record(struct segment_rewrite *rewrite, const struct record_view *view)
+static bool keep_record(struct segment_rewrite *rewrite,
+                        const struct batch_header *header,
+                        const struct record_view *view)
 {
     ASSERT(rewrite->map.rows);
 
@@ -182,13 +187,15 @@ static bool keep_record(struct segment_rewrite *rewrite, const struct record_vie
         rewrite->records_dropped++;
         return false;
     }
-    bool may_purge =
-        view->offset < rewrite->purge_horizon && !rewrite->has_unfiltered_batch; /* SEG-13 */
-    if (record_is_null(view->value) && may_purge) {
+    if (!record_is_null(view->value) || batch_is_transactional(header)) {
+        return true; /* SEG-11 */
+    }
+    if (view->offset < rewrite->purge_horizon && !rewrite->has_unfiltered_batch) { /* SEG-13 */
         rewrite->tombstones_dropped++;
         return false;
     }
-    return true; /* SEG-11 */
+    rewrite->tombstones_end = view->offset + 1;
+    return true;
 }
 
 /* Add the records that compaction keeps to @builder. */
@@ -206,7 +213,7 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
     builder_init_from(builder, rewrite->built, header);
     record_iter_init(&walk, header, records);
     while (record_iter_next(&walk, &view)) {
-        if (keep_record(rewrite, &view)) {
+        if (keep_record(rewrite, header, &view)) {
             err =
                 builder_add_encoded(builder, view.encoded, view.offset_delta, view.timestamp, NULL);
         }
@@ -241,26 +248,25 @@ static enum pyr_err seal(struct segment_rewrite *rewrite,
         *ret_data = (struct bytes){.data = batch.data, .count = batch.count};
         return PYR_OK;
     }
-    size_t space = BATCH_HEADER_BYTES + compress_encoded_bytes_max(records.count);
-    size_t count = 0;
+    /* No codec expands data by more than a quarter plus a small header. */
+    enum batch_codec codec = batch_codec(header);
+    size_t space = BLOCK_BYTES + records.count + records.count / 4;
+    space = space < BATCH_BYTES_MAX ? space : BATCH_BYTES_MAX;
     enum pyr_err err = ensure_scratch(rewrite, &rewrite->compressed, space);
     if (err == PYR_OK) {
-        err = ensure_scratch(rewrite, &rewrite->workspace, compress_encode_workspace_bytes());
-    }
-    if (err == PYR_OK) {
-        struct bytes_mut out = {.data = rewrite->compressed.data + BATCH_HEADER_BYTES,
-                                .count = rewrite->compressed.count - BATCH_HEADER_BYTES};
-        err = compress_encode(records, rewrite->workspace, out, &count, NULL);
+        err = ensure_scratch(rewrite, &rewrite->workspace, compress_copy_workspace_bytes(codec));
     }
     if (err != PYR_OK) {
         return err;
     }
-    struct bytes_mut batch = {.data = rewrite->compressed.data,
-                              .count = BATCH_HEADER_BYTES + count};
-    if (batch.count > BATCH_BYTES_MAX) {
+    struct bytes_mut out = {rewrite->compressed.data + BATCH_HEADER_BYTES,
+                            space - BATCH_HEADER_BYTES};
+    size_t count = compress_records(codec, records, rewrite->workspace, out);
+    if (count == 0) {
         return PYR_ERR_TOO_LARGE;
     }
-    builder_seal_compressed(builder, &stamp, BATCH_CODEC_LZ4, batch);
+    struct bytes_mut batch = {rewrite->compressed.data, BATCH_HEADER_BYTES + count};
+    builder_seal_compressed(builder, &stamp, codec, batch);
     *ret_data = (struct bytes){.data = batch.data, .count = batch.count};
     return PYR_OK;
 }
@@ -271,7 +277,7 @@ static bool is_last_of_producer(const struct segment_rewrite *rewrite,
     ASSERT(rewrite->map.rows);
 
     uint8_t memory[sizeof(uint64_t)];
-    if (header->producer_id < 0) {
+    if (header->producer_id < 0 || header->base_offset < rewrite->purge_horizon) {
         return false;
     }
     return offset_map_get(&rewrite->map, OFFSET_MAP_PRODUCER, producer_key(header, memory)) <=
@@ -312,6 +318,7 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
         rewrite->records_dropped = dropped;
         rewrite->tombstones_dropped = tombstones;
         rewrite->has_unfiltered_batch = true;
+        rewrite->has_stale_records = true;
         *ret_data = data;
         return PYR_OK;
     }

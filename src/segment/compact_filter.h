@@ -3,10 +3,11 @@
  * Filters one batch for compaction.
  *
  * A record is dropped if the offset map has a later offset for its key, or if it is a tombstone
- * below the purge horizon. Control, transactional and undecodable batches are kept unchanged, and
- * their keys supersede nothing. A rebuilt batch keeps its offsets, producer and base timestamp. An
- * emptied batch is dropped unless it is its producer's last, whose header preserves the sequence
- * number.
+ * below the purge horizon. Control and undecodable batches are kept unchanged. A transactional
+ * record may have been aborted, so it supersedes nothing, though a later record supersedes it. A
+ * rebuilt batch keeps its offsets, producer, base timestamp and codec. An
+ * emptied batch is dropped, unless it may be its producer's last: then its header preserves the
+ * sequence number until the purge horizon passes it.
  *
  * Invariants:
  *   SEG-11  Compaction keeps the latest record of a key, unless it is a tombstone below the purge
@@ -26,8 +27,12 @@ struct segment_rewrite {
     struct io *io;
     struct offset_map map;
     int64_t purge_horizon;
-    int64_t keyless_end;           /* Drop records without a key below this offset. */
-    bool has_unfiltered_batch;     /* A data batch was kept without examining its keys. */
+    int64_t keyless_end;       /* Drop records without a key below this offset. */
+    bool has_unfiltered_batch; /* A data batch was kept without examining its keys. */
+    /* A batch kept its superseded records, because it was too large when compressed again. */
+    bool has_stale_records;
+    int64_t tombstones_end;        /* The offset after the last tombstone that was kept. */
+    uint64_t work_bytes;           /* Bytes read plus bytes decompressed. */
     struct bytes_mut decompressed; /* Decompressed records. */
     struct bytes_mut workspace;    /* Codec workspace. */
     struct bytes_mut built;        /* The rebuilt batch. */
@@ -46,11 +51,12 @@ MUST_CHECK enum pyr_err segment_rewrite_decode(struct segment_rewrite *rewrite,
                                                struct bytes *ret_records,
                                                bool *ret_must_keep);
 
-/** Add the keys of the verified batch @data to the offset map. If they might not fit, adds none and
- * sets *@ret_is_full. Fails only with PYR_ERR_NO_MEMORY. */
+/** Add the keys of the verified batch @data, from *@offset on, to the offset map, which must not be
+ * full. Advances *@offset to the first record that does not fit, or to the end of the batch. Fails
+ * only with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
                                                  struct bytes data,
-                                                 bool *ret_is_full);
+                                                 int64_t *offset);
 
 /** Filter the verified batch @data. *@ret_data is the original batch, a rebuilt one valid until the
  * next call, or empty. Fails only with PYR_ERR_NO_MEMORY. */

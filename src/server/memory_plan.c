@@ -33,8 +33,9 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
     /* Direct I/O buffers. */
     pool_add(&plan, "segments",
              each * SEGMENT_DIRECT_BUFFERS_MAX * (uint64_t)SEGMENT_DIRECT_BUFFER_BYTES);
-    /* One compaction's key map and read buffer. */
-    pool_add(&plan, "compaction", each * (COMPACT_MAP_BYTES + (uint64_t)SEGMENT_READ_BYTES));
+    /* Each compaction's key map and read buffer. */
+    pool_add(&plan, "compaction",
+             each * COMPACTIONS_MAX * (COMPACT_MAP_BYTES + (uint64_t)SEGMENT_READ_BYTES));
     /* Memory for the incoming and outgoing frames of all connections. */
     pool_add(&plan, "network", (uint64_t)config->node.network_bytes_max);
     /* Logger buffers. */

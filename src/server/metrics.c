@@ -58,6 +58,16 @@ static const struct shard_metric shard_metrics[] = {
     {"pyralog_mailbox_refused_total", "counter",
      "Messages rejected because the shard's mailbox was full.", NUMBER(messages_rejected)},
     {"pyralog_cache_bytes", "gauge", "Bytes in the write cache.", NUMBER(cache_bytes)},
+    {"pyralog_compaction_backlog_bytes", "gauge",
+     "Bytes in closed segments of compacted partitions that have not been compacted yet.",
+     NUMBER(compaction_backlog_bytes)},
+    {"pyralog_compaction_processed_bytes_total", "counter",
+     "Bytes that compaction has read, plus those that it has decompressed.",
+     NUMBER(compaction_work_bytes)},
+    {"pyralog_compaction_removed_bytes_total", "counter",
+     "Bytes of disk space that compaction has freed.", NUMBER(compaction_removed_bytes)},
+    {"pyralog_compaction_errors_total", "counter",
+     "Compactions that failed. The server log has the reason.", NUMBER(compaction_errors)},
 };
 
 /* Per-shard histograms. */

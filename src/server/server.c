@@ -188,6 +188,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
         .wal_file_bytes = (uint64_t)config->shard.wal_file_bytes,
         .wal_files_max = (uint32_t)config->shard.wal_files_max,
         .scrub_bytes_per_s = scrub_bytes > shards ? scrub_bytes / shards : scrub_bytes,
+        .compaction_bytes_per_s = ((uint64_t)node->compaction_bytes_per_s + shards - 1) / shards,
         .scrub_interval_ns = (uint64_t)node->scrub_interval_ms * NS_PER_MS,
         .delete_grace_ns = (uint64_t)node->delete_grace_ms * NS_PER_MS,
         .map_guard = node->use_mmap ? map_guard_install() : NULL,

@@ -87,6 +87,10 @@ struct stats_counters {
     uint64_t quarantined; /* Files in the data directory's quarantine; shard 0 only. */
     uint64_t cache_bytes; /* Current size of the write cache. */
     uint64_t cache_bytes_max;
+    uint64_t compaction_backlog_bytes;
+    uint64_t compaction_work_bytes;
+    uint64_t compaction_removed_bytes;
+    uint64_t compaction_errors;
 };
 
 /* The leader's view of one follower. */

@@ -222,6 +222,10 @@ TEST(topic, keeps_the_newest_of_each_key)
     }
     check_prints(PROGRAM("pyralog", "topic", "create", "--compact", "states", test_node.server),
                  "retention     compacted (latest record per key)");
+    set_stdin("no key\n");
+    check_failed(PROGRAM("pyralog", "produce", "states", test_node.server), 2,
+                 "pyralog: produce: line 1 of the input: not appended: invalid batch: record 0 has "
+                 "no key, but a compacted topic requires one\n");
     set_stdin(text);
     check_prints(PROGRAM("pyralog", "produce", "--key-delimiter==", "states", test_node.server),
                  "states-0: 600 records");

@@ -436,6 +436,13 @@ bool cache_evict_one(struct cache *cache)
     return true;
 }
 
+void cache_evict_below(struct cache_log *log, int64_t offset)
+{
+    while (log->first && log->first->is_evictable && log->first->offset_first < offset) {
+        log_drop_first(log);
+    }
+}
+
 size_t cache_chunk_needed(size_t bytes)
 {
     ASSERT(bytes <= SIZE_MAX / 2);

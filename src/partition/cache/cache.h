@@ -164,6 +164,9 @@ void cache_clear(struct cache *cache, struct cache_log *log);
 /** Evict the oldest flushed chunk. Returns false if there is none. */
 bool cache_evict_one(struct cache *cache);
 
+/** Evict the flushed chunks of @log that start below @offset. */
+void cache_evict_below(struct cache_log *log, int64_t offset);
+
 /** Return an untouched block for a job to prefault, or NULL if none is needed. May allocate an
  * arena. The caller must return it with cache_prefault_finish(). */
 struct arena_block *cache_prefault_start(struct cache *cache);

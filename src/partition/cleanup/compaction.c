@@ -3,17 +3,23 @@
  * Schedules compaction of unreplicated logs. For replicated logs, see copy_forward.h.
  *
  * segment/compact.h does the work, one background job at a time, so appends and reads continue.
- * Logs are checked together with retention (retention.c). A compaction starts when half of a log's
- * bytes are new since the last one. It touches only segments before the one in which the durable
- * checkpoint ends, so recovery never replays into a rewritten file. After a failure, segments
- * already replaced stay, and compaction is retried when more data has arrived.
+ * A log is due when enough of its bytes are dirty (not compacted yet) or its oldest dirty record
+ * reaches the maximum lag. Due logs take turns, COMPACTIONS_MAX at a time. Compaction touches only
+ * segments before the one in which the durable checkpoint ends, so recovery never replays into a
+ * rewritten file. After a failure, segments already replaced stay.
+ *
+ * A compacted log rolls its segments at an eighth of its clean size. With the default dirty ratio
+ * it therefore holds its clean part, as much again in dirty segments, and four more segments: the
+ * last dirty one, the active one, the preallocated one and the output. That is at most 2.5 times
+ * the live data plus 64 MiB, and what arrives while a compaction runs.
  *
  * A tombstone is needed while an older record of its key exists in the log, in the application's
  * snapshot, or in a reader's memory. It is therefore purged in three steps:
  *
  *   1. Compaction drops the older records, and the cache evicts them.
- *   2. The application declares that it needs no tombstones below an offset. A checkpoint
- *      records the offset below which both conditions hold (purge_durable).
+ *   2. The tombstone retention time passes, or the application declares that it needs no
+ *      tombstones below an offset. A checkpoint records the offset below which both conditions
+ *      hold (purge_durable).
  *   3. The next compaction drops the tombstones below that offset (purged_to).
  *
  * A reader that started at the log start after step 2 cannot have seen the older records. Any other
@@ -23,25 +29,97 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "base/time_units.h"
 #include "partition/cleanup/internal.h"
+#include "partition/log/internal.h"
 #include "partition/replica/copy_forward.h"
 #include "partition/replica/replica.h"
 #include "segment/compact.h"
 
-static bool compaction_is_worth_it(const struct partition *partition)
+/* Return the offset up to which the log is committed and at least as old as the minimum lag. */
+static int64_t cleanable_end(struct partition *partition)
 {
-    uint64_t bytes = segment_log_bytes(partition->segments);
-    bool has_more = bytes > partition->compacted_bytes;
-    return partition->options.is_compacted && has_more &&
-           2 * (bytes - partition->compacted_bytes) >= bytes;
+    uint64_t lag_ms = partition->options.compaction.min_lag_ms;
+    if (lag_ms == 0 || MUTANT(compaction_ignores_min_lag)) {
+        return partition->offset_committed;
+    }
+    const struct segment_retention lag = {.clock_ms = clock_now_ms(partition),
+                                          .age_max_ms = retention_age_ms(lag_ms),
+                                          .offset_limit = partition->offset_committed};
+    return segment_retention_start(partition->segments, &lag);
 }
 
-/* Return the offset up to which the log is committed and covered by a durable checkpoint. */
-static int64_t compaction_limit(const struct partition *partition)
+/* Return the offset up to which the log is cleanable and covered by a durable checkpoint. */
+static int64_t compaction_limit(struct partition *partition)
 {
-    int64_t committed = partition->offset_committed;
-    return partition->recovery_segment_durable < committed ? partition->recovery_segment_durable
-                                                           : committed;
+    int64_t end = cleanable_end(partition);
+    return partition->recovery_segment_durable < end ? partition->recovery_segment_durable : end;
+}
+
+/* Return whether @span_ms have passed since @since_ms on the log's clock. If not, schedule a check
+ * for that time. */
+static bool has_passed(struct partition *partition, int64_t since_ms, uint64_t span_ms)
+{
+    struct shard *shard = partition->shard;
+    int64_t now_ms = clock_now_ms(partition);
+    uint64_t passed_ms = now_ms > since_ms ? (uint64_t)(now_ms - since_ms) : 0;
+    if (passed_ms >= span_ms) {
+        return true;
+    }
+    uint64_t wait_ms = span_ms - passed_ms < UINT32_MAX ? span_ms - passed_ms : UINT32_MAX;
+    uint64_t wake_ns = io_now_mono_ns(shard->io) + wait_ms * NS_PER_MS;
+    shard->cleaner.wake_ns = wake_ns < shard->cleaner.wake_ns ? wake_ns : shard->cleaner.wake_ns;
+    return false;
+}
+
+/* Return whether the segments up to @limit are dirty enough, or old enough, to be compacted. */
+static bool compaction_is_worth_it(struct partition *partition, int64_t limit)
+{
+    const struct pyr_compaction *settings = &partition->options.compaction;
+    struct segment_dirty dirty =
+        segment_compact_dirty(partition->segments, partition->cleaned_to, limit);
+    uint64_t percent =
+        settings->dirty_percent > 0 ? settings->dirty_percent : DIRTY_PERCENT_DEFAULT;
+    if (dirty.bytes == 0) {
+        return false;
+    }
+    return 100 * dirty.bytes >= percent * (dirty.clean_bytes + dirty.bytes) ||
+           (settings->max_lag_ms > 0 &&
+            has_passed(partition, dirty.since_ms, settings->max_lag_ms));
+}
+
+/* Advance `retained_to` when the tombstones that are being timed have been kept long enough, and
+ * then start timing the newer ones. A tombstone thus stays for one to two retention times. */
+static void tombstones_age(struct partition *partition)
+{
+    uint64_t retention_ms = partition->options.compaction.tombstone_retention_ms;
+    retention_ms = retention_ms > 0 ? retention_ms : TOMBSTONE_RETENTION_MS_DEFAULT;
+    if (retention_ms == PYR_FOREVER) {
+        return;
+    }
+    if (partition->retaining_to > partition->retained_to &&
+        (has_passed(partition, partition->retaining_since_ms, retention_ms) ||
+         MUTANT(tombstones_not_retained))) {
+        partition->retained_to = partition->retaining_to;
+    }
+    int64_t end = partition->tombstones_end < partition->cleaned_to ? partition->tombstones_end
+                                                                    : partition->cleaned_to;
+    if (partition->retaining_to <= partition->retained_to && end > partition->retained_to) {
+        partition->retaining_to = end;
+        partition->retaining_since_ms = clock_now_ms(partition);
+        partition->shard->needs_check = true;
+    }
+    if (!partition->is_replicated) {
+        partition_purge_below(partition, partition->retained_to);
+    }
+}
+
+/* Return whether the tombstones below @horizon justify a compaction even without new data. A table
+ * moves its horizon with every snapshot, so its tombstones wait for the next regular one. */
+static bool purge_is_worth_it(const struct partition *partition, int64_t horizon)
+{
+    return partition->options.compaction.tombstone_retention_ms != PYR_FOREVER &&
+           horizon > partition->purged_to;
 }
 
 /* Return whether at least half of the log consists of records below @end that have no key and may
@@ -60,30 +138,18 @@ static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
     return partition->options.is_compacted && done > before && 2 * (done - before) >= held;
 }
 
-/* Request a checkpoint if it would let more of @partition be compacted and the shard is idle. A
- * busy shard takes checkpoints anyway. */
-static void compaction_request_checkpoint(struct partition *partition)
+/* Return the size of the key map for the records up to @limit, so that a small log gets a small
+ * map. A record needs at most two entries, for its key and its producer. */
+static uint64_t map_bytes(const struct partition *partition, int64_t limit)
 {
-    ASSERT(partition->recovery_segment_durable <= partition->recovery_segment_written);
-    ASSERT(!partition->compact);
-
-    struct shard *shard = partition->shard;
-    if (segment_log_end(partition->segments).segment <= partition->recovery_segment_durable) {
-        return;
-    }
-    if (shard_is_unused(shard)) {
-        shard_checkpoint_request(shard);
-    } else {
-        shard->needs_check = true;
-    }
+    uint64_t records =
+        limit > partition->cleaned_to ? (uint64_t)(limit - partition->cleaned_to) : 0;
+    return records < COMPACT_MAP_BYTES / 128 ? 128 * records : COMPACT_MAP_BYTES;
 }
 
-/* Return the size of the key map. Clearing it costs time on the shard's thread, so a small log gets
- * a small map. A record takes at least 8 bytes in the log and at most 32 in the map. */
-static uint64_t map_bytes(const struct partition *partition)
+const struct shard_compaction_report *shard_compaction_report(const struct shard *shard)
 {
-    uint64_t bytes = COMPACT_MAP_BYTES_MIN + 4 * segment_log_bytes(partition->segments);
-    return bytes < COMPACT_MAP_BYTES ? bytes : COMPACT_MAP_BYTES;
+    return &shard->cleaner.report;
 }
 
 void partition_purge_below(struct partition *partition, int64_t offset)
@@ -138,48 +204,84 @@ static void compaction_start(struct partition *partition)
     int64_t limit = compaction_limit(partition);
     if (partition->is_replicated) {
         limit = replica_compaction_limit(partition->replica, limit);
-        if (segment_log_segment_of(partition->segments, limit) <= partition->cleaned_to) {
+        bool may_purge = limit > 0 && limit >= partition->cleaned_to &&
+                         purge_is_worth_it(partition, partition->purge_durable);
+        if (!may_purge &&
+            segment_log_segment_of(partition->segments, limit) <= partition->cleaned_to) {
             return;
         }
     }
-    bool is_again = keyless_is_worth_it(partition, limit);
     const struct segment_compact_options options = {
-        .offset_clean = is_again ? 0 : partition->cleaned_to,
+        .offset_clean = partition->cleaned_to,
         .offset_limit = limit,
         .purge_horizon = partition->purge_durable,
         .keyless_end = partition->keyless_end,
-        .map_bytes = map_bytes(partition),
+        .map_bytes = map_bytes(partition, limit),
         .seed = io_random_seed(partition->shard->io),
+        .is_forced = true,
     };
     struct segment_compact *compact = NULL;
     enum pyr_err err = segment_compact_create(partition->segments, &options, &compact, NULL);
-    partition->compacted_bytes = segment_log_bytes(partition->segments);
     partition->keyless_done = limit < partition->keyless_end ? limit : partition->keyless_end;
-    if (err == PYR_OK && compact && partition->purge_durable > partition->purged_to) {
+    if (err == PYR_OK && partition->purge_durable > partition->purged_to) {
         partition->purged_to = partition->purge_durable;
         partition->round_purged = partition->round_durable;
     }
-    if (err == PYR_OK) {
-        partition->compact = compact;
-    }
+    partition->compact = compact;
+    partition->compaction_charged = 0;
+    partition->shard->cleaner.running += compact != NULL;
+    partition->shard->needs_check |= err != PYR_OK;
     if (compact && options.offset_limit > partition->thinned_to) {
         partition->thinned_to = options.offset_limit;
+    }
+}
+
+/* Count the work that the running compaction has done since the last call toward the rate limit.
+ * An idle shard steps once a second, so unused time is credited for that long. */
+static void compaction_charge(struct partition *partition)
+{
+    struct shard *shard = partition->shard;
+    struct shard_cleaner *cleaner = &shard->cleaner;
+    uint64_t bytes =
+        segment_compact_report(partition->compact).work_bytes - partition->compaction_charged;
+    partition->compaction_charged += bytes;
+    cleaner->report.work_bytes += bytes;
+    uint64_t rate = shard->options.compaction_bytes_per_s;
+    if (rate > 0 && !MUTANT(compaction_unthrottled)) {
+        uint64_t now_ns = io_now_mono_ns(shard->io);
+        if (cleaner->resume_ns + RETENTION_CHECK_NS < now_ns) {
+            cleaner->resume_ns = now_ns - RETENTION_CHECK_NS;
+        }
+        cleaner->resume_ns += bytes * NS_PER_S / rate;
     }
 }
 
 /* Clean up after a compaction that finished (@is_done) or failed. */
 static void compaction_end(struct partition *partition, bool is_done)
 {
+    struct shard_cleaner *cleaner = &partition->shard->cleaner;
     struct segment_compact_report report = segment_compact_report(partition->compact);
-    if (is_done && report.offset_end > partition->cleaned_to) {
-        partition->cleaned_to = report.offset_end;
+    struct pyr_error error;
+    enum pyr_err err = segment_compact_error(partition->compact, &error);
+    if (err != PYR_OK) {
+        cleaner->report.errors++;
+        cleaner->report.error = error;
+        partition->compaction_failed_ms = clock_now_ms(partition);
+    } else if (is_done) {
+        partition->cleaned_to =
+            report.offset_end > partition->cleaned_to ? report.offset_end : partition->cleaned_to;
+        partition->tombstones_end = report.tombstones_end;
+        tombstones_age(partition);
     }
+    cleaner->running--;
+    cleaner->report.removed_bytes +=
+        report.bytes_before > report.bytes_after ? report.bytes_before - report.bytes_after : 0;
     partition->batches_undecodable += report.batches_undecodable;
     partition->records_compacted += report.records_dropped;
     segment_compact_destroy(partition->compact);
     partition->compact = NULL;
-    partition->compacted_bytes = segment_log_bytes(partition->segments);
     partition->shard->progress++;
+    partition->shard->needs_check = true;
 }
 
 /* Set up the unused job @work to run the next compaction step. Returns false if no step can run
@@ -189,6 +291,11 @@ static bool compaction_plan(struct partition *partition, struct work *work)
     ASSERT(work->state == WORK_STATE_FREE);
 
     if (!partition->compact || partition->is_deleting || partition->works[WORK_COMPACT]) {
+        return false;
+    }
+    compaction_charge(partition);
+    bool is_throttled = io_now_mono_ns(partition->shard->io) < partition->shard->cleaner.resume_ns;
+    if (is_throttled && !partition->is_compaction_paused) {
         return false;
     }
     enum segment_compact_step step = segment_compact_next(partition->compact);
@@ -225,46 +332,136 @@ void compaction_stop(struct partition *partition)
     }
 }
 
-/* Start the compactions that are due, and count the running ones. */
-static void compactions_start_due(struct shard *shard)
+static uint64_t segment_bytes_min(const struct shard *shard)
 {
-    ASSERT(!shard->is_stopping);
+    uint64_t bytes = shard->options.compact_segment_bytes_min;
+    return bytes > 0 ? bytes : COMPACT_SEGMENT_BYTES_MIN;
+}
 
+/* The active segment cannot be compacted, so limit its size by the @clean_bytes of the log and its
+ * age by the maximum lag. */
+static void limit_active_segment(struct partition *partition, uint64_t clean_bytes)
+{
+    const struct partition_options *options = &partition->options;
+    uint64_t bytes = clean_bytes / COMPACT_SEGMENT_SHARE;
+    bytes =
+        bytes > segment_bytes_min(partition->shard) ? bytes : segment_bytes_min(partition->shard);
+    if ((options->segment_bytes > 0 && options->segment_bytes < bytes) ||
+        MUTANT(compaction_never_rolls)) {
+        bytes = options->segment_bytes;
+    }
+    uint64_t age_ms = options->compaction.max_lag_ms;
+    if (age_ms == 0 || (options->segment_age_ms > 0 && options->segment_age_ms < age_ms)) {
+        age_ms = options->segment_age_ms;
+    }
+    segment_log_configure(partition->segments, retention_limit(bytes), retention_limit(age_ms),
+                          options->use_mmap);
+}
+
+/* Return whether a compaction of @partition is due. If it needs a checkpoint first, request one. */
+static bool compaction_is_due(struct partition *partition)
+{
+    if (partition->compact ||
+        (partition->compaction_failed_ms > 0 &&
+         !has_passed(partition, partition->compaction_failed_ms, COMPACT_RETRY_MS))) {
+        return false;
+    }
+    int64_t limit = compaction_limit(partition);
+    if (compaction_is_worth_it(partition, limit) || keyless_is_worth_it(partition, limit) ||
+        purge_is_worth_it(partition, partition->purge_durable)) {
+        return true;
+    }
+    int64_t end = cleanable_end(partition);
+    bool has_rolled =
+        segment_log_end(partition->segments).segment > partition->recovery_segment_durable;
+    if (((has_rolled &&
+          (compaction_is_worth_it(partition, end) || keyless_is_worth_it(partition, end))) ||
+         purge_is_worth_it(partition, checkpoint_purge_offset(partition))) &&
+        partition->shard->checkpoint_state == SHARD_CHECKPOINT_IDLE) {
+        shard_checkpoint_request(partition->shard);
+    }
+    uint64_t lag_ms = partition->options.compaction.min_lag_ms;
+    if (lag_ms > 0) { /* Check again when the next segment reaches the minimum lag. */
+        int64_t due_ms =
+            segment_retention_due_ms(partition->segments, end, retention_age_ms(lag_ms));
+        (void)has_passed(partition, 0, (uint64_t)due_ms);
+    }
+    return false;
+}
+
+/* Update the backlog, and mark the logs whose compaction is due. */
+static void compactions_check(struct shard *shard)
+{
+    struct shard_cleaner *cleaner = &shard->cleaner;
+    cleaner->position = shard->position_end;
+    cleaner->checkpoints = shard->checkpoints;
+    cleaner->wake_ns = IO_TIME_NEVER;
+    cleaner->report.backlog_bytes = 0;
     shard->compactions = 0;
     for (struct partition *at = shard->partitions; at; at = at->next) {
-        if (at->is_replicated) {
-            bool is_wanted = at->options.is_compacted && !at->is_deleting && at->replica;
-            shard->compactions += is_wanted && copy_forward_poll(at->replica);
+        uint64_t due_ns = at->compaction_due_ns;
+        at->compaction_due_ns = 0;
+        if (!at->options.is_compacted || at->is_deleting) {
             continue;
         }
-        bool is_free = !at->compact && !at->is_deleting;
-        bool is_worth_it = is_free && (compaction_is_worth_it(at) ||
-                                       keyless_is_worth_it(at, at->offset_committed));
-        bool is_due = at->recovery_segment_durable > at->cleaned_to ||
-                      keyless_is_worth_it(at, compaction_limit(at));
-        if (is_worth_it && is_due) {
-            compaction_start(at);
-        } else if (is_worth_it) {
-            compaction_request_checkpoint(at);
+        if (at->is_replicated) {
+            shard->compactions += at->replica && copy_forward_poll(at->replica);
+            continue;
         }
-        shard->compactions += at->compact ? 1 : 0;
+        struct segment_dirty dirty = segment_compact_dirty(at->segments, at->cleaned_to, INT64_MAX);
+        cleaner->report.backlog_bytes += dirty.bytes;
+        limit_active_segment(at, dirty.clean_bytes);
+        cache_evict_below(&at->cached, at->cleaned_to);
+        tombstones_age(at);
+        if (compaction_is_due(at)) {
+            at->compaction_due_ns = due_ns > 0 ? due_ns : io_now_mono_ns(shard->io) + 1;
+        }
     }
-    ASSERT(shard->compactions <= shard->partition_count);
+}
+
+/* Start compactions while there are free turns, for the logs that have been due the longest. */
+static void compactions_start(struct shard *shard)
+{
+    while (shard->cleaner.running < COMPACTIONS_MAX) {
+        struct partition *oldest = NULL;
+        for (struct partition *at = shard->partitions; at; at = at->next) {
+            if (at->compaction_due_ns > 0 && !at->is_deleting && at->options.is_compacted &&
+                (!oldest || at->compaction_due_ns < oldest->compaction_due_ns)) {
+                oldest = at;
+            }
+        }
+        if (!oldest) {
+            return;
+        }
+        oldest->compaction_due_ns = 0;
+        compaction_start(oldest);
+    }
 }
 
 void shard_compaction_step(struct shard *shard, bool is_check_due)
 {
+    struct shard_cleaner *cleaner = &shard->cleaner;
     if (shard->is_stopping) {
         return;
     }
-    if (is_check_due) {
-        compactions_start_due(shard);
+    /* Under heavy writes, the periodic check would let too much data pile up. */
+    bool is_checked = is_check_due || cleaner->checkpoints != shard->checkpoints ||
+                      shard->position_end - cleaner->position >= segment_bytes_min(shard);
+    if (is_checked) {
+        compactions_check(shard);
     }
-    for (struct partition *at = shard->compactions > 0 ? shard->partitions : NULL; at;
-         at = at->next) {
-        struct work *work = at->compact ? shard_work_free(shard) : NULL;
-        if (work && compaction_plan(at, work)) {
-            work_start(work, shard->loop);
+    /* The second round gives the turns that ended in the first to waiting logs. */
+    for (int round = 0; round < 2 && (is_checked || cleaner->running > 0 || round > 0); round++) {
+        compactions_start(shard);
+        uint32_t running = cleaner->running;
+        for (struct partition *at = shard->partitions; at; at = at->next) {
+            struct work *work = at->compact ? shard_work_free(shard) : NULL;
+            if (work && compaction_plan(at, work)) {
+                work_start(work, shard->loop);
+            }
+        }
+        if (cleaner->running == running) {
+            break;
         }
     }
 }

@@ -16,7 +16,10 @@ void shard_retention_step(struct shard *shard);
 /** Convert an age or byte @limit to a signed value, saturating at INT64_MAX. */
 int64_t retention_limit(uint64_t limit);
 
-/** Run the next steps of running compactions and, if @is_check_due, start new ones. */
+/** Return the age that a segment must show so that all of its records are @limit_ms old. */
+int64_t retention_age_ms(uint64_t limit_ms);
+
+/** Start and advance compactions. @is_check_due makes it check which logs need one. */
 void shard_compaction_step(struct shard *shard, bool is_check_due);
 
 /** Abort the compaction of @partition, if any. No step of it may be running. */

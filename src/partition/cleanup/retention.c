@@ -58,12 +58,11 @@ int64_t retention_limit(uint64_t limit)
     return taken;
 }
 
-/* Return the age past which @partition's segments expire, in milliseconds. */
-static int64_t retention_age_ms(const struct partition *partition)
+int64_t retention_age_ms(uint64_t limit_ms)
 {
     /* The log stores the time only periodically, and a record's age counts from the last stored
      * time before it. So it may be up to CLOCK_RECORD_INTERVAL_MS younger than it appears. */
-    int64_t age_ms = retention_limit(partition->options.retention_ms);
+    int64_t age_ms = retention_limit(limit_ms);
     bool has_space =
         age_ms < INT64_MAX - CLOCK_RECORD_INTERVAL_MS && !MUTANT(expires_by_stamp_alone);
     return age_ms > 0 && has_space ? age_ms + CLOCK_RECORD_INTERVAL_MS : age_ms;
@@ -98,10 +97,11 @@ static int64_t next_expiry_ms(const struct partition *partition)
     if (options->retention_ms > 0) {
         /* Ages are measured from clock records (control batches that store the time). The log has
          * none yet, so one is due now. */
-        wanted_ms = partition->clock_ms == 0
-                        ? 0
-                        : segment_retention_due_ms(partition->segments, partition->offset_start,
-                                                   retention_age_ms(partition));
+        wanted_ms =
+            partition->clock_ms == 0
+                ? 0
+                : segment_retention_due_ms(partition->segments, partition->offset_start,
+                                           retention_age_ms(partition->options.retention_ms));
     }
     int64_t base = 0;
     int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
@@ -135,10 +135,11 @@ static int64_t wanted_start(const struct partition *partition, int64_t limit)
 {
     ASSERT(limit <= partition->offset_committed);
 
-    const struct segment_retention retention = {.clock_ms = partition->clock_ms,
-                                                .age_max_ms = retention_age_ms(partition),
-                                                .bytes_max = partition->options.retention_bytes,
-                                                .offset_limit = limit};
+    const struct segment_retention retention = {
+        .clock_ms = partition->clock_ms,
+        .age_max_ms = retention_age_ms(partition->options.retention_ms),
+        .bytes_max = partition->options.retention_bytes,
+        .offset_limit = limit};
     return segment_retention_start(partition->segments, &retention);
 }
 
@@ -226,7 +227,7 @@ void shard_retention_step(struct shard *shard)
         return;
     }
     bool has_removals = false;
-    uint64_t due_ns = IO_TIME_NEVER;
+    uint64_t due_ns = shard->cleaner.wake_ns;
     for (struct partition *at = shard->partitions; at; at = at->next) {
         if (is_due && !shard->is_stopping) {
             retention_apply(at);

@@ -96,8 +96,9 @@ int64_t partition_now_ms(struct partition *partition)
 bool clock_is_due(struct partition *partition)
 {
     const struct partition_options *options = &partition->options;
-    bool has_use =
-        options->retention_ms > 0 || options->segment_age_ms > 0 || partition->clock_ms > 0;
+    bool has_lag = options->compaction.min_lag_ms > 0 || options->compaction.max_lag_ms > 0;
+    bool has_use = (options->is_compacted && has_lag) || options->retention_ms > 0 ||
+                   options->segment_age_ms > 0 || partition->clock_ms > 0;
     return has_use && clock_now_ms(partition) - partition->clock_ms > CLOCK_RECORD_INTERVAL_MS;
 }
 

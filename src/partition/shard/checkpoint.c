@@ -202,8 +202,7 @@ static struct quorum_position entry_previous_end(const struct partition *partiti
     return is_there ? nothing : partition->previous_log_end;
 }
 
-/* Return the offset below which tombstones may be purged once this checkpoint is durable. */
-static int64_t purge_offset(const struct partition *partition)
+int64_t checkpoint_purge_offset(const struct partition *partition)
 {
     ASSERT(partition->purge_durable <= partition->purge_written);
     ASSERT(partition->purged_to <= partition->purge_durable);
@@ -245,7 +244,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .entry_number = partition->checkpoint_number,
         .clock_ms = partition->is_replicated ? partition->clock_synced_ms : partition->clock_ms,
         .cleaned_to = partition->cleaned_to,
-        .purged_to = purge_offset(partition),
+        .purged_to = checkpoint_purge_offset(partition),
         .is_replicated = partition->is_replicated,
         .has_relaxed_acks = partition->relaxed_ack.is_wanted || partition->relaxed_ack.was_wanted,
         .peer_acks = {partition->peer_acks, partition->peer_acks_bytes},

@@ -60,9 +60,8 @@ void shard_check_done(struct shard *shard, uint64_t due_ns)
     ASSERT(shard->idle_progress <= shard->progress);
 
     shard->idle_progress = shard->progress;
-    shard->idle_position = shard->position_end;
-    if (shard->compactions > 0 || shard->needs_check) {
-        /* Poll: a compaction may be waiting for a reader, which does not signal when it is done. */
+    if (shard->compactions > 0 || shard->cleaner.running > 0 || shard->needs_check) {
+        /* Poll: a compaction may be waiting for the rate limit or for a reader. */
         due_ns = shard->retention_due_ns;
     }
     shard->needs_check = false;
@@ -86,11 +85,4 @@ void shard_idle_step(struct shard *shard)
         bool is_later = shard->checkpoint_retry_ns > shard->retention_due_ns;
         idle_wake(shard, is_later ? shard->checkpoint_retry_ns : shard->retention_due_ns);
     }
-}
-
-bool shard_is_unused(const struct shard *shard)
-{
-    ASSERT(shard->idle_position <= shard->position_end);
-
-    return shard->idle_position == shard->position_end;
 }

@@ -77,6 +77,16 @@ struct shard_hints {
     struct scrub_position position;
 };
 
+/* The state of compaction; see partition/cleanup/compaction.c. */
+struct shard_cleaner {
+    uint32_t running;     /* Logs that have a compaction in progress. */
+    uint64_t position;    /* The WAL position at the last check. */
+    uint64_t checkpoints; /* The number of checkpoints at the last check. */
+    uint64_t wake_ns;     /* When the passing of time next calls for a check, or IO_TIME_NEVER. */
+    uint64_t resume_ns;   /* The rate limit allows no step before this time. */
+    struct shard_compaction_report report;
+};
+
 struct shard {
     struct io *io;
     struct io_loop *loop;
@@ -120,6 +130,7 @@ struct shard {
     bool is_checkpoint_requested;
     uint64_t checkpoints;
 
+    struct shard_cleaner cleaner;
     struct shard_scrub scrub;
     struct shard_hints hints;
 
@@ -146,8 +157,6 @@ struct shard {
     struct io_timer idle_timer;
     /* The shard's activity counter (`progress`) when idle_timer was last set. */
     uint64_t idle_progress;
-    /* WAL position after the last append, as of the last maintenance check. */
-    uint64_t idle_position;
     bool needs_check; /* Check retention and compaction as soon as allowed. */
 
     uint64_t disk_full_ns; /* When the disk became full. */
@@ -247,11 +256,11 @@ void shard_check_done(struct shard *shard, uint64_t due_ns);
 /** Schedule a retention and compaction check if the shard has been active since the last one. */
 void shard_idle_step(struct shard *shard);
 
-/** Return whether nothing was appended since the last maintenance check. */
-bool shard_is_unused(const struct shard *shard);
-
 /** Ask for a checkpoint at the next step. */
 void shard_checkpoint_request(struct shard *shard);
+
+/** Return the offset below which tombstones may be purged once the next checkpoint is durable. */
+int64_t checkpoint_purge_offset(const struct partition *partition);
 
 /** Fill @state with the checkpoint entry of @partition, which must have been flushed as far as the
  * checkpoint requires. @state points into @partition. */

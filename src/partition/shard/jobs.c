@@ -90,6 +90,7 @@ void work_start(struct work *work, struct io_loop *loop)
 
     work->state = WORK_STATE_RUNNING;
     work->job = (struct io_job){.run = work_run, .done = work_done, .ctx = work};
+    work->job.is_bulk = work->kind == WORK_COMPACT;
     io_job_start(loop, &work->job);
 }
 

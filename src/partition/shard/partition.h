@@ -169,13 +169,21 @@ struct partition {
     int64_t recovery_segment_written;
     /* Base offset of the segment that holds the newest durable checkpoint's recovery point. */
     int64_t recovery_segment_durable;
-    uint64_t compacted_bytes; /* Size of the log after the last compaction. */
+    uint64_t compaction_due_ns;   /* Since when the log has waited for its turn, or 0. */
+    int64_t compaction_failed_ms; /* The log's time when a compaction last failed, or 0. */
+    uint64_t
+        compaction_charged; /* Bytes of the running compaction that the rate limit has counted. */
     /* Batches that compaction kept whole because this build cannot decompress them. */
     uint64_t batches_undecodable;
     uint64_t records_compacted; /* Records dropped by compaction. */
     uint64_t quarantined;       /* Files in its quarantine directory. */
 
     /* Tombstone purging. */
+    int64_t tombstones_end; /* The offset after the last tombstone that compaction has kept. */
+    /* The tombstones below `retaining_to` had been compacted at `retaining_since_ms`. */
+    int64_t retaining_to;
+    int64_t retaining_since_ms;
+    int64_t retained_to; /* The tombstones below this offset have been retained long enough. */
     /* The application needs no tombstones below this offset; see partition_purge_below(). */
     int64_t purge_wanted;
     /* Offset below which tombstones may be dropped, as saved in the newest checkpoint. */

@@ -41,8 +41,10 @@ struct shard_options {
     uint32_t direct_buffer_bytes; /* A multiple of BLOCK_BYTES. */
     /* Scrub rate; 0 disables the scrub. See partition/cleanup/scrub.c. */
     uint64_t scrub_bytes_per_s;
-    uint64_t scrub_interval_ns;   /* Time between the starts of two scrub passes. */
-    uint64_t delete_grace_ns;     /* How long a deleted log can be restored. */
+    uint64_t scrub_interval_ns;         /* Time between the starts of two scrub passes. */
+    uint64_t compaction_bytes_per_s;    /* 0: unlimited. */
+    uint64_t compact_segment_bytes_min; /* 0: COMPACT_SEGMENT_BYTES_MIN. */
+    uint64_t delete_grace_ns;           /* How long a deleted log can be restored. */
     uint32_t segment_handles_max; /* Maximum open segments, with two files each; 0: the default. */
     /* Optional: records append-to-durable latency. Must outlive the shard. */
     struct histogram *append_ns;
@@ -50,6 +52,15 @@ struct shard_options {
     const struct segment_guard *map_guard; /* Optional: protects logs that use mmap. */
     bool accepts_clock_step; /* The operator has confirmed a jump of the wall clock. */
     bool without_direct;     /* Disable direct I/O, to test the fallback. */
+};
+
+/* Compaction statistics of a shard since it was opened. */
+struct shard_compaction_report {
+    uint64_t backlog_bytes; /* Size of the inactive segments that are not compacted yet. */
+    uint64_t work_bytes;    /* Bytes read plus bytes decompressed. */
+    uint64_t removed_bytes;
+    uint64_t errors;
+    struct pyr_error error; /* The latest error. */
 };
 
 /* WAL and cache statistics of a shard. */

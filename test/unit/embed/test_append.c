@@ -15,6 +15,22 @@
 
 /* -- Record contents -- */
 
+TEST(append, needs_a_key_in_a_compacted_log)
+{
+    struct pyr_log_options options;
+    pyr_log_options_init(&options);
+    options.is_compacted = true;
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
+    const struct pyr_record records[] = {{.key = ""}, {.value = "v", .value_bytes = 1}};
+    struct pyr_error error;
+
+    CHECK_INT(pyr_log_append_batch(log, records, 2, NULL, &error), PYR_ERR_INVALID);
+
+    CHECK(strstr(error.message, "record 1 has no key"));
+    CHECK_OK(pyr_log_append(log, &records[0], NULL, &error), error);
+    pyr_log_close(log);
+}
+
 TEST(append, distinguishes_null_from_empty)
 {
     struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);

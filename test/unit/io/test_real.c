@@ -161,6 +161,43 @@ static void ignore_done(struct io_job *job)
     (void)job;
 }
 
+/* Count this job as started, then wait until another job sets the counter to -1. */
+static void wait_for_release(struct io_job *job)
+{
+    atomic_int *started = job->ctx;
+    int count = atomic_load(started);
+    if (count >= 0 && atomic_compare_exchange_strong(started, &count, count + 1)) {
+        while (atomic_load(started) > 0) {
+            (void)usleep(100);
+        }
+    }
+}
+
+static void release_waiters(struct io_job *job)
+{
+    atomic_store((atomic_int *)job->ctx, -1);
+}
+
+/* The pool has two threads. If both took a bulk job, the last job would never run. */
+TEST(pool, keeps_a_thread_free_of_bulk_jobs)
+{
+    struct fixture fixture = fixture_create(false);
+    atomic_int started = 0;
+    struct io_job jobs[4];
+
+    for (size_t index = 0; index < 4; index++) {
+        jobs[index] = (struct io_job){.run = index < 3 ? wait_for_release : release_waiters,
+                                      .done = ignore_done,
+                                      .ctx = &started,
+                                      .is_bulk = index < 3};
+        io_job_start(fixture.loop, &jobs[index]);
+    }
+    backend_drain(fixture.loop);
+
+    CHECK_INT(atomic_load(&started), -1);
+    fixture_destroy(&fixture);
+}
+
 /* Library threads must not receive the host program's signals. */
 TEST(pool, blocks_all_signals)
 {

@@ -300,6 +300,7 @@ TEST(idle, compacts)
     setup(&life, 1U << KEYS);
     fill(&life, KEYS, 12, 0);
     struct partition *log = life.logs[KEYS];
+    log->options.compaction.tombstone_retention_ms = PYR_FOREVER;
     CHECK(segment_log_segments(log->segments) > 2);
     CHECK_INT(log->records_compacted, 0);
     CHECK_INT(life.shard->checkpoints, 0);
@@ -517,7 +518,7 @@ TEST(idle, sleeps_when_nothing_is_due)
     setup(&life, UINT32_MAX);
     fill(&life, ORDERS, 10, 0);
     fill(&life, KEYS, 10, 0);
-    (void)run_idle(&life, 20);
+    (void)run_idle(&life, DAY_S + 20); /* The tombstones are purged after a day. */
 
     int turns = run_idle(&life, 10 * DAY_S);
 

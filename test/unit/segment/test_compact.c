@@ -3,6 +3,7 @@
  * Tests compaction against a model of the latest value per key, and with concurrent readers. Covers
  * segment/compact.c, segment/offset_map.c and segment/compact_filter.c.
  */
+#include <lz4frame.h>
 #include <stdio.h>
 
 #include "base/prng.h"
@@ -392,7 +393,7 @@ TEST(segment_compact, keeps_tombstones_beyond_the_offset_map)
 
     struct segment_compact_report report = compact(&fixture, &options);
 
-    CHECK(report.offset_end < MAP_CAPACITY);
+    CHECK_INT(report.offset_end, MAP_CAPACITY);
     CHECK_INT(report.tombstones_dropped, 0);
     check_all(&fixture, report.offset_end, report.offset_end); /* SEG-13 */
     options = options_up_to(&fixture, report.offset_end);
@@ -511,6 +512,201 @@ TEST(segment_compact, keeps_special_batches)
     }
     CHECK(has_header);
     free(data);
+    teardown(&fixture);
+}
+
+/* -- Extreme batches -- */
+
+enum { ONE_BATCH = 64 }; /* A segment size at which each batch gets its own segment. */
+
+/* Append one record, so that all earlier batches are in sealed segments. */
+static struct segment_compact_options seal_all(struct fixture *fixture)
+{
+    fixture->count = log_case_end(&fixture->log);
+    append_one(fixture, RECORDS_MAX, false);
+    CHECK_INT(log_case_sync(&fixture->log), PYR_OK);
+    return options_up_to(fixture, 0);
+}
+
+/* Start a batch of any size with the keys 0, 1, ... @count - 1, each with @value. */
+static struct builder build_large(int count, struct bytes value)
+{
+    size_t bytes = BATCH_HEADER_BYTES + (size_t)count * (value.count + 64);
+    struct builder builder;
+    builder_init(&builder, (struct bytes_mut){malloc(bytes), bytes});
+    builder.capacity = bytes;
+    for (int key = 0; key < count; key++) {
+        char text[32];
+        struct record row = {.key = {(const uint8_t *)text, key_text(key, text)}, .value = value};
+        assert_int_equal(builder_add(&builder, &row, NULL), PYR_OK);
+    }
+    return builder;
+}
+
+/* Compress and append the batch of @builder, and free it. LZ4 uses 4 MiB blocks here, which can
+ * compress far better than the 64 KiB blocks that compaction writes. */
+static void append_large(struct fixture *fixture, struct builder *builder, enum batch_codec codec)
+{
+    struct bytes records = builder_records(builder);
+    size_t bytes = BATCH_HEADER_BYTES + records.count + 8 * MIB;
+    struct bytes_mut batch = {malloc(bytes), bytes};
+    struct bytes_mut out = {batch.data + BATCH_HEADER_BYTES, bytes - BATCH_HEADER_BYTES};
+    struct bytes_mut workspace = {malloc(compress_copy_workspace_bytes(codec)),
+                                  compress_copy_workspace_bytes(codec)};
+    const LZ4F_preferences_t large = {
+        .frameInfo = {LZ4F_max4MB, LZ4F_blockIndependent, .contentSize = records.count}};
+    batch.count = BATCH_HEADER_BYTES + (codec == BATCH_CODEC_LZ4
+                                            ? LZ4F_compressFrame(out.data, out.count, records.data,
+                                                                 records.count, &large)
+                                            : compress_records(codec, records, workspace, out));
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    stamp.base_offset = log_case_end(&fixture->log);
+    stamp.epoch = fixture->log.epoch;
+    builder_seal_compressed(builder, &stamp, codec, batch);
+    append_bytes(fixture, (struct bytes){batch.data, batch.count});
+    fixture->count = log_case_end(&fixture->log);
+    free(workspace.data);
+    free(batch.data);
+    free(builder->data);
+}
+
+static struct batch_header first_header(struct fixture *fixture)
+{
+    size_t bytes = 0;
+    struct batch_header header;
+    uint8_t *data =
+        log_case_load(fixture->io, log_case_path(&fixture->log, 0, SEGMENT_KIND_LOG), &bytes);
+    assert_int_equal(batch_header_read((struct bytes){data, bytes}, &header, NULL), PYR_OK);
+    free(data);
+    return header;
+}
+
+TEST(segment_compact, keeps_the_codec)
+{
+    static struct fixture fixture;
+
+    const enum batch_codec codecs[] = {BATCH_CODEC_GZIP, BATCH_CODEC_LZ4, BATCH_CODEC_ZSTD,
+                                       BATCH_CODEC_SNAPPY};
+
+    for (size_t index = 0; index < 4 && compress_is_built_in(codecs[index]); index++) {
+        setup(&fixture, ONE_BATCH);
+        struct builder builder = build_large(10, bytes_of_text("value"));
+        append_large(&fixture, &builder, codecs[index]);
+        append_one(&fixture, 3, false);
+        struct segment_compact_options options = seal_all(&fixture);
+        CHECK_INT(compact(&fixture, &options).records_dropped, 1);
+
+        append_one(&fixture, 4, false); /* The second compaction decodes what the first wrote. */
+        options = seal_all(&fixture);
+        CHECK_INT(compact(&fixture, &options).batches_undecodable, 0);
+
+        struct batch_header header = first_header(&fixture);
+        CHECK_INT(batch_codec(&header), codecs[index]);
+        CHECK_INT(header.record_count, 8);
+        teardown(&fixture);
+    }
+}
+
+/* A batch with more keys than the map holds takes several compactions. */
+TEST(segment_compact, passes_a_batch_with_too_many_keys)
+{
+    static struct fixture fixture;
+    setup(&fixture, ONE_BATCH);
+    for (int copy = 0; copy < 2; copy++) {
+        struct builder builder = build_large(1900, bytes_of_text("value"));
+        append_large(&fixture, &builder, BATCH_CODEC_GZIP);
+    }
+    struct segment_compact_options options = seal_all(&fixture);
+    options.map_bytes = 0;
+    uint64_t dropped = 0;
+
+    for (int pass = 0; pass < 5; pass++) {
+        struct segment_compact_report report = compact(&fixture, &options);
+        options.offset_clean = report.offset_end;
+        dropped += report.records_dropped;
+    }
+
+    CHECK_INT(dropped, 1900);
+    CHECK_INT(options.offset_clean, 3800);
+    teardown(&fixture);
+}
+
+TEST(segment_compact, filters_a_batch_that_decompresses_past_the_batch_limit)
+{
+    static struct fixture fixture;
+    setup(&fixture, ONE_BATCH);
+    uint8_t *zeros = calloc(1, MIB);
+    struct builder builder = build_large(20, (struct bytes){zeros, MIB});
+    append_large(&fixture, &builder, BATCH_CODEC_LZ4);
+    append_one(&fixture, 7, true);
+    struct segment_compact_options options = seal_all(&fixture);
+    options.purge_horizon = fixture.count;
+
+    struct segment_compact_report report = compact(&fixture, &options);
+
+    CHECK_INT(first_header(&fixture).record_count, 19);
+    CHECK_INT(report.tombstones_dropped, 1);
+    CHECK(report.work_bytes > 40 * MIB); /* Decompression counts toward the rate limit. */
+    free(zeros);
+    teardown(&fixture);
+}
+
+/* SEG-13: if a batch must keep an obsolete record, its tombstone stays and the compaction does not
+ * count as complete. Other batches are still filtered. */
+TEST(segment_compact, reports_a_batch_that_cannot_be_compressed_again)
+{
+    enum { PERIOD = 60000 };
+    static struct fixture fixture;
+    setup(&fixture, ONE_BATCH);
+    uint8_t *noise = malloc(MIB);
+    for (size_t index = 0; index < MIB; index++) {
+        noise[index] =
+            index < PERIOD ? (uint8_t)prng_below(&fixture.prng, 256) : noise[index - PERIOD];
+    }
+    struct builder builder = build_large(20, (struct bytes){noise, MIB});
+    append_large(&fixture, &builder, BATCH_CODEC_LZ4);
+    append_one(&fixture, 7, false);
+    append_one(&fixture, 7, true);
+    struct segment_compact_options options = seal_all(&fixture);
+    options.purge_horizon = fixture.count;
+    struct segment_compact *compaction = NULL;
+    CHECK_INT(segment_compact_create(fixture.log.log, &options, &compaction, NULL), PYR_OK);
+
+    while (segment_compact_next(compaction) == SEGMENT_COMPACT_RUN) {
+        segment_compact_run(compaction, MIB);
+    }
+
+    CHECK_INT(segment_compact_error(compaction, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(segment_compact_report(compaction).records_dropped, 1);
+    CHECK_INT(segment_compact_report(compaction).tombstones_dropped, 0);
+    segment_compact_destroy(compaction);
+    free(noise);
+    teardown(&fixture);
+}
+
+/* A transactional batch is superseded like any other, and holds back no tombstone. Its emptied
+ * header goes with the tombstones. */
+TEST(segment_compact, cleans_past_a_transactional_batch)
+{
+    static struct fixture fixture;
+    uint8_t memory[256];
+    struct builder builder;
+    setup(&fixture, ONE_BATCH);
+    struct batch_identity stamp = {.producer_id = 77,
+                                   .epoch = fixture.log.epoch,
+                                   .is_transactional = true};
+    append_bytes(&fixture, one_record(&builder, (struct bytes_mut){memory, sizeof memory}, &stamp,
+                                      "key-1", "old"));
+    fixture.count = 1;
+    append_one(&fixture, 1, true);
+    struct segment_compact_options options = seal_all(&fixture);
+    options.purge_horizon = fixture.count;
+
+    struct segment_compact_report report = compact(&fixture, &options);
+
+    CHECK_INT(report.records_dropped, 1);
+    CHECK_INT(report.tombstones_dropped, 1);
+    CHECK_INT(report.bytes_after, 0);
     teardown(&fixture);
 }
 

@@ -1,0 +1,268 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests when a log is compacted: partition/cleanup/compaction.c, on a simulated disk and clock.
+ */
+#include "fault/shard_case.h"
+#include "lib/case.h"
+#include "partition/cleanup/cleanup.h"
+#include "partition/log/reader.h"
+#include "partition/shard/internal.h"
+#include "record/iterator.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define HOUR_MS   UINT64_C(3600000)
+#define HOUR_S    UINT64_C(3600)
+
+enum {
+    LOGS = 4,
+    VALUE_BYTES = 1000,
+    RECORD_BYTES = VALUE_BYTES + 74, /* With its batch header. */
+    SEGMENT_BYTES = 16 << 10, /* Stands for COMPACT_SEGMENT_BYTES_MIN, at a scale of 1:1024. */
+};
+
+/* -- Helpers -- */
+
+/* Open @count compacted logs with @settings and the default segment size. */
+static void open_logs(struct shard_fixture *life,
+                      struct sim_disk *disk,
+                      size_t count,
+                      struct pyr_compaction settings)
+{
+    shard_case_init(life, disk, 5);
+    life->mask = (1U << count) - 1;
+    life->wal_files_max = 64; /* So that the WAL seldom forces a checkpoint. */
+    assert_int_equal(shard_case_open(life), PYR_OK);
+    life->shard->options.compact_segment_bytes_min = SEGMENT_BYTES;
+    for (size_t index = 0; index < count; index++) {
+        struct partition_options options = life->logs[index]->options;
+        options.is_compacted = true;
+        options.compaction = settings;
+        options.segment_bytes = SEGMENT_BYTES_DEFAULT;
+        partition_update_options(life->logs[index], &options);
+    }
+}
+
+static struct partition *setup(struct shard_fixture *life, struct pyr_compaction settings)
+{
+    open_logs(life, sim_disk_create(), 1, settings);
+    return life->logs[0];
+}
+
+static void teardown(struct shard_fixture *life)
+{
+    shard_case_end(life);
+    sim_disk_destroy(life->disk);
+}
+
+/* Run the shard for @seconds, stepping only when the event loop wakes. Returns the number of
+ * steps. */
+static int run_idle(struct shard_fixture *life, uint64_t seconds)
+{
+    uint64_t end_ns = io_now_mono_ns(life->io) + seconds * SECOND_NS;
+    for (int steps = 0;; steps++) {
+        io_loop_wait(life->loop, end_ns);
+        if (io_now_mono_ns(life->io) >= end_ns) {
+            return steps;
+        }
+        (void)io_loop_dispatch(life->loop);
+        shard_step(life->shard);
+        CHECK(life->shard->cleaner.running <= COMPACTIONS_MAX);
+    }
+}
+
+/* Append a record for @key, or a tombstone, and return its offset. */
+static int64_t put(struct shard_fixture *life,
+                   struct partition *log,
+                   uint32_t key,
+                   bool is_tombstone)
+{
+    static const uint8_t value[VALUE_BYTES];
+    struct bytes_mut space;
+    while (partition_reserve(log, (size_t)2 * VALUE_BYTES, &space, &life->error) != PYR_OK) {
+        shard_case_tick(life);
+    }
+    struct builder builder;
+    builder_init(&builder, space);
+    struct record record = {.timestamp = 1, .key = {(const uint8_t *)&key, sizeof key}};
+    record.value = is_tombstone ? (struct bytes){0} : (struct bytes){value, sizeof value};
+    assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    size_t count = builder_seal(&builder, &stamp).count;
+    int64_t offset = 0;
+    while (partition_append(log, count, 0, &offset, &life->error) != PYR_OK) {
+        shard_case_tick(life);
+    }
+    assert_int_equal(shard_case_settle(life), PYR_OK);
+    return offset;
+}
+
+/* Append one record for each key in [@first, @end), and return the first offset. */
+static int64_t put_keys(struct shard_fixture *life,
+                        struct partition *log,
+                        uint32_t first,
+                        uint32_t end)
+{
+    int64_t offset = put(life, log, first, false);
+    for (uint32_t key = first + 1; key < end; key++) {
+        (void)put(life, log, key, false);
+    }
+    return offset;
+}
+
+/* Return whether a reader gets the record at @offset, from the cache or from a segment. */
+static bool is_readable(struct partition *log, int64_t offset)
+{
+    struct partition_view view;
+    struct cache_cursor cursor = {0};
+    struct log_reader reader = {.buffer_bytes_min = 4096};
+    CHECK_INT(partition_view_acquire(log, offset, &cursor, &view, NULL), PYR_OK);
+    struct bytes data = view.data;
+    if (view.kind == PARTITION_VIEW_SEGMENT) {
+        const struct segment_read want = {.offset = offset,
+                                          .offset_end = INT64_MAX,
+                                          .bytes_max = 1};
+        CHECK_INT(log_reader_read(&reader, &view.segment, want, NULL), PYR_OK);
+        data = reader.run.data;
+    }
+    struct batch_header header;
+    bool is_there = data.count > 0 && batch_header_read(data, &header, NULL) == PYR_OK &&
+                    header.base_offset == offset;
+    log_reader_deinit(&reader);
+    partition_view_release(log, &view);
+    return is_there;
+}
+
+/* -- When a log is compacted -- */
+
+TEST(compaction, waits_for_the_dirty_ratio)
+{
+    for (uint32_t percent = 0; percent <= 20; percent += 20) {
+        struct shard_fixture life;
+        struct partition *log = setup(&life, (struct pyr_compaction){.dirty_percent = percent});
+        const struct shard_compaction_report *report = shard_compaction_report(life.shard);
+        int64_t first = put_keys(&life, log, 0, 120);
+        (void)run_idle(&life, 10);
+        (void)put_keys(&life, log, 0, 50);
+        (void)run_idle(&life, 10);
+        CHECK_INT(is_readable(log, first), percent == 0);
+        CHECK(percent > 0 || report->backlog_bytes > (uint64_t)30 * RECORD_BYTES);
+
+        (void)put_keys(&life, log, 0, 120);
+        (void)run_idle(&life, 10);
+
+        CHECK(!is_readable(log, first));
+        CHECK(report->removed_bytes > (uint64_t)50 * RECORD_BYTES);
+        CHECK_INT(log->offset_start, 0);
+        teardown(&life);
+    }
+}
+
+TEST(compaction, waits_for_the_minimum_lag)
+{
+    struct shard_fixture life;
+    struct partition *log = setup(&life, (struct pyr_compaction){.min_lag_ms = HOUR_MS});
+    int64_t first = put_keys(&life, log, 0, 20);
+    (void)put_keys(&life, log, 0, 40);
+
+    (void)run_idle(&life, HOUR_S - 10);
+    CHECK(is_readable(log, first));
+    (void)run_idle(&life, HOUR_S / 2);
+
+    CHECK(!is_readable(log, first));
+    CHECK_INT(shard_compaction_report(life.shard)->backlog_bytes, 0);
+    teardown(&life);
+}
+
+/* A single overwrite, in the active segment of an idle log, is compacted by the maximum lag. */
+TEST(compaction, starts_at_the_maximum_lag)
+{
+    struct shard_fixture life;
+    struct partition *log = setup(&life, (struct pyr_compaction){.max_lag_ms = HOUR_MS});
+    int64_t first = put_keys(&life, log, 0, 100);
+    (void)run_idle(&life, 10);
+    int64_t second = put(&life, log, 0, false);
+
+    (void)run_idle(&life, HOUR_S / 2);
+    CHECK(is_readable(log, first));
+    (void)run_idle(&life, HOUR_S / 2 + 10);
+
+    CHECK(!is_readable(log, first));
+    CHECK(is_readable(log, second));
+    CHECK(run_idle(&life, 100 * HOUR_S) < 20); /* The shard sleeps. */
+    teardown(&life);
+}
+
+/* -- Tombstones -- */
+
+/* The retention time counts from the compaction, and the purge needs no further appends. */
+TEST(compaction, retains_tombstones)
+{
+    const uint64_t retentions[] = {HOUR_MS, PYR_FOREVER};
+    for (size_t index = 0; index < 2; index++) {
+        struct shard_fixture life;
+        const struct pyr_compaction settings = {.tombstone_retention_ms = retentions[index]};
+        struct partition *log = setup(&life, settings);
+        int64_t value = put(&life, log, 0, false);
+        int64_t tombstone = put(&life, log, 0, true);
+        (void)run_idle(&life, 5 * HOUR_S);
+        int64_t other = put_keys(&life, log, 1, 40);
+
+        (void)run_idle(&life, HOUR_S - 10);
+        CHECK(!is_readable(log, value));
+        CHECK(is_readable(log, tombstone));
+        (void)run_idle(&life, 30);
+
+        CHECK_INT(is_readable(log, tombstone), retentions[index] == PYR_FOREVER);
+        CHECK(is_readable(log, other));
+        CHECK(run_idle(&life, 100 * HOUR_S) < 10);
+        teardown(&life);
+    }
+}
+
+/* -- Resources -- */
+
+/* With default settings, the files of a log take at most three times its live data plus eight
+ * segments of the minimum size, which at full scale is 128 MiB. */
+TEST(compaction, bounds_disk_use)
+{
+    const uint32_t key_counts[] = {10, 400};
+    for (size_t index = 0; index < 2; index++) {
+        struct shard_fixture life;
+        struct partition *log = setup(&life, (struct pyr_compaction){0});
+        uint64_t bytes_max =
+            UINT64_C(3) * key_counts[index] * RECORD_BYTES + UINT64_C(8) * SEGMENT_BYTES;
+        /* Preallocation and the output of a compaction take up to three more segments. */
+        uint64_t segment_bytes = key_counts[index] * RECORD_BYTES / COMPACT_SEGMENT_SHARE;
+        segment_bytes = segment_bytes > SEGMENT_BYTES ? segment_bytes : SEGMENT_BYTES;
+        for (uint32_t count = 0; count < 3000; count++) {
+            (void)put(&life, log, count % key_counts[index], false);
+            CHECK(segment_log_bytes(log->segments) + 3 * segment_bytes <= bytes_max);
+        }
+        teardown(&life);
+    }
+}
+
+/* All logs get their turn, and together they keep to the rate. */
+TEST(compaction, keeps_to_the_rate_limit)
+{
+    enum { RATE = 4096 };
+    struct shard_fixture life;
+    open_logs(&life, sim_disk_create(), LOGS, (struct pyr_compaction){0});
+    life.shard->options.compaction_bytes_per_s = RATE;
+    const struct shard_compaction_report *report = shard_compaction_report(life.shard);
+    int64_t firsts[LOGS];
+    for (size_t index = 0; index < LOGS; index++) {
+        firsts[index] = put_keys(&life, life.logs[index], 0, 10);
+        (void)put_keys(&life, life.logs[index], 0, 60);
+    }
+
+    (void)run_idle(&life, 20);
+    CHECK_INT(life.shard->cleaner.running, COMPACTIONS_MAX);
+    CHECK(report->work_bytes <= (uint64_t)22 * RATE + (uint64_t)COMPACTIONS_MAX * SEGMENT_BYTES);
+    (void)run_idle(&life, 300);
+
+    for (size_t index = 0; index < LOGS; index++) {
+        CHECK(!is_readable(life.logs[index], firsts[index]));
+    }
+    teardown(&life);
+}
