@@ -97,6 +97,14 @@ static void tombstones_age(struct partition *partition)
     if (retention_ms == PYR_FOREVER) {
         return;
     }
+    /* Start over if the log has lost compacted segments, or its clock has been set back. */
+    if (partition->retaining_to > partition->cleaned_to ||
+        partition->retaining_since_ms > clock_now_ms(partition) + CLOCK_STEP_MS_MAX) {
+        partition->tombstones_end = partition->cleaned_to;
+        partition->retaining_to = 0;
+        partition->retaining_since_ms = 0;
+        partition->retained_to = 0;
+    }
     if (partition->retaining_to > partition->retained_to &&
         (has_passed(partition, partition->retaining_since_ms, retention_ms) ||
          MUTANT(tombstones_not_retained))) {

@@ -12,6 +12,8 @@ enum {
     ROW_END_BYTES = 48,
     ROW_FLAG_REPLICATED = 1,
     ROW_FLAG_RELAXED = 2,
+    ROW_FLAG_RETAINING = 4,
+    ROW_RETAINING_BYTES = 16,
     ROW_EPOCH_BYTES = 12,
     ROW_EPOCHS_POSITION = 92,
 };
@@ -28,7 +30,8 @@ size_t checkpoint_entry_bytes(const struct log_state *state)
     size_t name_bytes = strlen(state->name);
     ASSERT(name_bytes < LOG_NAME_BYTES_MAX);
     return ROW_FIXED_BYTES + (size_t)ROW_EPOCH_BYTES * state->epoch_count + name_bytes +
-           state->tail.count + ROW_END_BYTES + state->peer_acks.count + state->cached_bytes;
+           state->tail.count + ROW_END_BYTES + (state->retaining_to > 0 ? ROW_RETAINING_BYTES : 0) +
+           state->peer_acks.count + state->cached_bytes;
 }
 
 void checkpoint_header_encode(uint8_t *data, uint32_t count)
@@ -74,7 +77,8 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
     }
     cursor += 2 + state->tail.count;
     put_le32(cursor, (state->is_replicated ? ROW_FLAG_REPLICATED : 0) |
-                         (state->has_relaxed_acks ? ROW_FLAG_RELAXED : 0));
+                         (state->has_relaxed_acks ? ROW_FLAG_RELAXED : 0) |
+                         (state->retaining_to > 0 ? ROW_FLAG_RETAINING : 0));
     put_le32(cursor + 4, (uint32_t)state->cached_bytes);
     put_le64(cursor + 8, (uint64_t)state->purged_to);
     put_le32(cursor + 16, (uint32_t)state->peer_acks.count);
@@ -83,6 +87,11 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
     put_le64(cursor + 32, (uint64_t)state->record_start);
     put_le64(cursor + 40, (uint64_t)state->internal_count);
     cursor += ROW_END_BYTES;
+    if (state->retaining_to > 0) {
+        put_le64(cursor, (uint64_t)state->retaining_to);
+        put_le64(cursor + 8, (uint64_t)state->retaining_since_ms);
+        cursor += ROW_RETAINING_BYTES;
+    }
     if (state->peer_acks.count > 0) {
         memcpy(cursor, state->peer_acks.data, state->peer_acks.count);
     }
@@ -132,11 +141,15 @@ static void row_fixed_get(const uint8_t *data, struct log_state *state)
  * block. */
 static bool row_end_get(struct bytes end, struct log_state *state)
 {
-    if (end.count < ROW_END_BYTES) {
+    bool is_retaining = end.count >= ROW_END_BYTES && (get_le32(end.data) & ROW_FLAG_RETAINING);
+    size_t bytes = ROW_END_BYTES + (is_retaining ? ROW_RETAINING_BYTES : 0);
+    if (end.count < bytes) {
         return false;
     }
+    state->retaining_to = is_retaining ? (int64_t)get_le64(end.data + ROW_END_BYTES) : 0;
+    state->retaining_since_ms = is_retaining ? (int64_t)get_le64(end.data + ROW_END_BYTES + 8) : 0;
     size_t peer_acks_bytes = get_le32(end.data + 16);
-    size_t left = end.count - ROW_END_BYTES;
+    size_t left = end.count - bytes;
     if (peer_acks_bytes > left || get_le32(end.data + 4) != left - peer_acks_bytes) {
         return false;
     }
@@ -147,9 +160,10 @@ static bool row_end_get(struct bytes end, struct log_state *state)
                                                        (int64_t)get_le64(end.data + 24)};
     state->record_start = (int64_t)get_le64(end.data + 32);
     state->internal_count = (int64_t)get_le64(end.data + 40);
-    state->peer_acks = (struct bytes){end.data + ROW_END_BYTES, peer_acks_bytes};
+    state->peer_acks = (struct bytes){end.data + bytes, peer_acks_bytes};
     state->cached = (struct bytes){state->peer_acks.data + peer_acks_bytes, left - peer_acks_bytes};
-    return state->purged_to >= 0 && state->record_start >= 0 && state->internal_count >= 0;
+    return state->purged_to >= 0 && state->retaining_since_ms >= 0 && state->record_start >= 0 &&
+           state->internal_count >= 0;
 }
 
 enum pyr_err checkpoint_entry_decode(struct bytes body,

@@ -28,6 +28,7 @@
  *    .  12  epoch and end offset before a tail was lost (partition/log/lost_tail.c), or zeros
  *    .   8  log start as a record offset (partition/log/offsets.h)
  *    .   8  number of internal entries before the recovery point
+ *    .  16  only with flag 4: an offset, and the time when the tombstones below it were compacted
  *    .      the peer acknowledgements, then the cached batches
  *
  * The tail is the partial block before the recovery point. A later append rewrites that block and a
@@ -69,6 +70,8 @@ struct log_state {
     int64_t clock_ms;
     int64_t cleaned_to;
     int64_t purged_to;
+    int64_t retaining_to; /* See struct partition. */
+    int64_t retaining_since_ms;
     const struct segment_epoch
         /* The log's leader epochs, borrowed for encoding. NULL after decoding; use
          * checkpoint_entry_epoch(). */

@@ -155,6 +155,8 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     partition->offset_start = state->offset_start;
     partition->record_start = state->record_start;
     partition->cleaned_to = state->cleaned_to;
+    partition->retaining_to = state->retaining_to;
+    partition->retaining_since_ms = state->retaining_since_ms;
     partition->purge_wanted = state->purged_to;
     partition->purge_written = state->purged_to;
     partition->purge_durable = state->purged_to;

@@ -244,6 +244,8 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .entry_number = partition->checkpoint_number,
         .clock_ms = partition->is_replicated ? partition->clock_synced_ms : partition->clock_ms,
         .cleaned_to = partition->cleaned_to,
+        .retaining_to = partition->retaining_to,
+        .retaining_since_ms = partition->retaining_since_ms,
         .purged_to = checkpoint_purge_offset(partition),
         .is_replicated = partition->is_replicated,
         .has_relaxed_acks = partition->relaxed_ack.is_wanted || partition->relaxed_ack.was_wanted,

@@ -219,6 +219,25 @@ TEST(compaction, retains_tombstones)
     }
 }
 
+TEST(compaction, times_tombstones_across_a_restart)
+{
+    struct shard_fixture life;
+    const struct pyr_compaction settings = {.tombstone_retention_ms = HOUR_MS / 2};
+    struct partition *log = setup(&life, settings);
+    int64_t tombstone = put(&life, log, 0, true);
+    (void)put_keys(&life, log, 1, 40);
+    (void)run_idle(&life, HOUR_S / 4);
+
+    shard_case_end(&life);
+    open_logs(&life, life.disk, 1, settings);
+
+    (void)run_idle(&life, 60);
+    CHECK(is_readable(life.logs[0], tombstone));
+    (void)run_idle(&life, HOUR_S / 2);
+    CHECK(!is_readable(life.logs[0], tombstone));
+    teardown(&life);
+}
+
 /* -- Resources -- */
 
 /* With default settings, the files of a log take at most three times its live data plus eight
