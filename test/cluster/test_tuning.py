@@ -186,7 +186,8 @@ class Tuning(unittest.TestCase):
 
         harness.wait_for("a complete read", lambda: leader.must_run() or cluster.type("consume", "t").stdout == LINES * 4)
 
-        harness.wait_for("the repair", lambda: "log_repaired" in leader.log.read_text() and path.read_bytes() == contents)
+        harness.wait_for("the repair", lambda: leader.must_run() or (
+            "log_repaired" in leader.log.read_text() and path.read_bytes() == contents))
 
     def test_bad_page_is_an_error(self):
         """tuning: with use_mmap and no other replica, a truncated segment gives an error and the node keeps running"""
