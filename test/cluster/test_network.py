@@ -89,10 +89,16 @@ class SlowClients(Case):
         with cluster.connect(1) as client:
             log = client.partition("orders", 0)["log"]
         fetch = {"log": log, "offset": 0, "bytes_max": MIB, "level": 0}
-        greedy = [self.open_socket(cluster.nodes[1].client, wire.encode("FETCH", fetch) * 30) for _ in range(6)]
+        greedy = []
         self.drip(greedy, bytes(4), 1)
-        with cluster.connect(1, SECONDS_MAX) as client:  # While they hold all memory for responses, nothing is dropped.
-            self.assertIn(wire.TABLES.errors[client.ask("FETCH", **fetch)[0]["error"]], ("PYR_OK", "PYR_ERR_BUSY"))
+
+        def is_memory_full():
+            """Add a client that does not read. Another client's fetch must still get data or an error."""
+            greedy.append(self.open_socket(cluster.nodes[1].client, wire.encode("FETCH", fetch) * 30))
+            with cluster.connect(1, SECONDS_MAX) as client:
+                return wire.TABLES.errors[client.ask("FETCH", **fetch)[0]["error"]] == "PYR_ERR_BUSY"
+
+        harness.wait_for("the memory for responses to be full", is_memory_full)
         self.check_round_trip(cluster, "clicks", lines)
 
     def test_health_during_a_stall(self):

@@ -65,7 +65,7 @@ static void send_response(struct broker_shard *broker,
     struct pyr_error error;
     enum pyr_err err = wire_encode(response, buffer.bytes, &head, &error);
     ASSERT(err == PYR_OK); /* request_respond has checked the protocol's limits. */
-    if (run) {
+    if (run && response->payload.count > 0) { /* If memory was short, the payload is gone. */
         (void)batches_export(run->data, run->internal_count, buffer.bytes.data + head);
     }
     buffer.bytes.count = head + response->payload.count;
