@@ -24,6 +24,9 @@ static void on_segment_read(struct hosted_partition *hosted, const struct log_re
     } else if (read->err != PYR_ERR_BUSY) {
         applier_fail(applier, &read->error);
     }
+    if (read->err == PYR_ERR_CORRUPT) {
+        partition_report_damage(hosted->partition, read->want.offset);
+    }
     hosted_wake(hosted);
 }
 

@@ -10,6 +10,7 @@
 #include "lib/case.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
+#include "partition/replica/internal.h"
 #include "partition/shard/shard.h"
 #include "sim/cluster/client.h"
 
@@ -361,5 +362,29 @@ TEST(metadata, missing_topic_needs_the_controller_lease)
 
     CHECK_INT(controller_named(cluster, number, "none"), 0);
     CHECK(replica_leads(replica, &epoch));
+    cluster_sim_destroy(cluster);
+}
+
+/* A replica that starts from a snapshot does not read the beginning of its log. The metadata
+ * manager does, so it must ask for the repair. */
+TEST(cluster_sim, repairs_corrupt_metadata)
+{
+    struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 41);
+    struct log_id log;
+    int32_t leader = 0;
+    CHECK_INT(ask_create(cluster, NODES, ASK_TOPIC, 1), PYR_OK);
+    for (uint32_t request = 1000; request < 1300; request++) {
+        alter(cluster, request);
+    }
+    manager_at(cluster, 0)->log->replica->state.bytes_since_snapshot = STATE_SAVE_BYTES;
+    cluster_sim_stop(cluster, 0);
+    cluster_sim_run(cluster, 10 * S);
+    CHECK(sim_disk_flip(cluster_sim_disk(cluster, 0), "/data/__meta-0/00000000000000000000.log",
+                        200, 0));
+
+    cluster_sim_start(cluster, 0);
+    cluster_sim_run(cluster, 10 * S);
+
+    CHECK(ask_partition(cluster, 0, ASK_TOPIC, &log, &leader));
     cluster_sim_destroy(cluster);
 }
