@@ -176,6 +176,8 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
                                                        .is_internal = true,
                                                        .partition_count = OFFSETS_PARTITIONS,
                                                        .settings.cleanup = PYR_CLEANUP_COMPACT};
+            /* Zero, the default, except in tests that want the log compacted early. */
+            creation.settings.segment_bytes = manager->broker->node->metadata_segment_bytes;
         }
         return cluster_topic_create(&ctx, &creation, decision, reterr);
     }

@@ -6,7 +6,8 @@
  *     each partition, and each has one leader (eventually the preferred one). No shard has pending
  *     work.
  *   - Metadata: see model_metadata.c.
- *   - Records: all replicas are identical, and contain each acknowledged record once and in order.
+ *   - Records: every replica passes the checks of check_records.c, and the replicas of an
+ *     uncompacted log are identical.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +15,6 @@
 #include "base/checksum.h"
 #include "base/strbuf.h"
 #include "node/controller/metadata_manager.h"
-#include "record/iterator.h"
 #include "sim/cluster/fuzz_internal.h"
 
 enum { READ_BYTES = 1024 * 1024, LOG_BYTES_MAX = 64 * 1024 * 1024 };
@@ -293,7 +293,7 @@ bool checker_read_log(struct fuzz *fuzz,
             cluster_sim_request(fuzz->cluster, number, &request, 10 * NS_PER_S, &response);
         const struct wire_fetch_response *fetch = &response.as.fetch_response;
         if (is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE && is_metadata &&
-            offset < manager->log->partition->offset_start) {
+            offset < manager->log->partition->record_start) {
             free(batches.data);
             return false;
         }
@@ -302,7 +302,8 @@ bool checker_read_log(struct fuzz *fuzz,
             cluster_sim_run(fuzz->cluster, NS_PER_S / 10);
             continue;
         }
-        if (!is_answered || fetch->error != PYR_OK || response.payload.count == 0) {
+        if (!is_answered || fetch->error != PYR_OK ||
+            (fetch->offset_next <= offset && offset < fetch->offset_committed)) {
             fuzz_violate(fuzz, "node %d: fetch from offset %lld failed: %s", number + 1,
                          (long long)offset, is_answered ? err_name(fetch->error) : "no response");
             free(batches.data);
@@ -314,16 +315,11 @@ bool checker_read_log(struct fuzz *fuzz,
             ASSERT(capacity < LOG_BYTES_MAX);
             batches.data = realloc(batches.data, capacity);
         }
-        memcpy(batches.data + batches.count, response.payload.data, response.payload.count);
-        struct bytes rest = {batches.data + batches.count, response.payload.count};
-        batches.count += response.payload.count;
-        while (rest.count > 0) {
-            struct batch_header header;
-            enum pyr_err err = batch_header_read(rest, &header, NULL);
-            ASSERT(err == PYR_OK);
-            offset = batch_offset_end(&header);
-            rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
+        if (response.payload.count > 0) {
+            memcpy(batches.data + batches.count, response.payload.data, response.payload.count);
         }
+        batches.count += response.payload.count;
+        offset = fetch->offset_next;
     }
     *ret_batches = batches;
     return true;
@@ -348,7 +344,7 @@ void checker_verify_readable(struct fuzz *fuzz, int32_t number)
             const struct hosted_partition *hosted = hosted_nth(broker, place);
             const struct log_id log = hosted->id;
             struct bytes_mut batches = {0};
-            (void)checker_read_log(fuzz, number, &log, hosted->key, hosted->partition->offset_start,
+            (void)checker_read_log(fuzz, number, &log, hosted->key, hosted->partition->record_start,
                                    &batches);
             free(batches.data);
         }
@@ -357,59 +353,6 @@ void checker_verify_readable(struct fuzz *fuzz, int32_t number)
 
 /* -- Records -- */
 
-/* Check that @record of @log is the next one of its stream. */
-static void check_record(struct fuzz *fuzz,
-                         const struct log_id *log,
-                         const struct record_view *record,
-                         uint32_t *seen)
-{
-    char text[32] = {0};
-    char *end = text;
-    ASSERT(record->value.count < sizeof text);
-    memcpy(text, record->value.data, record->value.count);
-    unsigned long number = strtoul(text, &end, 10);
-    unsigned long place = strtoul(end + 1, NULL, 10);
-    if (number >= fuzz->stream_count || !log_id_equal(&fuzz->streams[number].log, log)) {
-        fuzz_violate(fuzz, "record '%s' is in the wrong partition", text);
-        return;
-    }
-    if (place != seen[number]) {
-        fuzz_violate(fuzz, "'%s-%d': stream %lu has record %lu where %u was expected",
-                     fuzz->streams[number].name, fuzz->streams[number].partition, number, place,
-                     seen[number]);
-    }
-    seen[number]++;
-}
-
-/* Check @batches, which are the whole log of @stream. */
-static void check_log(struct fuzz *fuzz, const struct fuzz_stream *stream, struct bytes batches)
-{
-    uint32_t seen[STREAMS_MAX] = {0};
-    while (batches.count > 0) {
-        struct batch_header header;
-        struct record_iter walk;
-        struct record_view record;
-        enum pyr_err err = batch_header_read(batches, &header, NULL);
-        ASSERT(err == PYR_OK);
-        record_iter_init(&walk, &header, batch_records(batches, &header));
-        while (!batch_is_control(&header) && record_iter_next(&walk, &record)) {
-            check_record(fuzz, &stream->log, &record, seen);
-            fuzz_count(fuzz, FUZZ_COUNT_records);
-        }
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
-    }
-    for (uint32_t number = 0; number < fuzz->stream_count; number++) {
-        const struct fuzz_stream *one = &fuzz->streams[number];
-        bool is_excused = one->is_exposed && seen[number] >= one->safe && seen[number] < one->sent;
-        bool is_right = !log_id_equal(&one->log, &stream->log) || is_excused ||
-                        seen[number] == one->acknowledged || seen[number] == one->sent;
-        if (!is_right) {
-            fuzz_violate(fuzz, "'%s-%d' has %u records of stream %u, but %u were acknowledged",
-                         one->name, one->partition, seen[number], number, one->acknowledged);
-        }
-    }
-}
-
 /* Check all replicas of the log of @stream, if its topic exists. */
 static void check_stream(struct fuzz *fuzz, const struct fuzz_stream *stream)
 {
@@ -417,6 +360,7 @@ static void check_stream(struct fuzz *fuzz, const struct fuzz_stream *stream)
     struct cluster_partition partition;
     struct cluster_topic topic;
     struct bytes_mut first = {0};
+    struct fuzz_scan scan = {0};
     if (!metadata_image_partition_by_log(meta, &stream->log, &partition) ||
         !metadata_image_topic(meta, &partition.topic, &topic) ||
         topic.state != CLUSTER_TOPIC_ACTIVE) {
@@ -425,10 +369,14 @@ static void check_stream(struct fuzz *fuzz, const struct fuzz_stream *stream)
     for (int32_t replica = 0; replica < partition.replica_count; replica++) {
         int32_t number = partition.replicas[replica].node.value - 1;
         struct bytes_mut batches = {0};
+        scan_begin(fuzz, stream, &scan);
         bool is_read = checker_read_log(fuzz, number, &stream->log, stream->key, 0, &batches);
+        scan_batches(fuzz, &scan, (struct bytes){batches.data, batches.count});
+        scan_end(fuzz, &scan, true);
         size_t count = batches.count < first.count ? batches.count : first.count;
         bool is_alike = count == 0 || memcmp(first.data, batches.data, count) == 0;
-        if (is_read && !is_alike) { /* Lengths may differ after a leader change. */
+        if (is_read && !is_alike &&
+            !stream->is_compacted) { /* Lengths may differ after a leader change. */
             fuzz_violate(fuzz, "the replicas of '%s-%d' differ", stream->name, stream->partition);
         }
         if (first.data) {
@@ -437,7 +385,9 @@ static void check_stream(struct fuzz *fuzz, const struct fuzz_stream *stream)
             first = batches;
         }
     }
-    check_log(fuzz, stream, (struct bytes){first.data, first.count});
+    fuzz->result->counts[FUZZ_COUNT_records] += (uint64_t)scan.record_count;
+    fuzz->result->counts[FUZZ_COUNT_records_compacted] +=
+        (uint64_t)(scan.offset - scan.record_count);
     free(first.data);
 }
 

@@ -137,9 +137,9 @@ static void corrupt_share(struct fuzz *fuzz, int32_t number)
     char path[PATH_BYTES_MAX];
     for (size_t file = 0; file < sim_disk_file_count(disk); file++) {
         int64_t bytes = sim_disk_file(disk, file, (struct bytes_mut){(uint8_t *)path, sizeof path});
-        const char *name = strrchr(path, '/');
-        name = name ? name : path; /* The file's directory has been removed. */
-        const struct bytes log = {(const uint8_t *)path, (size_t)(name - path)};
+        /* The name of a log's directory, without the suffix that it gets when it is deleted. */
+        const char *name = path + strnlen(path, strlen("/data/"));
+        const struct bytes log = {(const uint8_t *)name, strcspn(name, "./")};
         bool is_its = checksum_hash64(0, log) % (uint64_t)fuzz->options->nodes == (uint64_t)number;
         if (is_its && strstr(name, ".log") && bytes > 0 && prng_chance(&fuzz->prng, 1, 2)) {
             int64_t position = prng_between(&fuzz->prng, 0, bytes - 1);

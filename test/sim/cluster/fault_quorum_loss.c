@@ -51,7 +51,9 @@ uint32_t quorum_loss_draw(struct fuzz *fuzz)
     uint64_t second = nodes > 2 ? (first + 1 + prng_below(&fuzz->prng, nodes - 1)) % nodes : first;
     uint32_t victims = UINT32_C(1) << first | UINT32_C(1) << second;
     for (int32_t number = 0; number < fuzz->options->nodes; number++) {
-        victims = all_survive(fuzz, number, victims) ? victims : 0;
+        /* Damage that no read has found yet could not be repaired afterward. */
+        bool is_unsafe = fuzz->disks.is_damaged[number] && (victims >> number & 1) == 0;
+        victims = !is_unsafe && all_survive(fuzz, number, victims) ? victims : 0;
     }
     return victims;
 }

@@ -91,6 +91,26 @@ static void disks_draw(struct fuzz_options *options)
     }
 }
 
+/* In some runs, fill many small segments, so that there is something to compact and to repair. */
+static void records_draw(struct fuzz_options *options)
+{
+    struct prng prng = prng_of(options->seed, 14);
+    options->write_think_ns = options->think_ns;
+    options->has_group = is_chosen(&prng, 2);
+    if (!is_chosen(&prng, 6)) {
+        return;
+    }
+    options->writers = 2 + (uint32_t)prng_below(&prng, WRITERS_MAX - 1);
+    options->write_think_ns = (40 + prng_below(&prng, 200)) * NS_PER_MS;
+    options->value_bytes = (uint32_t)prng_between(&prng, VALUE_BYTES_MAX / 4, VALUE_BYTES_MAX);
+    options->segment_bytes = (4 + prng_below(&prng, 5)) * KIB;
+    options->tombstone_ms = is_chosen(&prng, 0) ? 200 + prng_below(&prng, 3000) : 0;
+    if (options->metadata_segment_bytes == 0) { /* Let topics live longer. */
+        options->think_ns = (1000 + prng_below(&prng, 4000)) * NS_PER_MS;
+        options->metadata_segment_bytes = options->segment_bytes;
+    }
+}
+
 void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
 {
     static const int32_t sizes[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5};
@@ -132,6 +152,7 @@ void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
     metadata_draw(&options);
     versions_draw(&options);
     disks_draw(&options);
+    records_draw(&options);
     *ret_options = options;
 }
 
@@ -227,6 +248,8 @@ static void on_response(void *ctx, const struct wire_message *response)
         admin_on_response(fuzz, client, response);
     } else if (client < ADMINS_MAX + WRITERS_MAX) {
         writer_on_response(fuzz, client - ADMINS_MAX, response);
+    } else if (client == CLIENT_COMMITTER) {
+        committer_on_response(fuzz, response);
     } else {
         mover_on_response(fuzz, response);
     }
@@ -473,6 +496,7 @@ static void fuzz_tick(struct fuzz *fuzz)
     admins_step(fuzz);
     writers_step(fuzz);
     mover_step(fuzz);
+    committer_step(fuzz);
     relaxed_ack_step(fuzz);
     quorum_loss_step(fuzz);
     cluster_sim_run(fuzz->cluster, TICK_NS);
@@ -491,7 +515,8 @@ static void await_convergence(struct fuzz *fuzz, bool is_late, uint64_t ns)
     const char *reason = "";
     while (!fuzz->result->is_violated && reason) {
         fuzz_tick(fuzz);
-        bool is_done = admins_are_done(fuzz) && writers_are_done(fuzz) && mover_is_done(fuzz);
+        bool is_done = admins_are_done(fuzz) && writers_are_done(fuzz) && mover_is_done(fuzz) &&
+                       committer_is_done(fuzz);
         reason = is_done ? checker_why_not_converged(fuzz, is_late) : "a request has no response";
         reason = fuzz->disks.replace_ns > 0 ? "a disk has not been replaced yet" : reason;
         if (reason && cluster_sim_now_ns(fuzz->cluster) > end_ns) {

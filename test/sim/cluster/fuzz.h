@@ -6,7 +6,7 @@
  *      seed -> fuzz_options_draw -> options -> fuzz_run -> verdict, counters, hash
  *
  * Admin clients create, alter, delete and restore topics. Writers produce, fetch and transfer
- * leadership. A run has three phases:
+ * leadership, and one client commits offsets. A run has three phases:
  *
  *   1. Faults are injected, most often on the controller: crashes, restarts, cut or slow links, and
  *      disk faults. Clients retry on other nodes, and some requests arrive twice.
@@ -60,35 +60,38 @@ enum fuzz_fault {
 };
 
 /* Counters other than faults: X(name). */
-#define FUZZ_COUNTS(X)                                                           \
-    X(created)                                                                   \
-    X(altered)                                                                   \
-    X(deleted)                                                                   \
-    X(upgrades) /* Nodes upgraded from an older protocol version. */             \
-    X(restored)                                                                  \
-    X(declined)  /* Topic changes that were rejected. */                         \
-    X(forgotten) /* Topic names abandoned because their state is unknown. */     \
-    X(retries)                                                                   \
-    X(sent_twice)      /* Requests sent to two nodes at once. */                 \
-    X(late_duplicates) /* Requests resent long after their response. */          \
-    X(written)         /* Batches acknowledged. */                               \
-    X(relaxed_acks)    /* Of those, acknowledged before fsync. */                \
-    X(exposed)         /* Streams that may have lost unsynced batches. */        \
-    X(holes)           /* Streams that were notified of such a loss. */          \
-    X(exits)           /* Nodes that exited after a disk error. */               \
-    X(failed_starts)   /* Starts that a node refused because of its disk. */     \
-    X(repairs)         /* Corrupt ranges that were repaired from a peer. */      \
-    X(disks_replaced)  /* Damaged disks that the operator replaced. */           \
-    X(quorum_losses)                                                             \
-    X(forced_reconfigs)                                                          \
-    X(read) /* Leader or quorum fetches. */                                      \
-    X(leader_transfers)                                                          \
-    X(reassignments)                                                             \
-    X(decommissions) /* Requested or canceled. */                                \
-    X(controller_changes)                                                        \
-    X(metadata_records)                                                          \
-    X(compacted) /* Metadata logs whose start offset had advanced by the end. */ \
-    X(records)   /* Records found by the final check, on one replica. */
+#define FUZZ_COUNTS(X)                                                                         \
+    X(created)                                                                                 \
+    X(altered)                                                                                 \
+    X(deleted)                                                                                 \
+    X(upgrades) /* Nodes upgraded from an older protocol version. */                           \
+    X(restored)                                                                                \
+    X(declined)  /* Topic changes that were rejected. */                                       \
+    X(forgotten) /* Topic names abandoned because their state is unknown. */                   \
+    X(retries)                                                                                 \
+    X(sent_twice)      /* Requests sent to two nodes at once. */                               \
+    X(late_duplicates) /* Requests resent long after their response. */                        \
+    X(written)         /* Batches acknowledged. */                                             \
+    X(relaxed_acks)    /* Of those, acknowledged before fsync. */                              \
+    X(exposed)         /* Streams that may have lost unsynced batches. */                      \
+    X(holes)           /* Streams that were notified of such a loss. */                        \
+    X(exits)           /* Nodes that exited after a disk error. */                             \
+    X(failed_starts)   /* Starts that a node refused because of its disk. */                   \
+    X(repairs)         /* Corrupt ranges that were repaired from a peer. */                    \
+    X(disks_replaced)  /* Damaged disks that the operator replaced. */                         \
+    X(quorum_losses)                                                                           \
+    X(forced_reconfigs)                                                                        \
+    X(read)  /* Leader or quorum fetches. */                                                   \
+    X(scans) /* Logs that a client read to the end during the run. */                          \
+    X(offset_commits)                                                                          \
+    X(leader_transfers)                                                                        \
+    X(reassignments)                                                                           \
+    X(decommissions) /* Requested or canceled. */                                              \
+    X(controller_changes)                                                                      \
+    X(metadata_records)                                                                        \
+    X(compacted)         /* Metadata logs whose start offset had advanced by the end. */       \
+    X(records_compacted) /* Records that compaction had removed by the end, on one replica. */ \
+    X(records)           /* Records found by the final check, on one replica. */
 
 enum fuzz_count {
 
@@ -108,7 +111,11 @@ struct fuzz_options {
     uint64_t grace_ns;
     uint32_t admins;
     uint32_t writers;
-    uint64_t think_ns;               /* Maximum delay from a response to the next request. */
+    uint64_t think_ns;       /* Maximum delay from a response to the next request. */
+    uint64_t write_think_ns; /* The same for produce, fetch and offset requests. */
+    uint32_t value_bytes;
+    uint64_t segment_bytes;          /* Of topics; 0: large. */
+    uint64_t tombstone_ms;           /* Tombstone retention; 0: no topic is compacted. */
     uint64_t fault_phase_ns;         /* Duration of the fault phase. */
     uint64_t fault_ns;               /* Maximum interval between faults. */
     uint64_t life_ns;                /* Maximum duration of a fault. */
@@ -120,6 +127,7 @@ struct fuzz_options {
     bool is_early;                    /* Faults start before the cluster has formed. */
     bool is_relaxed;      /* Topics use relaxed acknowledgement, at least temporarily. */
     bool has_quorum_loss; /* After converging, lose too many disks and run again. */
+    bool has_group;       /* A client commits consumer group offsets. */
     bool is_long;         /* Run until every partition has its preferred leader. */
     uint32_t weights[FUZZ_FAULT_END];
 

@@ -8,6 +8,7 @@
 
 #include "base/time_units.h"
 #include "metadata/records.h"
+#include "record/builder.h"
 #include "sim/cluster/cluster.h"
 #include "sim/cluster/fuzz.h"
 
@@ -21,6 +22,12 @@ enum {
     REQUESTS_MADE_MAX = 1024,
     STREAMS_MAX = 64,
     BATCH_RECORDS_MAX = 3,
+    STREAM_RECORDS_MAX = 1024,
+    STREAM_KEYS = 8,
+    VALUE_BYTES_MAX = 512,
+    COMMITS_MAX = 4096,
+    COMMIT_PARTITIONS = 8,
+    CLIENT_COMMITTER = ADMINS_MAX + WRITERS_MAX + 1,
     NAME_BYTES = 24,
     NO_NODE = -1,
 };
@@ -80,6 +87,7 @@ struct fuzz_topic_change {
     uint64_t segment_bytes;
     uint8_t sync; /* An enum partition_policy. */
     uint32_t sync_interval_ms;
+    bool is_compacted;
 };
 
 struct fuzz_admin {
@@ -107,13 +115,31 @@ struct fuzz_stream {
     int64_t offset_end;    /* End of the last acknowledged record. */
     bool is_placed;        /* False: the true end is unknown and above offset_end. */
     struct node_id leader; /* Presumed leader; 0: unknown. */
+    bool is_compacted;
+    int64_t ends[STREAM_RECORDS_MAX]; /* Each record's offset plus one; 0: unknown. */
 
     uint32_t safe;    /* Records that are durable on a quorum. */
     int64_t safe_end; /* Lower bound of their end offset. */
     uint32_t holders; /* Minimum number of nodes that held the unsynced records. */
     uint32_t crashed; /* Bitmask of nodes that crashed since those were sent. */
     bool is_exposed;  /* The unsynced records may have been lost. */
-    bool is_over;     /* They are known to be lost. */
+    bool is_over;     /* They are known to be lost, or the stream is full. */
+};
+
+/* Storage for the key and value of a record. */
+struct fuzz_record_text {
+    char key[NAME_BYTES];
+    char value[VALUE_BYTES_MAX + 1];
+};
+
+/* The progress of a reader through one log. */
+struct fuzz_scan {
+    const struct fuzz_stream *stream; /* Any stream of that log. */
+    uint64_t since_ns;
+    int64_t offset; /* Of the next fetch. */
+    int64_t record_count;
+    uint32_t next[STREAMS_MAX];                  /* Each stream's last sequence number plus one. */
+    uint32_t key_ends[STREAMS_MAX][STREAM_KEYS]; /* The same for each key. */
 };
 
 enum writer_task {
@@ -132,7 +158,27 @@ struct fuzz_writer {
     char name[NAME_BYTES];      /* The topic being looked up. */
     int64_t offset_least;       /* The end offset that a read must reach. */
     uint64_t exposed; /* Exposed streams at the read's start; an increase waives offset_least. */
+    uint8_t level;    /* The read level. */
+    struct fuzz_scan scan;
+    int64_t scan_end; /* The highest high watermark that the scan has seen. */
     int32_t target;   /* Target of a leadership transfer. */
+};
+
+enum committer_task { COMMITTER_CREATES, COMMITTER_LOOKUP, COMMITTER_COMMITS, COMMITTER_FETCHES };
+
+/* A client that commits offsets. */
+struct fuzz_committer {
+    struct fuzz_call call;
+    uint64_t next_ns;
+    enum committer_task task;
+    struct log_id log; /* The log that stores the group. */
+    uint32_t key;
+    struct node_id leader;
+    uint32_t partition; /* This and the next: of the last commit. */
+    int64_t offset;
+    int64_t acknowledged[COMMIT_PARTITIONS]; /* 0: none. */
+    bool may_repeat[COMMITS_MAX];            /* An attempt of this commit got no response. */
+    bool is_verified;                        /* The offsets were fetched after the faults ended. */
 };
 
 /* A simulated operator who reassigns partitions. */
@@ -173,6 +219,7 @@ struct fuzz {
     struct fuzz_admin admins[ADMINS_MAX];
     struct fuzz_writer writers[WRITERS_MAX];
     struct fuzz_mover mover;
+    struct fuzz_committer committer;
     uint32_t request_count;
     struct fuzz_request requests[REQUESTS_MADE_MAX];
     uint32_t stream_count;
@@ -250,6 +297,38 @@ void writers_init(struct fuzz *fuzz);
 void writers_step(struct fuzz *fuzz);
 void writer_on_response(struct fuzz *fuzz, uint32_t index, const struct wire_message *message);
 bool writers_are_done(const struct fuzz *fuzz);
+
+/* -- workload_commit.c -- */
+
+void committer_step(struct fuzz *fuzz);
+void committer_on_response(struct fuzz *fuzz, const struct wire_message *message);
+bool committer_is_done(const struct fuzz *fuzz);
+
+/* -- check_records.c -- */
+
+/** Return record @sequence of @stream. It points into @ret_text. */
+struct record records_make(const struct fuzz *fuzz,
+                           const struct fuzz_stream *stream,
+                           uint32_t sequence,
+                           struct fuzz_record_text *ret_text);
+
+/** Check that record @sequence of @stream has never been seen at another offset than @offset. */
+void records_check_offset(struct fuzz *fuzz,
+                          struct fuzz_stream *stream,
+                          uint32_t sequence,
+                          int64_t offset);
+
+/** Start a scan of the log of @stream at offset 0. */
+void scan_begin(const struct fuzz *fuzz,
+                const struct fuzz_stream *stream,
+                struct fuzz_scan *ret_scan);
+
+/** Check @batches, which were fetched at the offset of @scan, and advance it. */
+void scan_batches(struct fuzz *fuzz, struct fuzz_scan *scan, struct bytes batches);
+
+/** Check that @scan, which has reached the high watermark, has missed nothing. If @is_final, the
+ * cluster has converged, so all acknowledged records are below the high watermark. */
+void scan_end(struct fuzz *fuzz, const struct fuzz_scan *scan, bool is_final);
 
 /* -- check_relaxed_ack.c -- */
 

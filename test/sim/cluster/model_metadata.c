@@ -287,7 +287,7 @@ static int64_t log_start(struct fuzz *fuzz)
     for (int32_t number = 0; number < fuzz->options->nodes; number++) {
         const struct hosted_partition *log =
             cluster_sim_broker(fuzz->cluster, number, 0)->manager->log;
-        start = log->partition->offset_start > start ? log->partition->offset_start : start;
+        start = log->partition->record_start > start ? log->partition->record_start : start;
     }
     return start;
 }

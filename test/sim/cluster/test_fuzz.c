@@ -77,6 +77,7 @@ TEST(fuzz, controller_uses_complete_metadata)
         options.nodes = 1;
         options.admins = 3;
         options.writers = 0;
+        options.has_group = false;
         options.think_ns = 20 * MS;
         options.grace_ns = 3600 * S;
         options.fault_phase_ns = 20 * S;

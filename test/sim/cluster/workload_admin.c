@@ -12,12 +12,21 @@
 
 #include "sim/cluster/fuzz_internal.h"
 
-enum { PARTITIONS_MAX = 4, TIMEOUT_MS = 2000, TIMEOUT_SHORT_MS = 500, DUPLICATE_PERCENT = 15 };
+enum {
+    PARTITIONS_MAX = 4,
+    TIMEOUT_MS = 2000,
+    TIMEOUT_SHORT_MS = 500,
+    DUPLICATE_PERCENT = 15,
+    DIRTY_PERCENT = 20
+};
 
 #define ATTEMPT_TIMEOUT_NS (3 * NS_PER_S)
 
 /* A request with the short timeout is never applied later than this after it was sent. */
 #define DUPLICATE_LIFE_NS (2 * NS_PER_S)
+
+/* An admin that cannot start a request tries again after this time. */
+#define IDLE_NS (100 * NS_PER_MS)
 
 /* The grace period is measured by the log's clock, which may run slightly ahead. */
 #define GRACE_SLACK_NS (2 * NS_PER_S)
@@ -138,6 +147,11 @@ static void admin_begin(struct fuzz *fuzz, struct fuzz_admin *admin)
     memcpy(admin->question.name, name->name, NAME_BYTES);
     admin->question.partition_count = 1 + (int32_t)prng_below(&fuzz->prng, PARTITIONS_MAX);
     admin->question.segment_bytes = (1 + prng_below(&fuzz->prng, 64)) * MIB;
+    if (fuzz->options->segment_bytes > 0) {
+        admin->question.segment_bytes = fuzz->options->segment_bytes;
+    }
+    admin->question.is_compacted =
+        fuzz->options->tombstone_ms > 0 && prng_below(&fuzz->prng, 3) > 0;
     admin->question.topic = (struct topic_id){{1}};
     relaxed_ack_draw(fuzz, &admin->question);
     const struct fuzz_deleted_topic *deleted = newest_deleted(name);
@@ -161,24 +175,28 @@ static struct wire_message message_of(const struct fuzz *fuzz,
     struct bytes text = {(const uint8_t *)change->name, strlen(change->name)};
     struct wire_uuid id;
     struct wire_message message = {.kind = WIRE_TOPIC_CREATE};
+    struct wire_settings settings = {.sync = change->sync,
+                                     .sync_interval_ms = change->sync_interval_ms,
+                                     .segment_bytes = change->segment_bytes,
+                                     .tombstone_retention_ms = fuzz->options->tombstone_ms,
+                                     .dirty_percent = DIRTY_PERCENT};
     memcpy(id.value, request->id.value, sizeof id.value);
     switch (request->action) {
     case CLUSTER_ACTION_CREATE:
-        message.as.topic_create = (struct wire_topic_create){
-            .request = id,
-            .name = text,
-            .partition_count = (uint32_t)change->partition_count,
-            .settings = {.sync = change->sync, .sync_interval_ms = change->sync_interval_ms},
-            .timeout_ms = timeout_ms};
+        settings.cleanup_policy = change->is_compacted ? PYR_CLEANUP_COMPACT : PYR_CLEANUP_DELETE;
+        message.as.topic_create =
+            (struct wire_topic_create){.request = id,
+                                       .name = text,
+                                       .partition_count = (uint32_t)change->partition_count,
+                                       .settings = settings,
+                                       .timeout_ms = timeout_ms};
         break;
     case CLUSTER_ACTION_ALTER:
         message.kind = WIRE_TOPIC_ALTER;
         message.as.topic_alter =
             (struct wire_topic_alter){.request = id,
                                       .partition_count = (uint32_t)change->partition_count,
-                                      .settings = {.sync = change->sync,
-                                                   .sync_interval_ms = change->sync_interval_ms,
-                                                   .segment_bytes = change->segment_bytes},
+                                      .settings = settings,
                                       .timeout_ms = timeout_ms};
         memcpy(message.as.topic_alter.topic.value, change->topic.value, TOPIC_ID_BYTES);
         break;
@@ -215,6 +233,7 @@ void admins_step(struct fuzz *fuzz)
         if (!admin->call.is_open && admin->next_ns <= cluster_sim_now_ns(fuzz->cluster)) {
             send_late_duplicate(fuzz, admin);
             admin_begin(fuzz, admin);
+            admin->next_ns = cluster_sim_now_ns(fuzz->cluster) + IDLE_NS;
         }
         if (admin->call.is_open) {
             struct wire_message message = message_of(fuzz, &admin->question);

@@ -2,7 +2,7 @@
 /*
  * Fuzzer clients that produce, fetch and transfer leadership.
  *
- * A stream is the records, with values "stream:number", that one producer sends to one partition.
+ * A stream is the records that one producer sends to one partition; see check_records.c.
  * Each batch is retried until it is acknowledged. At the end, the records must be in the log once
  * each and in order. A stream whose topic was deleted keeps its pending batch, because the topic
  * may be restored.
@@ -13,7 +13,7 @@
 #include "record/builder.h"
 #include "sim/cluster/fuzz_internal.h"
 
-enum { TIMEOUT_MS = 2000, ACKS_ALL = 2, LEVEL_LEADER = 1 };
+enum { TIMEOUT_MS = 2000, ACKS_ALL = 2, FETCH_BYTES = 16384 };
 
 #define ATTEMPT_TIMEOUT_NS (3 * NS_PER_S)
 
@@ -78,18 +78,23 @@ static void writer_begin(struct fuzz *fuzz, struct fuzz_writer *writer)
         writer->task = WRITER_LOOKUP;
         writer->stream = NULL;
         stream = NULL;
-    } else if (stream->sent > stream->acknowledged || dice < 75) {
+    } else if (stream->sent > stream->acknowledged || dice < 82) {
         writer->task = WRITER_WRITES;
-    } else if (dice < 93) {
+    } else if (dice < 95) {
         writer->task = WRITER_READS;
-        writer->offset_least = acknowledged_end(fuzz, &stream->log);
+        writer->level = (uint8_t)prng_below(&fuzz->prng, WIRE_LEVEL_QUORUM + 1);
+        writer->offset_least =
+            writer->level == WIRE_LEVEL_LOCAL ? 0 : acknowledged_end(fuzz, &stream->log);
+        writer->scan_end = 0;
+        scan_begin(fuzz, stream, &writer->scan);
         writer->exposed = fuzz->result->counts[FUZZ_COUNT_exposed];
     } else {
         writer->task = WRITER_MOVES;
         writer->target = (int32_t)prng_below(&fuzz->prng, (uint64_t)fuzz->options->nodes);
     }
     call_open(fuzz, &writer->call, ATTEMPT_TIMEOUT_NS);
-    writer->call.node = stream && stream->leader.value > 0 ? stream->leader.value - 1 : NO_NODE;
+    bool is_local = writer->task == WRITER_READS && writer->level == WIRE_LEVEL_LOCAL;
+    writer->call.node = stream && !is_local ? stream->leader.value - 1 : NO_NODE;
 }
 
 /* -- Requests -- */
@@ -105,10 +110,8 @@ static struct bytes batch_make(struct fuzz *fuzz,
     }
     builder_init(&builder, memory);
     for (uint32_t number = stream->acknowledged; number < stream->sent; number++) {
-        char value[32];
-        int count = snprintf(value, sizeof value, "%u:%u", stream->number, number);
-        const struct record record = {.timestamp = 1,
-                                      .value = {(const uint8_t *)value, (size_t)count}};
+        struct fuzz_record_text text;
+        const struct record record = records_make(fuzz, stream, number, &text);
         enum pyr_err err = builder_add(&builder, &record, NULL);
         ASSERT(err == PYR_OK);
     }
@@ -126,7 +129,7 @@ static void writer_send(struct fuzz *fuzz, struct fuzz_writer *writer)
     struct fuzz_stream *stream = writer->stream;
     struct wire_topic_name name = {{(const uint8_t *)writer->name, strlen(writer->name)}};
     struct wire_message request = {.shard = stream ? stream->key : 0};
-    uint8_t memory[1024];
+    uint8_t memory[(BATCH_RECORDS_MAX + 1) * VALUE_BYTES_MAX];
     switch (writer->task) {
     case WRITER_LOOKUP:
         request.kind = WIRE_METADATA;
@@ -150,10 +153,10 @@ static void writer_send(struct fuzz *fuzz, struct fuzz_writer *writer)
         break;
     case WRITER_READS:
         request.kind = WIRE_FETCH;
-        request.as.fetch =
-            (struct wire_fetch){.log = stream->log,
-                                .bytes_max = 256,
-                                .level = (uint8_t)(LEVEL_LEADER + (writer->offset_least & 1))};
+        request.as.fetch = (struct wire_fetch){.log = stream->log,
+                                               .offset = writer->scan.offset,
+                                               .bytes_max = FETCH_BYTES,
+                                               .level = writer->level};
         break;
     case WRITER_MOVES:
         request.kind = WIRE_LEADER_MOVE;
@@ -206,10 +209,12 @@ static bool stream_begin(struct fuzz *fuzz,
         &topic->partitions[prng_below(&fuzz->prng, topic->partition_count)];
     struct fuzz_stream *stream = &fuzz->streams[fuzz->stream_count];
     char name[NAME_BYTES + 12];
-    *stream = (struct fuzz_stream){.number = fuzz->stream_count,
-                                   .partition = (int32_t)partition->number,
-                                   .log = partition->log,
-                                   .leader = partition->leader};
+    *stream =
+        (struct fuzz_stream){.number = fuzz->stream_count,
+                             .partition = (int32_t)partition->number,
+                             .log = partition->log,
+                             .leader = partition->leader,
+                             .is_compacted = topic->settings.cleanup_policy == PYR_CLEANUP_COMPACT};
     memcpy(stream->name, writer->name, NAME_BYTES);
     (void)snprintf(name, sizeof name, "%s-%u", writer->name, partition->number);
     stream->key = dir_shard_key(name);
@@ -264,28 +269,60 @@ static bool on_produce_response(struct fuzz *fuzz,
     stream->is_placed = response->offset >= 0;
     stream->acknowledged = stream->sent;
     relaxed_ack_receipt(fuzz, stream, response);
+    for (uint32_t index = 0; stream->is_placed && index < count; index++) {
+        records_check_offset(fuzz, stream, stream->sent - count + index, response->offset + index);
+    }
+    stream->is_over = stream->sent + BATCH_RECORDS_MAX > STREAM_RECORDS_MAX;
     fuzz_count(fuzz, FUZZ_COUNT_written);
     return true;
 }
 
-/* Handle a fetch response. Return false to retry. */
+/* Continue the scan of @writer with the fetch response @message. Return false to fetch again. */
 static bool on_fetch_response(struct fuzz *fuzz,
-                              const struct fuzz_writer *writer,
-                              const struct wire_fetch_response *response)
+                              struct fuzz_writer *writer,
+                              const struct wire_message *message)
 {
+    const struct wire_fetch_response *response = &message->as.fetch_response;
     if (call_is_retriable(fuzz, response->error)) {
         return false;
+    }
+    if (response->error == PYR_ERR_OUT_OF_RANGE && writer->level == WIRE_LEVEL_LOCAL &&
+        response->offset_start == 0) {
+        return true; /* This replica is behind the one that the scan read before. */
     }
     fuzz_count(fuzz, FUZZ_COUNT_read);
     bool is_short = response->offset_committed < writer->offset_least &&
                     writer->exposed == fuzz->result->counts[FUZZ_COUNT_exposed];
-    if (response->error != PYR_OK || is_short) {
-        fuzz_violate(fuzz, "a read of '%s-%d' ended at %lld (%s), but %lld was acknowledged",
-                     writer->stream->name, writer->stream->partition,
-                     (long long)response->offset_committed, err_name(response->error),
-                     (long long)writer->offset_least);
+    if (response->error != PYR_OK || is_short || response->offset_start != 0) {
+        fuzz_violate(
+            fuzz,
+            "a read of '%s-%d' found offsets %lld to %lld (%s), but 0 to %lld were acknowledged",
+            writer->stream->name, writer->stream->partition, (long long)response->offset_start,
+            (long long)response->offset_committed, err_name(response->error),
+            (long long)writer->offset_least);
+        return true;
     }
-    return true;
+    scan_batches(fuzz, &writer->scan, message->payload);
+    bool skips = response->offset_next != writer->scan.offset && !writer->stream->is_compacted;
+    if (skips || response->offset_next < writer->scan.offset ||
+        (message->payload.count > 0 && response->offset_next > response->offset_committed)) {
+        fuzz_violate(fuzz, "a read of '%s-%d' ends at %lld, but continues at %lld of %lld",
+                     writer->stream->name, writer->stream->partition,
+                     (long long)writer->scan.offset, (long long)response->offset_next,
+                     (long long)response->offset_committed);
+    }
+    writer->scan.offset = response->offset_next;
+    if (response->offset_committed > writer->scan_end) {
+        writer->scan_end = response->offset_committed;
+    }
+    if (writer->scan.offset >= writer->scan_end) {
+        scan_end(fuzz, &writer->scan, false);
+        fuzz_count(fuzz, FUZZ_COUNT_scans);
+        return true;
+    }
+    writer->call.is_open = false; /* Ignore further responses for the old offset. */
+    call_open(fuzz, &writer->call, ATTEMPT_TIMEOUT_NS);
+    return message->payload.count == 0;
 }
 
 /* Handle the response for the current task of @writer. Return false to retry. */
@@ -311,7 +348,7 @@ static bool on_task_response(struct fuzz *fuzz,
     case WRITER_WRITES:
         return on_produce_response(fuzz, writer->stream, &message->as.produce_response);
     case WRITER_READS:
-        return on_fetch_response(fuzz, writer, &message->as.fetch_response);
+        return on_fetch_response(fuzz, writer, message);
     case WRITER_MOVES:
         fuzz_count(fuzz, FUZZ_COUNT_leader_transfers);
         return true;
@@ -328,7 +365,7 @@ void writer_on_response(struct fuzz *fuzz, uint32_t index, const struct wire_mes
     }
     if (on_task_response(fuzz, writer, message)) {
         writer->call.is_open = false;
-        writer->next_ns = now_ns + prng_below(&fuzz->prng, fuzz->options->think_ns);
+        writer->next_ns = now_ns + prng_below(&fuzz->prng, fuzz->options->write_think_ns);
         return;
     }
     struct node_id leader = writer->stream ? writer->stream->leader : (struct node_id){0};
