@@ -196,6 +196,10 @@ static void fetch_response(struct fake *fake,
         ASSERT(err == PYR_OK);
         if (offset < header.base_offset + header.record_count) {
             response.payload = (struct bytes){rest.data, header.bytes};
+            /* A test may have damaged the base offset in the batch. */
+            response.as.fetch_response.offset_next = index + 1 < cluster->batch_count
+                                                         ? header.base_offset + header.record_count
+                                                         : cluster->offset_end;
             break;
         }
     }
