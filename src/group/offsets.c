@@ -282,8 +282,6 @@ enum pyr_err offsets_apply(struct offsets *offsets, struct bytes batches, struct
 
 void offsets_reset(struct offsets *offsets, int64_t offset)
 {
-    ASSERT(offset >= offsets->offset_end);
-
     kv_local_table_clear(&offsets->rows);
     kv_map_clear(&offsets->groups);
     kv_map_clear(&offsets->idle);

@@ -139,7 +139,6 @@ static enum pyr_err replace(struct metadata_image *meta,
     const struct kv_entry *entry = kv_local_table_get(&meta->records, key);
     const struct metadata_record before =
         entry ? metadata_image_decode_entry(entry) : (struct metadata_record){0};
-    /* Compaction re-appends live records unchanged; see partition/replica/copy_forward.h. */
     bool is_unchanged = entry && !record->is_tombstone && bytes_equal(kv_entry_value(entry), value);
     enum pyr_err err = kv_local_table_apply(&meta->records, &change, meta->offset_end, reterr);
     if (err != PYR_OK || is_unchanged) {
@@ -234,8 +233,6 @@ enum pyr_err metadata_image_apply_batches(struct metadata_image *meta,
 
 void metadata_image_reset(struct metadata_image *meta, int64_t offset)
 {
-    ASSERT(offset >= meta->offset_end);
-
     if (!MUTANT(image_kept_at_reset)) {
         kv_local_table_clear(&meta->records);
         kv_map_clear(&meta->index);

@@ -53,14 +53,18 @@ void applier_step(struct applier *applier)
     bool has_more = !applier->is_reading && applier->retry_ns <= applier->hosted->broker->now_ns;
     while (has_more) {
         int64_t offset = applier->end(applier->ctx);
-        struct cache_cursor place = {0};
         struct partition_view view;
-        if (offset < partition->offset_start && applier->reset) {
-            applier->reset(applier->ctx, partition->offset_start);
+        applier->cleaned_to = offset == 0 ? INT64_MAX : applier->cleaned_to;
+        enum pyr_err err =
+            partition_view_continue(partition, offset, &applier->cleaned_to, &view, &error);
+        if (err == PYR_ERR_OUT_OF_RANGE && offset <= partition->offset_committed) {
             offset = partition->offset_start;
+            applier->reset(applier->ctx, offset);
+            applier->cleaned_to = INT64_MAX;
+            err = partition_view_continue(partition, offset, &applier->cleaned_to, &view, &error);
         }
         ASSERT(applier->end(applier->ctx) == offset);
-        if (partition_view_acquire(partition, offset, &place, &view, &error) != PYR_OK) {
+        if (err != PYR_OK) {
             applier_fail(applier, &error);
             return;
         }

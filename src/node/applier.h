@@ -22,11 +22,12 @@ struct applier {
     /** Apply @batches, which are whole batches starting at the offset that `end` returned. They are
      * valid only during the call. */
     void (*apply)(void *ctx, struct bytes batches);
-    /** Discard the state and resume at @offset, the log start offset, because the removed prefix
-     * may have held tombstones (CMP-1). NULL if the log is never trimmed. */
+    /** Discard the state and resume at @offset, the log start offset, because tombstones that the
+     * state needs may have been deleted or purged (CMP-1). */
     void (*reset)(void *ctx, int64_t offset);
-    bool is_reading;   /* A segment read is in progress. */
-    uint64_t retry_ns; /* Earliest retry after a failed read. */
+    int64_t cleaned_to; /* See partition_view_continue(). */
+    bool is_reading;    /* A segment read is in progress. */
+    uint64_t retry_ns;  /* Earliest retry after a failed read. */
 };
 
 /** Apply the committed batches that are cached. For others, start a segment read, which wakes the

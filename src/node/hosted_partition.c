@@ -478,7 +478,23 @@ struct hosted_read {
     struct hosted_partition *hosted;
     hosted_read_fn done;
     struct hosted_read *next; /* Next in the shard's queue of reads that wait for a job. */
+    uint8_t empty[BATCH_HEADER_BYTES];
 };
+
+/* Compaction has removed all batches from the offset of @read to the end of its segment. Return an
+ * empty batch for the last of those offsets instead, so that the reader advances past them. */
+static void return_empty_batch(struct hosted_read *read)
+{
+    struct segment_run *run = &read->log.reader.run;
+    const struct batch_header header = {.base_timestamp = -1};
+    struct batch_identity identity = BATCH_IDENTITY_NONE;
+    struct builder builder;
+
+    identity.base_offset = run->offset_next - 1;
+    identity.epoch = read->log.view.info.end.epoch;
+    builder_init_from(&builder, (struct bytes_mut){read->empty, sizeof read->empty}, &header);
+    run->data = (struct bytes){read->empty, builder_seal(&builder, &identity).count};
+}
 
 static void hosted_read_done(struct log_read *log)
 {
@@ -488,6 +504,10 @@ static void hosted_read_done(struct log_read *log)
     ASSERT(hosted->pending_reads > 0);
 
     hosted->pending_reads--;
+    if (log->err == PYR_OK && !log->want.is_record_offset && log->reader.run.data.count == 0 &&
+        log->reader.run.offset_next > log->want.offset) {
+        return_empty_batch(read);
+    }
     segment_log_view_release(hosted->partition->segments, &log->view);
     if (log->err == PYR_ERR_NOT_FOUND) {
         log->err = err_recode(&log->error, PYR_ERR_BUSY);

@@ -101,8 +101,6 @@ static void delete_unlink(struct shard *shard, struct partition *partition)
     scrub_skip_log(partition);
     compaction_stop(partition);
     logs_remove(shard, partition);
-    shard->compactions =
-        shard->compactions < shard->partition_count ? shard->compactions : shard->partition_count;
     partition->is_deleted = true;
     segment_log_detach(partition->segments);
     if (partition->is_open) {

@@ -287,6 +287,9 @@ struct consensus {
     /* The log start offset and the epoch of the batch before it. Everything below was committed and
      * has been deleted. */
     struct quorum_position log_start;
+    /* The leader has compacted its batches below this offset, so it cannot send them as appends.
+     * The driver keeps this field up to date. */
+    int64_t compacted_end;
     int64_t durable;  /* The log is durable up to this offset. */
     int64_t buffered; /* Batches below this offset may be acknowledged before they are synced. */
     int64_t committed;
@@ -496,6 +499,13 @@ void consensus_move_progress(struct consensus *consensus,
  * deleted and is never sent. Its epochs stay in the epoch cache, because a client may still ask
  * about the outcome of an append there. */
 void consensus_set_log_start(struct consensus *consensus, struct quorum_position log_start);
+
+/** Report that the last reset of the log installed segments that begin at @log_start. */
+static inline void consensus_set_installed_start(struct consensus *consensus,
+                                                 struct quorum_position log_start)
+{
+    consensus->log_start = log_start;
+}
 
 /** Return when the next TIME event is due. */
 static inline uint64_t consensus_deadline_ns(const struct consensus *consensus)

@@ -6,11 +6,13 @@
  *     VOTE              requests a vote; a grant is sent once the promised epoch is durable
  *     APPEND            carries batches; the response reports the matched durable offset,
  *                       or where the logs may diverge
- *     INSTALL_SNAPSHOT  resets a follower to the leader's log start
+ *     INSTALL_SNAPSHOT  resets a follower to the leader's log start, or to the end of its
+ *                       compacted segments
  *     TIMEOUT_NOW       tells a caught-up follower to campaign at once (leadership transfer)
  *     GET_LOG_END       asks for the receiver's log end, for quorum reads (quorum_read.h)
  *                       and the rollback check (rollback_check.c)
- *     REPAIR            asks for committed batches to replace damaged ones
+ *     REPAIR            asks for committed batches to replace damaged ones, or to copy a
+ *                       compacted range
  *
  * Every message identifies its log and its sender, including the storage id and boot id, so that
  * messages from a node's previous disk or from a deleted log of the same name are never accepted.
@@ -68,14 +70,13 @@ struct consensus_batches {
     int64_t durable;    /* The leader's own durable offset. */
 };
 
-/* INSTALL_SNAPSHOT: the leader's log start. Everything below it was committed and has been
- * deleted. */
+/* INSTALL_SNAPSHOT: the position from which the leader can send appends. Everything below it was
+ * committed, and has been deleted or compacted. */
 struct consensus_install_snapshot {
-    struct quorum_position
-        position;    /* The leader's log start offset, and the epoch of the batch before it. */
-    uint64_t digest; /* Digest of all batches before the log start offset. */
-    int64_t internal_count; /* Internal entries before it; see partition/log/offsets.h. */
-    int64_t committed;      /* The leader's commit offset. */
+    struct quorum_position position; /* That offset, and the epoch of the batch before it. */
+    uint64_t digest;                 /* Digest of all batches before the log start offset. */
+    int64_t internal_count;          /* Internal entries before it; see partition/log/offsets.h. */
+    int64_t committed;               /* The leader's commit offset. */
 };
 
 enum consensus_outcome {
@@ -137,6 +138,16 @@ struct consensus_log_end {
 struct consensus_repair {
     int64_t offset;     /* Offset of the first batch. */
     int64_t offset_end; /* End offset, exclusive. */
+    /* The requester is copying the range into new segments, and accepts compacted batches
+     * (partition/replica/install_segments.c). */
+    bool is_copy;
+
+    /* The remaining fields are set only in a response. */
+    bool is_compacted;  /* The range is compacted, so it has no batches for a repair in place. */
+    uint32_t checksum;  /* For a copy: CRC32C of the payload. */
+    int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
+    int64_t purged_to;
+    int64_t internal_count; /* For a copy: internal entries before the batches. */
 };
 
 struct consensus_message {

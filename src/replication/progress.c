@@ -16,8 +16,8 @@
  * Within an epoch, a follower's matched offset only increases, so delayed and duplicate responses
  * are harmless.
  *
- * A follower that does not have the leader's log start is sent INSTALL_SNAPSHOT, and is probed as
- * usual until it has applied it.
+ * A follower that needs batches which the leader has deleted or compacted is sent INSTALL_SNAPSHOT,
+ * and is probed as usual until it has applied it.
  */
 #include "replication/internal.h"
 
@@ -109,6 +109,28 @@ static void send_batches(struct consensus *consensus, int32_t member, int64_t ne
     describe_batches(consensus, next, consensus->epochs.offset_end, &effect->message);
 }
 
+/* Send INSTALL_SNAPSHOT to @member, which needs batches that the leader has deleted or
+ * compacted. */
+static void send_install_snapshot(struct consensus *consensus, int32_t member, uint64_t now_ns)
+{
+    ASSERT(member != consensus->peer);
+
+    struct quorum_position position = consensus->log_start;
+    if (consensus->compacted_end > position.end) {
+        position.end = consensus->compacted_end;
+        position.epoch = epochs_before(&consensus->epochs, position.end);
+    }
+    struct consensus_progress *progress = &consensus->progress[member];
+    probe_from(progress, position.end, now_ns);
+    /* The response to INSTALL_SNAPSHOT is handled like the response to a probe. */
+    progress->has_sent_request = true;
+    struct consensus_message *message =
+        effect_send(consensus, member, CONSENSUS_INSTALL_SNAPSHOT, consensus->promised_epoch);
+    message->as.install_snapshot =
+        (struct consensus_install_snapshot){.position = position,
+                                            .committed = consensus->committed};
+}
+
 /* Return whether the follower has been sent the whole log. */
 static inline bool is_fully_sent(const struct consensus *consensus,
                                  const struct consensus_progress *progress)
@@ -123,6 +145,9 @@ static void send_to_peer(struct consensus *consensus, int32_t member)
     /* The log start has moved past the follower's position. */
     if (progress->next < consensus->log_start.end) {
         probe_from(progress, consensus->log_start.end, progress->last_activity_ns);
+    }
+    if (progress->next < consensus->compacted_end && !progress->is_probing) {
+        send_install_snapshot(consensus, member, progress->last_activity_ns);
     }
     if (is_fully_sent(consensus, progress)) {
         return;
@@ -249,22 +274,6 @@ static void on_matched(struct consensus *consensus,
     }
 }
 
-/* Send INSTALL_SNAPSHOT to @member, whose log ends or diverges below the leader's log start. */
-static void send_install_snapshot(struct consensus *consensus, int32_t member, uint64_t now_ns)
-{
-    ASSERT(member != consensus->peer);
-
-    struct consensus_progress *progress = &consensus->progress[member];
-    probe_from(progress, consensus->log_start.end, now_ns);
-    /* The response to INSTALL_SNAPSHOT is handled like the response to a probe. */
-    progress->has_sent_request = true;
-    struct consensus_message *message =
-        effect_send(consensus, member, CONSENSUS_INSTALL_SNAPSHOT, consensus->promised_epoch);
-    message->as.install_snapshot =
-        (struct consensus_install_snapshot){.position = consensus->log_start,
-                                            .committed = consensus->committed};
-}
-
 /* Handle a response saying that @member lacks the batch before answer->position. */
 static void on_diverged(struct consensus *consensus,
                         const struct consensus_append_response *response,
@@ -344,6 +353,7 @@ void progress_tick(struct consensus *consensus, uint64_t now_ns)
         bool is_waiting =
             progress->is_probing || progress->inflight_count > 0 ||
             progress->next < consensus->log_start.end ||
+            progress->next < consensus->compacted_end ||
             (progress->buffered > 0 && progress->buffered > consensus->matches[member]);
         bool has_timed_out = is_waiting && !progress->is_reading &&
                              now_ns > progress->last_activity_ns + consensus->timeout_ns / 2;

@@ -25,6 +25,7 @@ struct segment_log {
     /* The log's end offset, epoch and digest while it has no segments. */
     struct digest_entry first;
     int64_t offset_start;
+    int64_t cleaned_end; /* See segment_log_cleaned_end. */
     struct segment_end synced;
     /* Sequence number of the newest saved copy of the log's last, partly filled disk block. */
     uint32_t tail_sequence;

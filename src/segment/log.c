@@ -112,6 +112,7 @@ void segment_log_push(struct segment_log *log, struct segment *segment)
     }
     segment->serial = ++log->serial_last;
     log->rows[log->count++] = segment;
+    log->cleaned_end = segment->info.is_cleaned ? segment->info.end.offset : log->cleaned_end;
 }
 
 void segment_log_reap(struct segment_log *log, struct segment *segment)
@@ -156,6 +157,9 @@ void segment_log_replace(struct segment_log *log, size_t first, size_t end, stru
     segment->serial = ++log->serial_last;
     log->rows[first] = segment;
     log->count++;
+    if (segment->info.end.offset > log->cleaned_end) {
+        log->cleaned_end = segment->info.end.offset;
+    }
 }
 
 void segment_log_truncate_epochs(struct segment_log *log, int64_t offset)
@@ -193,9 +197,10 @@ struct segment_end segment_end_of(const struct segment_info *shape)
     ASSERT(shape->identity.offset_base >= 0);
     ASSERT(shape->end.offset >= shape->identity.offset_base);
 
+    /* Nothing is appended to a compacted segment, so a checkpoint need not refer to its file. */
     return (struct segment_end){
-        .segment = shape->identity.offset_base,
-        .bytes = shape->end.position,
+        .segment = shape->is_cleaned ? shape->end.offset : shape->identity.offset_base,
+        .bytes = shape->is_cleaned ? 0 : shape->end.position,
         .offset = shape->end.offset,
         .digest = shape->history_digest,
         .epoch = shape->end.epoch,
@@ -335,6 +340,25 @@ struct segment_end segment_log_synced(const struct segment_log *log)
 bool segment_log_has_failed(const struct segment_log *log)
 {
     return log->has_failed;
+}
+
+int64_t segment_log_cleaned_end(const struct segment_log *log)
+{
+    return log->cleaned_end;
+}
+
+int64_t segment_log_close_at(struct segment_log *log, int64_t offset)
+{
+    ASSERT(!log->is_appending);
+
+    size_t index = segment_log_index_of(log, offset);
+    if (index == log->count) {
+        return 0;
+    }
+    if (log->rows[index]->state == SEGMENT_STATE_OPEN) {
+        segment_state_set(log->rows[index], SEGMENT_STATE_FULL);
+    }
+    return log->rows[index]->info.end.offset;
 }
 
 size_t segment_log_segments(const struct segment_log *log)

@@ -101,6 +101,8 @@ struct segment_report {
     uint64_t quarantine_total; /* Total files in quarantine/. */
     char truncate_reason[160]; /* Reason for the truncation; empty if none. */
     uint32_t assignment_epoch; /* Assignment epoch from partition.metadata. */
+    /* Set even if recovery fails: the offset below which it found no damage. */
+    int64_t offset_intact;
 };
 
 /* The end of a log, as saved in a checkpoint to serve as the recovery point. */
@@ -180,6 +182,14 @@ struct segment_end segment_log_synced(const struct segment_log *log);
 
 /** Return whether a write or sync failed (SEG-6). */
 bool segment_log_has_failed(const struct segment_log *log);
+
+/** Return the end of the last segment that compaction has rewritten, or 0. All later batches are
+ * as they were appended. */
+int64_t segment_log_cleaned_end(const struct segment_log *log);
+
+/** Stop appending to the segment that holds @offset, and return its end. Returns 0 if no segment
+ * holds @offset. No append may be running. */
+int64_t segment_log_close_at(struct segment_log *log, int64_t offset);
 
 /** Return the number of segments. */
 size_t segment_log_segments(const struct segment_log *log);

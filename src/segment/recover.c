@@ -17,6 +17,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "io/full_io.h"
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
@@ -569,6 +570,9 @@ static enum pyr_err recover_segments(struct recovery *recovery)
         if (is_beyond && !recovery_point->may_scan) {
             break;
         }
+        /* If this segment does not continue the previous one, either may be the damaged one. */
+        const struct segment *last = segment_log_last(recovery->log);
+        recovery->report->offset_intact = last ? last->info.identity.offset_base : base;
         recovery->next++;
         bool has_next = recovery->next < recovery->bases.count &&
                         recovery->bases.rows[recovery->next] <= recovery_point->offset_end;
@@ -621,6 +625,7 @@ static enum pyr_err check_ends(struct recovery *recovery)
 struct epoch_visit {
     struct digest_visitor visit;
     struct segment_log *log;
+    bool must_be_complete; /* Replicas find by their epochs where their logs diverge. */
     enum pyr_err err;
 };
 
@@ -670,6 +675,8 @@ static enum pyr_err visit_history(struct segment_log *log,
         }
         if (count == sizeof data && digest_entry_get(data, &shape->identity, slot, &point)) {
             visit_epoch(&epochs->visit, &point);
+        } else if (epochs->must_be_complete && !MUTANT(damaged_epoch_skipped)) {
+            return PYR_ERR_CORRUPT; /* Compaction may have removed every batch of that epoch. */
         }
     }
     return PYR_OK;
@@ -775,7 +782,9 @@ static enum pyr_err recover_epochs(struct recovery *recovery)
     ASSERT(recovery->log->epoch_count == 0);
 
     struct segment_log *log = recovery->log;
-    struct epoch_visit epochs = {.visit.on_entry = visit_epoch, .log = log};
+    struct epoch_visit epochs = {.visit.on_entry = visit_epoch,
+                                 .log = log,
+                                 .must_be_complete = recovery->recovery_point->may_repair};
     if (log->count > 0 && log->rows[0]->info.start.epoch >= 0) {
         /* The first segment starts in the middle of a leader epoch. As in Kafka, record that epoch
          * as starting at the segment's first offset. */
@@ -788,6 +797,7 @@ static enum pyr_err recover_epochs(struct recovery *recovery)
         enum pyr_err err =
             epochs_of_segment(log, &log->rows[index]->info, &epochs, recovery->reterr);
         if (err != PYR_OK) {
+            recovery->report->offset_intact = log->rows[index]->info.identity.offset_base;
             return err_set(recovery->reterr, err, "the epoch table of '%s' cannot be read: %s",
                            log->dir, err_text(err));
         }
@@ -903,6 +913,9 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
                                 .report = &report,
                                 .reterr = reterr};
     err = recover(&recovery);
+    if (ret_report) {
+        *ret_report = report;
+    }
     if (err != PYR_OK) {
         segment_log_free(log);
         return err;
@@ -919,9 +932,6 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
         };
     }
     log->dir_dirty = true;
-    if (ret_report) {
-        *ret_report = report;
-    }
     *ret_log = log;
     ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
     ASSERT(log->offset_start <= segment_log_end_entry(log).offset);

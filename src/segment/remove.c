@@ -239,6 +239,20 @@ enum pyr_err segment_cleaned_remove(struct io *io,
     return remove_suffixed(io, dir, offset_base, SEGMENT_SUFFIX_CLEANED, reterr);
 }
 
+enum pyr_err segment_cleaned_adopt(struct io *io,
+                                   const char *dir,
+                                   int64_t offset_base,
+                                   struct pyr_error *reterr)
+{
+    const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
+    const struct segment_identity identity = {.offset_base = offset_base};
+    enum pyr_err err = PYR_OK;
+    for (size_t index = 0; index < SEGMENT_KIND_COUNT && err == PYR_OK; index++) {
+        err = rename_kind(io, dir, &identity, kinds_in_order[index], suffixes, reterr);
+    }
+    return err;
+}
+
 /* Read the end offset of a .log.swap from its .digest, which may not have been renamed yet. */
 static enum pyr_err swap_end(struct io *io,
                              const char *dir,
@@ -373,13 +387,16 @@ static enum action choose_action(const struct io_entries *entries, size_t place)
     const struct io_entry *entry = &entries->rows[place];
     ASSERT(place < entries->count);
 
-    static const char *const kept[] = {SEGMENT_EPOCH_FILE_NAME, SEGMENT_METADATA_FILE_NAME,
+    static const char *const kept[] = {SEGMENT_EPOCH_FILE_NAME,   SEGMENT_METADATA_FILE_NAME,
                                        SEGMENT_DELETED_FILE_NAME, SEGMENT_STATE_FILE_NAME,
-                                       SEGMENT_TABLE_FILE_NAME};
-    static const char *const dropped[] = {
-        SEGMENT_EPOCH_FILE_NAME SEGMENT_NEW_SUFFIX,   SEGMENT_METADATA_FILE_NAME SEGMENT_NEW_SUFFIX,
-        SEGMENT_DELETED_FILE_NAME SEGMENT_NEW_SUFFIX, SEGMENT_STATE_FILE_NAME SEGMENT_NEW_SUFFIX,
-        SEGMENT_TABLE_FILE_NAME SEGMENT_NEW_SUFFIX,   SEGMENT_PREPARED_FILE_NAME};
+                                       SEGMENT_TABLE_FILE_NAME,   SEGMENT_INSTALL_FILE_NAME};
+    static const char *const dropped[] = {SEGMENT_EPOCH_FILE_NAME SEGMENT_NEW_SUFFIX,
+                                          SEGMENT_METADATA_FILE_NAME SEGMENT_NEW_SUFFIX,
+                                          SEGMENT_DELETED_FILE_NAME SEGMENT_NEW_SUFFIX,
+                                          SEGMENT_STATE_FILE_NAME SEGMENT_NEW_SUFFIX,
+                                          SEGMENT_TABLE_FILE_NAME SEGMENT_NEW_SUFFIX,
+                                          SEGMENT_INSTALL_FILE_NAME SEGMENT_NEW_SUFFIX,
+                                          SEGMENT_PREPARED_FILE_NAME};
     int64_t base = 0;
     enum segment_kind kind;
     enum segment_suffix suffix;

@@ -48,6 +48,12 @@ MUST_CHECK enum pyr_err segment_cleaned_remove(struct io *io,
                                                int64_t offset_base,
                                                struct pyr_error *reterr);
 
+/** Rename the *.cleaned files of @offset_base over that segment's files, ignoring missing ones. */
+MUST_CHECK enum pyr_err segment_cleaned_adopt(struct io *io,
+                                              const char *dir,
+                                              int64_t offset_base,
+                                              struct pyr_error *reterr);
+
 /* Base offsets of the segments in a directory, ascending. */
 struct segment_bases {
     int64_t *rows; /* Free with io_free. */

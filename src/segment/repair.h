@@ -6,8 +6,9 @@
  * need not be trusted: its batches are written only if they fill the range exactly and reproduce
  * the digest.
  *
- * Compacted segments cannot be repaired, because they differ between replicas. The last block of
- * the active segment is verified but not rewritten. All calls block and may run on any thread.
+ * Compacted segments differ between replicas, so they are replaced instead (install.h). The last
+ * block of the active segment is verified but not rewritten. All calls block and may run on any
+ * thread.
  *
  * Invariants:
  *   SEG-15  Bytes in a segment are overwritten only with an exact copy of what was first written

@@ -68,7 +68,8 @@ static void classify_file(struct pass *pass, const char *name)
         if (kind == SEGMENT_KIND_LOG) {
             pass->bases[pass->count++] = base;
         }
-    } else if (is_segment || strcmp(name, SEGMENT_PREPARED_FILE_NAME) == 0) {
+    } else if (is_segment || strcmp(name, SEGMENT_PREPARED_FILE_NAME) == 0 ||
+               strcmp(name, SEGMENT_INSTALL_FILE_NAME) == 0) {
         pass->result->unfinished++;
     } else if (!is_own) {
         pass->result->unknown++;

@@ -381,8 +381,10 @@ uint8_t *trio_read(int number, size_t *ret_count)
                                               .buffer = {buffer, sizeof buffer}};
             assert_int_equal(segment_view_read(&view.segment, &want, &run, NULL), PYR_OK);
         }
-        assert_true(run.data.count > 0 && *ret_count + run.data.count <= LOG_BYTES_MAX);
-        memcpy(data + *ret_count, run.data.data, run.data.count);
+        assert_true(run.offset_next > offset && *ret_count + run.data.count <= LOG_BYTES_MAX);
+        if (run.data.count > 0) {
+            memcpy(data + *ret_count, run.data.data, run.data.count);
+        }
         *ret_count += run.data.count;
         offset = run.offset_next;
         partition_view_release(log, &view);

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests compaction of a replicated log: the leader copies live records to the end of the log, and
- * all replicas delete the old prefix. Results are compared with a table of each key's newest value.
+ * Tests compaction of a replicated log: each replica compacts its own segments, and copies those of
+ * its peers when it needs batches that are gone. Logs are compared with each key's newest record.
  *
- * Covers partition/replica/copy_forward.c, segment/live_records.c and
- * partition/replica/compaction_limit.c (CMP-4).
+ * Covers partition/replica/compaction_limit.c, partition/replica/install_segments.c and
+ * segment/install.c.
  */
 #include "base/endian.h"
 #include "base/prng.h"
@@ -16,20 +16,19 @@
 
 enum {
     KEYS = 200,
-    KEYS_WARM = 20,
+    KEYS_HOT = 20, /* The other keys are written only where a test says so. */
     NO_VALUE = -1,
     SEGMENT_BYTES = 8192,
     VALUE_BYTES = 100,
     BATCH_CAPACITY = 1200,
-    WITHOUT_KEY = 5
+    CRASH_POINTS = 16,
 };
 
-/* The expected contents of the log. */
+/* The expected contents of the log: the offset of each key's value, which is also stored in the
+ * value, or NO_VALUE if the key was never written or was deleted. */
 struct written {
     struct prng prng;
-    int64_t newest[KEYS]; /* NO_VALUE if the key was never written or was deleted. */
-    int64_t count;
-    int64_t unkeyed; /* Number of records without a key. All must be retained. */
+    int64_t newest[KEYS];
 };
 
 static struct test_replica *node_of(int number)
@@ -54,213 +53,314 @@ static int begin(struct written *keys)
     return trio_await_leader();
 }
 
-/* Run one tick, forcing the retention check that normally runs once per second. */
+/* Run one tick, forcing the compaction check that normally runs once per second. */
 static void tick(void)
 {
     for (int number = 0; number < REPLICAS; number++) {
         if (node_of(number)->replica) {
             node_of(number)->fixture.shard->retention_due_ns = 0;
+            node_of(number)->log->options.compaction =
+                (struct pyr_compaction){.tombstone_retention_ms = 1, .dirty_percent = 1};
         }
     }
     trio_tick();
 }
 
-/* Append one batch of random writes and tombstones on @leader. */
-static void write(struct written *keys, int leader)
+#define TICK_UNTIL(condition)                    \
+    for (int ticks = 0; !(condition); ticks++) { \
+        assert_true(ticks < GROUP_TICKS_MAX);    \
+        tick();                                  \
+    }
+
+/* Append a value or a tombstone for @key on @leader. */
+static void put(struct written *keys, int leader, uint8_t key, bool is_deleted)
 {
     struct replica *replica = node_of(leader)->replica;
     struct replica_proposal proposal;
     struct bytes_mut space;
     struct builder builder;
-    enum pyr_err err = replica_reserve(replica, BATCH_CAPACITY, &space, NULL);
-    while (err == PYR_ERR_BUSY) {
-        tick();
-        err = replica_reserve(replica, BATCH_CAPACITY, &space, NULL);
-    }
-    assert_int_equal(err, PYR_OK);
+    uint8_t value[VALUE_BYTES] = {0};
+    TICK_UNTIL(replica_reserve(replica, BATCH_CAPACITY, &space, NULL) == PYR_OK);
+    int64_t offset = node_of(leader)->log->offset_end;
+    put_le64(value, (uint64_t)offset);
+    struct record record = {.timestamp = offset, .key = {&key, 1}};
+    record.value = is_deleted ? (struct bytes){0} : (struct bytes){value, sizeof value};
     builder_init(&builder, space);
-    for (uint64_t count = 1 + prng_below(&keys->prng, 3); count > 0; count--) {
-        uint8_t value[VALUE_BYTES] = {0};
-        bool is_cold = prng_below(&keys->prng, 10) == 0; /* Most keys are seldom written. */
-        uint8_t key = (uint8_t)prng_below(&keys->prng, is_cold ? KEYS : KEYS_WARM);
-        bool is_deleted = prng_below(&keys->prng, 5) == 0;
-        bool has_key = keys->unkeyed >= WITHOUT_KEY || prng_below(&keys->prng, 20) > 0;
-        put_le64(value, (uint64_t)keys->count);
-        struct record record = {.timestamp = keys->count};
-        record.key = has_key ? (struct bytes){&key, 1} : (struct bytes){0};
-        record.value =
-            has_key && is_deleted ? (struct bytes){0} : (struct bytes){value, sizeof value};
-        assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
-        if (has_key) {
-            keys->newest[key] = is_deleted ? NO_VALUE : keys->count;
-        }
-        keys->unkeyed += !has_key;
-        keys->count++;
-    }
-    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
-    size_t bytes = builder_seal(&builder, &stamp).count;
-    err = replica_append(replica, bytes, 0, &proposal, NULL);
-    assert_int_equal(err, PYR_OK);
+    assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+    size_t bytes = builder_seal(&builder, &BATCH_IDENTITY_NONE).count;
+    assert_int_equal(replica_append(replica, bytes, 0, &proposal, NULL), PYR_OK);
+    keys->newest[key] = is_deleted ? NO_VALUE : offset;
 }
 
-/* The state obtained by replaying a log. */
-struct replayed {
-    int64_t newest[KEYS];
-    int64_t unkeyed;
-};
+static void put_cold_keys(struct written *keys, int leader, bool is_deleted)
+{
+    for (int key = KEYS_HOT; key < KEYS; key += is_deleted ? 2 : 1) {
+        put(keys, leader, (uint8_t)key, is_deleted);
+        tick();
+    }
+}
 
-static void replay_batch(struct replayed *applied,
-                         const struct batch_header *header,
-                         struct bytes batch)
+/* Overwrite and delete hot keys on @leader until *@mark has passed the current log end. */
+static void write_until_past(struct written *keys, int leader, const int64_t *mark)
+{
+    int64_t end = node_of(leader)->log->offset_end;
+    for (int round = 0; *mark < end || node_of(leader)->log->compact; round++) {
+        assert_true(round < GROUP_TICKS_MAX);
+        for (int number = 0; number < REPLICAS; number++) {
+            if (!node_of(number)->replica) { /* Do not wait for a stopped follower to time out. */
+                node_of(leader)->replica->streams[number].heard_ns = 0;
+            }
+        }
+        if (*mark < end) {
+            put(keys, leader, (uint8_t)prng_below(&keys->prng, KEYS_HOT), round % 5 == 0);
+        }
+        tick();
+    }
+}
+
+static void replay_batch(int64_t *newest, const struct batch_header *header, struct bytes batch)
 {
     struct record_iter walk;
     struct record_view view;
     record_iter_init(&walk, header, batch_records(batch, header));
-    while (record_iter_next(&walk, &view)) {
-        if (record_is_null(view.key)) {
-            applied->unkeyed++;
-            continue;
-        }
-        int64_t value = view.value.data ? (int64_t)get_le64(view.value.data) : NO_VALUE;
-        CHECK(value == NO_VALUE || value == view.timestamp);
-        applied->newest[view.key.data[0]] = value;
+    while (!batch_is_control(header) && record_iter_next(&walk, &view)) {
+        CHECK_INT(view.timestamp, view.offset);
+        newest[view.key.data[0]] = view.value.data ? (int64_t)get_le64(view.value.data) : NO_VALUE;
     }
 }
 
-/* Replay the log of replica @number and compare it with @keys (CMP-2, CMP-3, SEG-14). */
-static void check_replica(const struct written *keys, int number)
-{
-    struct replayed applied = {.unkeyed = 0};
-    size_t count = 0;
-    memset(applied.newest, 0xff, sizeof applied.newest);
-    uint8_t *data = trio_read(number, &count);
-    for (size_t at = 0; at < count;) {
-        struct batch_header header;
-        struct bytes batch = {data + at, count - at};
-        assert_int_equal(batch_header_read(batch, &header, NULL), PYR_OK);
-        at += header.bytes;
-        if (!batch_is_control(&header)) {
-            replay_batch(&applied, &header, batch);
-        }
-    }
-    free(data);
-    for (int key = 0; key < KEYS; key++) {
-        CHECK_INT(applied.newest[key], keys->newest[key]);
-    }
-    CHECK(applied.unkeyed >= keys->unkeyed);
-}
-
-static bool log_starts_match(void)
-{
-    int64_t start = NO_VALUE;
-    for (int number = 0; number < REPLICAS; number++) {
-        const struct test_replica *node = node_of(number);
-        if (node->replica && start != NO_VALUE && node->log->offset_start != start) {
-            return false;
-        }
-        start = node->replica ? node->log->offset_start : start;
-    }
-    return true;
-}
-
+/* Check that every replica has each key's newest record at its original offset. */
 static void check_replicas(const struct written *keys)
 {
     trio_await_sync();
-    for (int round = 0; !log_starts_match(); round++) {
-        assert_true(round < GROUP_TICKS_MAX);
-        trio_tick();
-    }
-    trio_check_equal();
     for (int number = 0; number < REPLICAS; number++) {
-        if (node_of(number)->replica) {
-            check_replica(keys, number);
+        int64_t newest[KEYS];
+        size_t count = 0;
+        memset(newest, 0xff, sizeof newest);
+        uint8_t *data = trio_read(number, &count);
+        struct batch_header header;
+        for (size_t at = 0; at < count; at += header.bytes) {
+            struct bytes batch = {data + at, count - at};
+            assert_int_equal(batch_header_read(batch, &header, NULL), PYR_OK);
+            replay_batch(newest, &header, batch);
         }
+        free(data);
+        CHECK(memcmp(newest, keys->newest, sizeof newest) == 0);
+        CHECK_INT(node_of(number)->log->offset_start, 0);
     }
 }
 
-/* Write on @leader until the log start offset of replica @number is at least @start. */
-static void write_until(struct written *keys, int leader, int number, int64_t start)
+/* Stop a follower that has the cold keys. Then delete half of them, and purge the tombstones. */
+static int leave_follower_behind(struct written *keys, int leader)
 {
-    for (int round = 0; node_of(number)->log->offset_start < start; round++) {
-        assert_true(round < GROUP_TICKS_MAX);
-        write(keys, leader);
-        tick();
-    }
+    int away = (leader + 1) % REPLICAS;
+    put_cold_keys(keys, leader, false);
+    trio_await_sync();
+    trio_stop(away, true);
+    put_cold_keys(keys, leader, true);
+    write_until_past(keys, leader, &node_of(leader)->log->purged_to);
+    return away;
 }
 
-/* Under concurrent writes, each key keeps its newest value, deleted keys stay deleted, and the log
- * size stays bounded (mutants copy_forward_unchecked, copy_forward_too_little). */
-TEST(replica_compaction, keeps_only_live_records)
+/* CMP-4: the log shrinks on every replica, and their state survives a restart. */
+TEST(replica_compaction, keeps_offsets_and_state)
 {
     struct written keys;
     int leader = begin(&keys);
-    for (int64_t start = 1000; start <= 6000; start += 1000) {
-        write_until(&keys, leader, leader, start);
-        check_replicas(&keys);
+    put_cold_keys(&keys, leader, false);
+    for (int round = 0; round < 2 * REPLICAS; round++) {
+        write_until_past(&keys, leader, &node_of(round % REPLICAS)->log->cleaned_to);
     }
-    for (int round = 0; round < 2000; round++) {
-        tick();
-    }
+    trio_await_sync();
 
     for (int number = 0; number < REPLICAS; number++) {
         const struct partition *log = node_of(number)->log;
-        CHECK(log->offset_end - log->offset_start < 3000);
-        CHECK(segment_log_bytes(log->segments) < 400000);
+        CHECK(segment_log_bytes(log->segments) < (uint64_t)log->offset_end * VALUE_BYTES);
+        CHECK(node_of(number)->replica->snapshot_offset >= segment_log_cleaned_end(log->segments));
+        CHECK_INT(replica_counts(node_of(number)->replica)->installs, 0);
+        trio_stop(number, true);
+        trio_start(number);
     }
+    put(&keys, trio_await_leader(), 0, false);
     check_replicas(&keys);
     trio_deinit();
 }
 
-/* A follower that was down for long is reset and reaches the same state, without the keys deleted
- * meanwhile. */
-TEST(replica_compaction, reset_follower_drops_deleted_keys)
+/* CMP-2: a follower that missed deletions replaces its log, and acknowledges nothing before. */
+TEST(replica_compaction, follower_installs_segments)
 {
     struct written keys;
     int leader = begin(&keys);
-    int away = (leader + 1) % REPLICAS;
-    write_until(&keys, leader, leader, 500);
-    trio_await_sync();
-    trio_stop(away, true);
-    int64_t end = node_of(leader)->log->offset_end;
-    for (int round = 0; node_of(leader)->log->offset_start <= end; round++) {
+    int away = leave_follower_behind(&keys, leader);
+    int64_t matched = replica_consensus(node_of(leader)->replica)->matches[away];
+
+    trio_start(away);
+    for (int round = 0; replica_counts(node_of(away)->replica)->installs == 0; round++) {
         assert_true(round < GROUP_TICKS_MAX);
-        /* Expire the wait for the missing follower. */
-        if (node_of(leader)->replica->start_waits_ns > 0) {
-            node_of(leader)->replica->start_waits_ns =
-                io_now_mono_ns(node_of(leader)->fixture.io) - START_WAIT_NS - 1;
-        }
-        write(&keys, leader);
+        CHECK(replica_consensus(node_of(leader)->replica)->matches[away] <= matched);
         tick();
     }
 
-    trio_start(away);
-    trio_await_sync();
+    check_replicas(&keys);
+    TICK_UNTIL(!node_of(away)->log->has_install_file);
+    CHECK_INT(replica_counts(node_of(away)->replica)->installs, 1);
+    trio_deinit();
+}
 
-    CHECK_INT(replica_counts(node_of(away)->replica)->resets, 1);
+/* SEG-17: the follower crashes ever later after it has started to commit an install. */
+TEST(replica_compaction, install_survives_crashes)
+{
+    struct written keys;
+    int leader = begin(&keys);
+    int away = leave_follower_behind(&keys, leader);
+    struct test_replica *node = node_of(away);
+    int finished = 0;
+
+    for (int delay = 0; delay < CRASH_POINTS; delay++) {
+        trio_start(away);
+        TICK_UNTIL(install_is_committing(node->replica));
+        for (int round = 0; round < delay; round++) {
+            tick();
+        }
+        trio_stop(away, true);
+        trio_start(away);
+        finished += node->log->has_install_file;
+        CHECK_INT(node->log->previous_log_end.end, 0); /* Recovery found no damage. */
+        check_replicas(&keys);
+        trio_stop(away, true);
+        put(&keys, leader, 0, false);
+        write_until_past(&keys, leader, &node_of(leader)->log->cleaned_to);
+    }
+    CHECK(finished > 0 && finished < CRASH_POINTS);
+    trio_deinit();
+}
+
+/* The leader does not compact past a follower that is up, until its wait expires. */
+TEST(replica_compaction, leader_waits_for_follower)
+{
+    struct written keys;
+    int leader = begin(&keys);
+    struct replica *replica = node_of(leader)->replica;
+    int slow = (leader + 1) % REPLICAS;
+    write_until_past(&keys, leader, &node_of(leader)->log->cleaned_to);
+    trio_await_sync();
+    int64_t end = node_of(slow)->log->offset_end;
+    node_of(slow)->is_isolated = true;
+
+    for (int round = 0; round < 600; round++) {
+        replica->streams[slow].heard_ns = io_now_mono_ns(node_of(leader)->fixture.io);
+        put(&keys, leader, 0, false);
+        tick();
+    }
+    CHECK(node_of(leader)->log->cleaned_to <= end);
+    replica->options.start_wait_ns = 1;
+    for (int round = 0; node_of(leader)->log->cleaned_to <= end; round++) {
+        assert_true(round < GROUP_TICKS_MAX);
+        replica->streams[slow].heard_ns = io_now_mono_ns(node_of(leader)->fixture.io);
+        tick();
+    }
+
+    node_of(slow)->is_isolated = false;
+    check_replicas(&keys);
+    CHECK_INT(replica_counts(node_of(slow)->replica)->installs, 1);
+    trio_deinit();
+}
+
+/* Flip a bit at @position of a file of the segment of replica @number that holds @offset. */
+static void flip(int number, int64_t offset, enum segment_kind kind, int64_t position)
+{
+    struct partition *log = node_of(number)->log;
+    char dir[PATH_BYTES_MAX];
+    char path[PATH_BYTES_MAX];
+    dir_path(log->shard->dir, log->name, dir);
+    assert_true(segment_path(path, dir, segment_log_segment_of(log->segments, offset), kind,
+                             SEGMENT_SUFFIX_NONE));
+    assert_true(sim_disk_flip(node_of(number)->disk, path, position, 0));
+}
+
+/* Every replica, including the leader, is damaged in another compacted segment. */
+TEST(replica_compaction, repairs_compacted_segments)
+{
+    struct written keys;
+    int leader = begin(&keys);
+    put_cold_keys(&keys, leader, false);
+    for (int number = 0; number < REPLICAS; number++) {
+        write_until_past(&keys, leader, &node_of(number)->log->cleaned_to);
+    }
+    trio_await_sync();
+    for (int round = 0; round < 500; round++) {
+        tick();
+    }
+
+    for (int number = 0; number < REPLICAS; number++) {
+        int64_t offset = keys.newest[KEYS_HOT + 60 * number];
+        flip(number, offset, SEGMENT_KIND_LOG, 1000);
+        partition_report_damage(node_of(number)->log,
+                                segment_log_segment_of(node_of(number)->log->segments, offset));
+    }
+    for (int number = 0; number < REPLICAS; number++) {
+        TICK_UNTIL(replica_counts(node_of(number)->replica)->repairs > 0);
+    }
+
+    CHECK_INT(trio_leader(), leader);
     check_replicas(&keys);
     trio_deinit();
 }
 
-/* A new leader takes over in the middle of a compaction. Copying a record twice is harmless. */
-TEST(replica_compaction, survives_leader_change)
+/* CMP-1: a replica that has not compacted yet is damaged where its tombstones are, and its peers
+ * have purged them. Its own older values must not be combined with the peers' later batches. */
+TEST(replica_compaction, repair_keeps_keys_deleted)
 {
     struct written keys;
     int leader = begin(&keys);
-    for (int round = 0; round < 12; round++) {
-        for (int batch = 0; batch < 150 || !node_of(leader)->replica->copy_forward; batch++) {
-            assert_true(batch < GROUP_TICKS_MAX);
-            write(&keys, leader);
-            tick();
-        }
-        int next = (leader + 1) % REPLICAS;
-        replica_transfer_leadership(node_of(leader)->replica, &trio.config.voters[next]);
-        for (int wait = 0; wait < GROUP_TICKS_MAX && trio_leader() != next; wait++) {
-            tick();
-        }
-        leader = trio_await_leader();
-        check_replicas(&keys);
+    struct replica *replica = node_of(0)->replica;
+    node_of(0)->log->is_compaction_paused = true;
+    put_cold_keys(&keys, leader, false);
+    write_until_past(&keys, leader, &node_of(1)->log->cleaned_to);
+    int64_t first_tombstone = node_of(leader)->log->offset_end;
+    put_cold_keys(&keys, leader, true);
+    write_until_past(&keys, leader, &node_of(1)->log->purged_to);
+    write_until_past(&keys, leader, &node_of(2)->log->purged_to);
+    shard_checkpoint_request(node_of(0)->fixture.shard);
+    TICK_UNTIL(node_of(0)->log->offset_synced == node_of(0)->log->offset_end);
+
+    flip(0, first_tombstone, SEGMENT_KIND_LOG, 100);
+    partition_report_damage(node_of(0)->log,
+                            segment_log_segment_of(node_of(0)->log->segments, first_tombstone));
+    for (int round = 0; replica->counts.repairs == 0; round++) {
+        assert_true(round < GROUP_TICKS_MAX);
+        replica->repair_ns = 0;
+        tick();
     }
-    write_until(&keys, leader, leader, node_of(leader)->log->offset_end);
+
+    CHECK_INT(replica->counts.installs_abandoned, 1);
+    trio_stop(0, false); /* The cache may still hold the original batches. */
+    trio_start(0);
+    put(&keys, trio_await_leader(), 0, false);
+    check_replicas(&keys);
+    trio_deinit();
+}
+
+/* The entry for the first epoch of a compacted segment is damaged. The replica starts, and never
+ * has a wrong epoch for an offset. */
+TEST(replica_compaction, starts_with_damaged_digest_file)
+{
+    struct written keys;
+    int leader = begin(&keys);
+    int other = (leader + 1) % REPLICAS;
+    int32_t epoch = replica_consensus(node_of(leader)->replica)->promised_epoch;
+    write_until_past(&keys, leader, &node_of(other)->log->purged_to);
+    trio_await_sync();
+    int64_t end = node_of(leader)->log->offset_end;
+
+    flip(other, 0, SEGMENT_KIND_DIGEST, digest_entry_position(0) + 3);
+    trio_stop(other, false);
+    trio_start(other);
+
+    const struct epoch_table *epochs = &replica_consensus(node_of(other)->replica)->epochs;
+    CHECK(epochs->offset_end == 0 || epochs_before(epochs, 1) == epoch);
+    TICK_UNTIL(node_of(other)->log->offset_committed >= end);
+    CHECK_INT(epochs_before(epochs, 1), epoch);
     check_replicas(&keys);
     trio_deinit();
 }

@@ -15,6 +15,8 @@ struct client_reader {
     int64_t offset_next; /* End of the current response, where the next fetch starts. */
     int64_t committed;
     int64_t start;
+    /* The node's record of what this reader has read from a compacted log; 0 if it is unknown. */
+    int64_t cleaned_to;
     struct epoch_history history;
     struct log_id log;   /* The log that `history` describes; changes if the topic is recreated. */
     int64_t diverged_at; /* Divergence offset from the last response; -1: none. */
@@ -99,6 +101,7 @@ static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *
         .as.fetch = {.log = log,
                      .offset = reader->offset_next,
                      .epoch = epoch_history_epoch_before(&reader->history, reader->offset_next),
+                     .cleaned_to = reader->cleaned_to,
                      .bytes_max = options->bytes_max,
                      .bytes_min = 1,
                      .wait_ms = reader->is_fresh ? 0 : wait_ms,
@@ -148,6 +151,7 @@ static enum pyr_err position_resolve(struct client_reader *reader,
         client_call_release(reader->client, &reader->fetch);
         reader->is_resolving = err != PYR_OK;
         reader->offset_next = reader->offset;
+        reader->cleaned_to = INT64_MAX; /* The reader holds no earlier records. */
     }
     return err;
 }
@@ -241,7 +245,7 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
         is_behind && !reader->needs_leader_check && reader->options.level == CLIENT_LEVEL_LOCAL;
     if (reader->needs_leader_check) {
         err = PYR_OK; /* Retry at leader consistency. */
-    } else if (is_outside) {
+    } else if (is_outside && (is_behind || reader->offset_next < reader->start)) {
         (void)err_set(reterr, err,
                       "offset %" PRId64 " is out of range: the log has %" PRId64 " to %" PRId64,
                       reader->offset_next, fetch->response.as.fetch_response.offset_start,
@@ -254,6 +258,9 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
     if (err == PYR_OK) {
         err = batches_validate(batches, &reader->history, &offset_next,
                                fetch->response.as.fetch_response.offset_next, reterr);
+    }
+    if (err == PYR_OK && offset_next > reader->offset_next) {
+        reader->cleaned_to = fetch->response.as.fetch_response.cleaned_to;
     }
     if (err == PYR_OK && batches.count > 0) {
         reader->frame = fetch->response_frame;
@@ -467,6 +474,9 @@ bool client_reader_more(struct client_reader *reader, struct record_view *ret_re
 void client_reader_seek(struct client_reader *reader, int64_t offset)
 {
     ASSERT(offset >= 0);
+    if (offset == 0 || offset <= reader->start) {
+        reader->cleaned_to = INT64_MAX; /* The caller starts over. */
+    }
     reader->offset = offset;
     reader_reset(reader);
     reader->committed = -1;

@@ -511,7 +511,14 @@ bool manager_step(struct metadata_manager *manager)
         return true;
     }
     applier_step(&manager->applier);
-    bool has_more = process_changes(manager);
+    /* Within the compacted part of the log, the image is no state that the cluster ever had. */
+    int64_t cleaned_end = segment_log_cleaned_end(manager->log->partition->segments);
+    bool is_partial = metadata_image_end(manager->meta) < cleaned_end;
+    if (is_partial) {
+        manager->known_end = manager->known_end > cleaned_end ? manager->known_end : cleaned_end;
+        manager->is_current = false;
+    }
+    bool has_more = !is_partial && process_changes(manager);
     producer_ids_step(manager);
     controller_step(manager);
     return has_more || manager->has_pending_change || manager->admin_requests.first;

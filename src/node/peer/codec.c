@@ -41,6 +41,20 @@ static struct quorum_position from_wire(struct wire_position position)
     return (struct quorum_position){.epoch = position.epoch, .end = position.end};
 }
 
+static struct wire_repair repair_to_wire(const struct consensus_repair *repair,
+                                         struct wire_replica replica)
+{
+    return (struct wire_repair){.replica = replica,
+                                .offset = repair->offset,
+                                .offset_end = repair->offset_end,
+                                .is_copy = repair->is_copy,
+                                .is_compacted = repair->is_compacted,
+                                .checksum = repair->checksum,
+                                .cleaned_to = repair->cleaned_to,
+                                .purged_to = repair->purged_to,
+                                .internal_count = repair->internal_count};
+}
+
 static void fields_to_wire(const struct consensus_message *message,
                            struct wire_replica replica,
                            struct wire_message *ret_message)
@@ -98,9 +112,7 @@ static void fields_to_wire(const struct consensus_message *message,
         return;
     case CONSENSUS_REPAIR:
     case CONSENSUS_REPAIR_RESPONSE:
-        ret_message->as.repair = (struct wire_repair){.replica = replica,
-                                                      .offset = message->as.repair.offset,
-                                                      .offset_end = message->as.repair.offset_end};
+        ret_message->as.repair = repair_to_wire(&message->as.repair, replica);
         return;
     case CONSENSUS_TIMEOUT_NOW:
         ret_message->as.timeout_now = (struct wire_timeout_now){.replica = replica};
@@ -188,7 +200,13 @@ static const struct wire_replica *inner_from_wire(const struct wire_message *mes
     case CONSENSUS_REPAIR_RESPONSE:
         ret_inner->as.repair =
             (struct consensus_repair){.offset = message->as.repair.offset,
-                                      .offset_end = message->as.repair.offset_end};
+                                      .offset_end = message->as.repair.offset_end,
+                                      .is_copy = message->as.repair.is_copy,
+                                      .is_compacted = message->as.repair.is_compacted,
+                                      .checksum = message->as.repair.checksum,
+                                      .cleaned_to = message->as.repair.cleaned_to,
+                                      .purged_to = message->as.repair.purged_to,
+                                      .internal_count = message->as.repair.internal_count};
         return &message->as.repair.replica;
     case CONSENSUS_TIMEOUT_NOW:
     case CONSENSUS_MESSAGE_NONE:

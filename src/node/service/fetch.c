@@ -30,12 +30,14 @@ static void fetch_respond(struct hosted_partition *hosted,
     ASSERT(!request->as.fetch.read);
 
     struct record_bounds bounds = partition_record_bounds(hosted->partition);
-    struct wire_message response = {.kind = WIRE_FETCH_RESPONSE,
-                                    .payload = {run->data.data, batches_export(run->data, 0, NULL)},
-                                    .as.fetch_response = {.offset_start = bounds.start,
-                                                          .offset_committed = bounds.committed,
-                                                          .offset_end = bounds.end,
-                                                          .offset_next = run->record_next}};
+    struct wire_message response = {
+        .kind = WIRE_FETCH_RESPONSE,
+        .payload = {run->data.data, batches_export(run->data, 0, NULL)},
+        .as.fetch_response = {.cleaned_to = request->as.fetch.args.cleaned_to,
+                              .offset_start = bounds.start,
+                              .offset_committed = bounds.committed,
+                              .offset_end = bounds.end,
+                              .offset_next = run->record_next}};
     request_respond_batches(hosted->broker, request, &response, run);
 }
 
@@ -259,7 +261,6 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct pyr_error *reterr)
 {
     struct partition *partition = hosted->partition;
-    struct cache_cursor place = {0};
     enum pyr_err err = level_check(hosted, request, reterr);
 
     if (err != PYR_OK) {
@@ -286,7 +287,11 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
      * waits as at the end of the log, because an error would make it reset its position. */
     int64_t raw = offset < bounds.committed ? partition_raw_floor(partition, offset)
                                             : partition->offset_committed;
-    return partition_view_acquire(partition, raw, &place, ret_view, reterr);
+    int64_t *cleaned_to = &request->as.fetch.args.cleaned_to;
+    if (*cleaned_to <= 0 && offset == bounds.start) {
+        *cleaned_to = INT64_MAX; /* The consumer begins at the log start. */
+    }
+    return partition_view_continue(partition, raw, cleaned_to, ret_view, reterr);
 }
 
 /* Return when @request stops waiting. A local read does not depend on a leader. */

@@ -33,7 +33,6 @@ static int64_t applied_end(void *ctx)
 static void reset_offsets(void *ctx, int64_t offset)
 {
     struct groups *groups = ctx;
-    ASSERT(offset > offsets_end(groups->offsets));
 
     offsets_reset(groups->offsets, offset);
 }

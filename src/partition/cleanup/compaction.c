@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Schedules compaction of unreplicated logs. For replicated logs, see copy_forward.h.
+ * Schedules compaction. Each replica of a replicated log compacts its own segments, as far as
+ * partition/replica/compaction_limit.c allows.
  *
  * segment/compact.h does the work, one background job at a time, so appends and reads continue.
  * A log is due when enough of its bytes are dirty (not compacted yet) or its oldest dirty record
@@ -32,7 +33,6 @@
 #include "base/time_units.h"
 #include "partition/cleanup/internal.h"
 #include "partition/log/internal.h"
-#include "partition/replica/copy_forward.h"
 #include "partition/replica/replica.h"
 #include "segment/compact.h"
 
@@ -117,9 +117,7 @@ static void tombstones_age(struct partition *partition)
         partition->retaining_since_ms = clock_now_ms(partition);
         partition->shard->needs_check = true;
     }
-    if (!partition->is_replicated) {
-        partition_purge_below(partition, partition->retained_to);
-    }
+    partition_purge_below(partition, partition->retained_to);
 }
 
 /* Return whether the tombstones below @horizon justify a compaction even without new data. A table
@@ -162,7 +160,6 @@ const struct shard_compaction_report *shard_compaction_report(const struct shard
 
 void partition_purge_below(struct partition *partition, int64_t offset)
 {
-    ASSERT(!partition->is_replicated);
     ASSERT(offset <= partition->offset_committed);
 
     if (offset > partition->purge_wanted) {
@@ -405,15 +402,10 @@ static void compactions_check(struct shard *shard)
     cleaner->checkpoints = shard->checkpoints;
     cleaner->wake_ns = IO_TIME_NEVER;
     cleaner->report.backlog_bytes = 0;
-    shard->compactions = 0;
     for (struct partition *at = shard->partitions; at; at = at->next) {
         uint64_t due_ns = at->compaction_due_ns;
         at->compaction_due_ns = 0;
         if (!at->options.is_compacted || at->is_deleting) {
-            continue;
-        }
-        if (at->is_replicated) {
-            shard->compactions += at->replica && copy_forward_poll(at->replica);
             continue;
         }
         struct segment_dirty dirty = segment_compact_dirty(at->segments, at->cleaned_to, INT64_MAX);

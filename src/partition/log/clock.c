@@ -192,7 +192,7 @@ void clock_rewind(struct partition *partition, int64_t clock_ms)
 void clock_reset(struct partition *partition, int64_t clock_ms)
 {
     ASSERT(clock_ms >= 0);
-    ASSERT(partition->offset_start == partition->offset_end);
+    ASSERT(partition->offset_written == partition->offset_end);
     ASSERT(partition->is_replicated);
 
     partition->clock_ms = clock_ms;

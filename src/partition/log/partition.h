@@ -150,6 +150,15 @@ MUST_CHECK enum pyr_err partition_reset(struct partition *partition,
                                         const struct partition_reset_point *head,
                                         struct pyr_error *reterr);
 
+struct segment_install;
+
+/** Switch @partition to the committed segments of @install. If they reach past its commit offset,
+ * they replace the whole log, as in partition_reset(). Errors are those of
+ * segment_install_apply(); a permanent one fails the shard. */
+MUST_CHECK enum pyr_err partition_install(struct partition *partition,
+                                          struct segment_install *install,
+                                          struct pyr_error *reterr);
+
 /** Advance the start offset of the replicated @partition to the committed offset @start, which
  * users see as @record_start. This is the replicated counterpart of partition_delete_before(). */
 void partition_advance_start(struct partition *partition, int64_t start, int64_t record_start);
@@ -195,5 +204,37 @@ MUST_CHECK enum pyr_err partition_view_acquire(struct partition *partition,
 
 /** Release @view. Accepts a view of kind PARTITION_VIEW_NONE. */
 void partition_view_release(struct partition *partition, struct partition_view *view);
+
+/*
+ * Every replica purges tombstones on its own schedule, and a reader may move between replicas. The
+ * reader therefore keeps one number: the offset below which everything that it has read was
+ * compacted. A tombstone below that offset deletes nothing that the reader has seen, so the reader
+ * does not need it. The number is INT64_MAX for a reader that holds no records, and 0 for one whose
+ * earlier reads are unknown.
+ */
+
+/* What compaction may have done to the batches of one read. */
+struct compaction_marks {
+    int64_t cleaned_to; /* No record in them is superseded by a record below this offset. */
+    int64_t purged_to;  /* They may lack tombstones below this offset. */
+};
+
+/** Return the marks of a read from @segment of @partition, whose view was just taken. */
+struct compaction_marks partition_compaction_marks(const struct partition *partition,
+                                                   const struct segment_view *segment);
+
+/** Return whether a reader may use a read at @offset that has @marks (CMP-1). If so, update
+ * *@cleaned_to, the reader's number. */
+MUST_CHECK bool compaction_marks_accept(struct compaction_marks marks,
+                                        int64_t offset,
+                                        int64_t *cleaned_to);
+
+/** Like partition_view_acquire(), for a reader whose number is *@cleaned_to. Also returns
+ * PYR_ERR_OUT_OF_RANGE if the reader may miss a tombstone, and must restart at the log start. */
+MUST_CHECK enum pyr_err partition_view_continue(struct partition *partition,
+                                                int64_t offset,
+                                                int64_t *cleaned_to,
+                                                struct partition_view *ret_view,
+                                                struct pyr_error *reterr);
 
 #endif /* LOG_PARTITION_H */

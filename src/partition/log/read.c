@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "partition/log/partition.h"
 #include "partition/shard/internal.h"
 
@@ -69,4 +70,47 @@ void partition_view_release(struct partition *partition, struct partition_view *
         break;
     }
     *view = (struct partition_view){.kind = PARTITION_VIEW_NONE};
+}
+
+struct compaction_marks partition_compaction_marks(const struct partition *partition,
+                                                   const struct segment_view *segment)
+{
+    return (struct compaction_marks){partition->cleaned_to,
+                                     segment->info.is_cleaned ? partition->purged_to : 0};
+}
+
+bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int64_t *cleaned_to)
+{
+    if (marks.purged_to > offset && marks.purged_to > *cleaned_to) { /* CMP-1 */
+        return false;
+    }
+    /* Only a later record can supersede the one at @offset. */
+    int64_t clean = marks.cleaned_to > offset ? marks.cleaned_to : offset + 1;
+    *cleaned_to = clean < *cleaned_to ? clean : *cleaned_to;
+    return true;
+}
+
+enum pyr_err partition_view_continue(struct partition *partition,
+                                     int64_t offset,
+                                     int64_t *cleaned_to,
+                                     struct partition_view *ret_view,
+                                     struct pyr_error *reterr)
+{
+    struct cache_cursor cursor = {0};
+    enum pyr_err err = partition_view_acquire(partition, offset, &cursor, ret_view, reterr);
+    if (err != PYR_OK || ret_view->kind == PARTITION_VIEW_NONE) {
+        return err;
+    }
+    struct compaction_marks marks = {0}; /* The cache holds batches as they were appended. */
+    if (ret_view->kind == PARTITION_VIEW_SEGMENT) {
+        marks = partition_compaction_marks(partition, &ret_view->segment);
+    }
+    if (compaction_marks_accept(marks, offset, cleaned_to) || MUTANT(reader_ignores_purge)) {
+        return PYR_OK;
+    }
+    partition_view_release(partition, ret_view);
+    return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                   "log '%s': compaction has purged tombstones that follow the reader's position, "
+                   "so it may miss deletions; restart from the log start",
+                   partition->name);
 }

@@ -8,6 +8,9 @@
  *
  * Earlier WAL entries that are still unsynced no longer advance the log's durable offset. The
  * reset's own entry advances it to the new start.
+ *
+ * An install of copied segments resets the log too, but has its own commit point
+ * (segment/install.h).
  */
 #include <inttypes.h>
 
@@ -15,21 +18,16 @@
 #include "base/mutant.h"
 #include "partition/log/internal.h"
 #include "partition/state/state.h"
+#include "segment/install.h"
 
 enum { RESTART_BYTES = 24 };
 
 /* -- Reset steps shared with crash recovery -- */
 
-/* Drop the cached data of @partition and make it an empty log that starts at @head. */
-static void reset_now(struct partition *partition, const struct partition_reset_point *head)
+/* Drop the cached data of @partition, whose segments now end at @head. */
+static void continue_at(struct partition *partition, const struct partition_reset_point *head)
 {
     struct shard *shard = partition->shard;
-    const struct segment_end end = {
-        .segment = head->offset,
-        .offset = head->offset,
-        .digest = head->digest,
-        .epoch = head->epoch,
-        .internal_count = MUTANT(reset_forgets_internal_count) ? 0 : head->internal_count};
     ASSERT(head->offset >= partition->offset_committed); /* PAR-3 */
     ASSERT(!cache_is_reserved(&partition->cached));
 
@@ -40,10 +38,7 @@ static void reset_now(struct partition *partition, const struct partition_reset_
     partition->flush_continues = false;
     cache_clear(&shard->cache, &partition->cached);
     partition->commit_cursor = (struct cache_cursor){0};
-    segment_log_reset(partition->segments, &end);
-    partition->cached.internal_count = end.internal_count;
-    partition->record_start = end.offset - end.internal_count;
-    partition->offset_start = head->offset;
+    partition->cached.internal_count = segment_log_end(partition->segments).internal_count;
     partition->offset_end = head->offset;
     partition->offset_committed = head->offset;
     partition->offset_written = head->offset;
@@ -55,6 +50,21 @@ static void reset_now(struct partition *partition, const struct partition_reset_
     partition->clock_only_start = 0;
     partition->clock_only_end = 0;
     clock_reset(partition, head->clock_ms);
+}
+
+/* Make @partition an empty log that starts at @head. */
+static void reset_now(struct partition *partition, const struct partition_reset_point *head)
+{
+    const struct segment_end end = {
+        .segment = head->offset,
+        .offset = head->offset,
+        .digest = head->digest,
+        .epoch = head->epoch,
+        .internal_count = MUTANT(reset_forgets_internal_count) ? 0 : head->internal_count};
+    segment_log_reset(partition->segments, &end);
+    partition->offset_start = head->offset;
+    partition->record_start = end.offset - end.internal_count;
+    continue_at(partition, head);
 }
 
 /* -- Normal operation -- */
@@ -73,10 +83,10 @@ enum pyr_err partition_reset_check(struct partition *partition, struct pyr_error
     return err == PYR_OK ? segment_log_reset_check(partition->segments, reterr) : err;
 }
 
-/* After a log reset, zero the end offsets of @partition's unsynced WAL entries, so that syncing
- * them does not advance its durable offset. If @is_new, skip the last entry, which records the
- * reset itself. */
-static void pending_clear_offsets(struct partition *partition, bool is_new)
+/* After a log reset, set the end offsets of @partition's unsynced WAL entries to @durable, so that
+ * syncing them does not advance its durable offset. If @is_new, skip the last entry, which records
+ * the reset itself. */
+static void pending_set_offsets(struct partition *partition, int64_t durable, bool is_new)
 {
     struct shard *shard = partition->shard;
     ASSERT(shard->pending_count >= partition->pending_count);
@@ -85,15 +95,31 @@ static void pending_clear_offsets(struct partition *partition, bool is_new)
     for (uint32_t index = 0; index + is_new < shard->pending_count; index++) {
         uint32_t slot = (shard->pending_first + index) % SHARD_PENDING_MAX;
         struct partition_pending *row = &shard->pending[slot];
-        row->offset_end = row->partition == partition ? 0 : row->offset_end;
+        row->offset_end = row->partition == partition ? durable : row->offset_end;
     }
+}
+
+/* Update everything else that depended on the old contents of the running log @partition. */
+static void after_reset(struct partition *partition)
+{
+    struct shard *shard = partition->shard;
+
+    uncommitted_shrink_cache(shard);
+    if (partition->state) {
+        partition_state_clear(partition->state);
+    }
+    if (shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING) {
+        partition->checkpoint_target = partition->offset_end;
+        partition->checkpoint_number = partition->entry_number;
+    }
+    shard_checkpoint_request(shard);
+    shard->progress++;
 }
 
 enum pyr_err partition_reset(struct partition *partition,
                              const struct partition_reset_point *head,
                              struct pyr_error *reterr)
 {
-    struct shard *shard = partition->shard;
     ASSERT(head->offset > partition->offset_committed);
     ASSERT(head->epoch <= partition->epoch); /* PAR-8 */
 
@@ -117,19 +143,49 @@ enum pyr_err partition_reset(struct partition *partition,
     if (err != PYR_OK) {
         return err;
     }
-    pending_clear_offsets(partition, is_logged);
+    pending_set_offsets(partition, 0, is_logged);
     reset_now(partition, head);
     partition->offset_durable = is_logged ? 0 : head->offset;
-    uncommitted_shrink_cache(shard);
-    if (partition->state) {
-        partition_state_clear(partition->state);
+    after_reset(partition);
+    return PYR_OK;
+}
+
+enum pyr_err partition_install(struct partition *partition,
+                               struct segment_install *install,
+                               struct pyr_error *reterr)
+{
+    const struct segment_manifest *manifest = &install->manifest;
+    const struct digest_entry *end = &manifest->end;
+    ASSERT(manifest->purged_to <= manifest->cleaned_to);
+
+    enum pyr_err err = segment_install_apply(install, partition->segments, reterr);
+    partition->has_install_file = err != PYR_ERR_BUSY && err != PYR_ERR_NO_MEMORY;
+    if (err != PYR_OK) {
+        if (partition->has_install_file) {
+            shard_fail(partition->shard, reterr);
+        }
+        return err;
     }
-    if (shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING) {
-        partition->checkpoint_target = head->offset;
-        partition->checkpoint_number = partition->entry_number;
+    partition->cleaned_to = manifest->cleaned_to;
+    partition->purge_wanted = manifest->purged_to;
+    partition->purge_written = manifest->purged_to;
+    partition->purge_durable = manifest->purged_to;
+    partition->purged_to = manifest->purged_to;
+    partition->tail_bytes = partition->offset_synced > end->offset ? partition->tail_bytes : 0;
+    if (end->offset > partition->offset_committed) {
+        if (manifest->offset_start > partition->offset_start) {
+            partition->offset_start = manifest->offset_start;
+        }
+        if (manifest->record_start > partition->record_start) {
+            partition->record_start = manifest->record_start;
+        }
+        pending_set_offsets(partition, end->offset, false);
+        continue_at(partition, &(struct partition_reset_point){.offset = end->offset,
+                                                               .epoch = end->epoch,
+                                                               .clock_ms = end->clock_ms});
+        partition->offset_durable = end->offset;
+        after_reset(partition);
     }
-    shard_checkpoint_request(shard);
-    shard->progress++;
     return PYR_OK;
 }
 

@@ -4,11 +4,13 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "io/full_io.h"
 #include "partition/cleanup/internal.h"
 #include "partition/log/internal.h"
 #include "partition/recovery/recovery.h"
 #include "partition/replica/internal.h"
+#include "segment/install.h"
 #include "segment/repair.h"
 
 /* Add one log's recovery counts to @report. Omit truncated bytes, which WAL replay restores. */
@@ -210,10 +212,11 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
     return PYR_OK;
 }
 
-/* Open @partition without its damaged newest segment; see lost_tail.c. If the log starts in that
- * segment, open it empty; the leader supplies the start offset. */
+/* Open @partition without its segments from @damaged on; see lost_tail.c. If the log starts in one
+ * of them, open it empty; the leader supplies the start offset. */
 static enum pyr_err partition_open_without_tail(struct partition *partition,
                                                 const struct log_state *state,
+                                                int64_t damaged,
                                                 struct segment_report *ret_found,
                                                 struct pyr_error *reterr)
 {
@@ -221,15 +224,22 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
     ASSERT(!partition->segments);
 
     struct log_state left = {0};
-    if (state->offset_start < state->segment_base) {
+    if (state->offset_start < damaged) {
         left = *state;
-        left.offset_end = state->segment_base;
+        left.offset_end = damaged;
     }
+    lost_tail_free(partition); /* An earlier attempt may have dropped too little. */
     if (!lost_tail_start(partition, state)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s'", partition->name);
     }
     partition->cleaned_to =
         partition->cleaned_to < left.offset_end ? partition->cleaned_to : left.offset_end;
+    if (partition->purged_to > partition->cleaned_to) {
+        partition->purge_wanted = partition->cleaned_to;
+        partition->purge_written = partition->cleaned_to;
+        partition->purge_durable = partition->cleaned_to;
+        partition->purged_to = partition->cleaned_to;
+    }
     partition->offset_start = left.offset_start;
     partition->start_written = left.offset_start;
     partition->start_durable = left.offset_start;
@@ -248,12 +258,61 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
     return partition_tail_read(partition, reterr);
 }
 
+/* Finish an interrupted install of segments (segment/install.h), and bring the checkpoint entry up
+ * to date with it. Sets *@ret_is_found if there was one. */
+static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
+{
+    struct log_state *state = &load->state;
+    struct segment_manifest manifest;
+    char dir[PATH_BYTES_MAX];
+
+    dir_path(load->shard->dir, state->name, dir);
+    enum pyr_err err = segment_install_finish(load->shard->io, dir, &manifest, &load->error);
+    *ret_is_found = err == PYR_OK;
+    if (err != PYR_OK) {
+        return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
+    }
+    const struct digest_entry *end = &manifest.end;
+    if (state->offset_end < end->offset) {
+        /* The install has replaced the whole log, so its earlier WAL entries are obsolete. */
+        if (manifest.entry_number > state->entry_number && !MUTANT(install_replays_old_wal)) {
+            state->entry_number = manifest.entry_number;
+        }
+        state->cached = (struct bytes){0};
+        state->offset_end = end->offset;
+        state->digest = end->digest;
+        state->internal_count = end->internal_count;
+        state->epoch_last = end->epoch;
+        state->clock_ms = end->clock_ms;
+    }
+    if (state->offset_end == end->offset) {
+        state->segment_base = end->offset;
+        state->segment_position = 0;
+        state->tail = (struct bytes){0};
+    }
+    if (manifest.offset_start > state->offset_start) {
+        state->offset_start = manifest.offset_start;
+    }
+    if (manifest.record_start > state->record_start) {
+        state->record_start = manifest.record_start;
+    }
+    state->is_replicated = true;
+    state->cleaned_to = manifest.cleaned_to;
+    state->purged_to = manifest.purged_to;
+    return PYR_OK;
+}
+
 /* Do the blocking part of opening a log. Safe on any thread (PAR-7). */
 static void load_run(struct log_load *load)
 {
     ASSERT(!load->partition); /* PAR-7 */
 
     if (load->prepare && !load->prepare(load)) {
+        return;
+    }
+    bool has_install_file = false;
+    load->err = install_recover(load, &has_install_file);
+    if (load->err != PYR_OK) {
         return;
     }
     struct io *io = load->shard->io;
@@ -263,17 +322,26 @@ static void load_run(struct log_load *load)
         load->err = err_set(&load->error, PYR_ERR_NO_MEMORY, "log '%s'", state->name);
         return;
     }
+    partition->has_install_file = has_install_file;
+    partition->is_compaction_paused = has_install_file;
     load->err = partition_tail_restore(partition, state, &load->error);
     if (load->err == PYR_OK) {
         load->err = partition_segments_open(partition, state, &load->found, &load->error);
     }
     if (load->err == PYR_ERR_CORRUPT && state->is_replicated &&
         state->segment_base < state->offset_end) {
-        load->err = partition_open_without_tail(partition, state, &load->found, &load->error);
+        load->err = partition_open_without_tail(partition, state, state->segment_base, &load->found,
+                                                &load->error);
     } else if (load->err == PYR_OK &&
                segment_log_synced(partition->segments).segment != state->segment_base) {
         /* Retention removed the checkpoint's segment, so its saved last block is obsolete. */
         load->err = partition_tail_read(partition, &load->error);
+    }
+    /* The .digest file of a compacted segment cannot be rebuilt, so drop the log from there on. */
+    if (load->err == PYR_ERR_CORRUPT && state->is_replicated && state->cleaned_to > 0 &&
+        !partition->segments) {
+        load->err = partition_open_without_tail(partition, state, load->found.offset_intact,
+                                                &load->found, &load->error);
     }
     if (load->err != PYR_OK) {
         segment_log_close(partition->segments);

@@ -67,10 +67,12 @@ int64_t replica_compaction_limit(struct replica *replica, int64_t wanted)
     bool is_ready = replica_accepts_events(replica) && replica->state.is_known &&
                     replica->damage < 0 && !partition->is_compaction_paused;
     int64_t limit = is_ready ? wanted : 0;
-    if (is_ready && !replica_snapshot_covers(replica, limit)) {
+    if (is_ready && !MUTANT(compaction_without_snapshot) &&
+        !replica_snapshot_covers(replica, limit)) {
         limit = replica->snapshot_offset; /* CMP-4 */
     }
-    if (is_ready && replica->consensus.role == CONSENSUS_LEADER) {
+    if (is_ready && replica->consensus.role == CONSENSUS_LEADER &&
+        !MUTANT(compaction_passes_follower)) {
         limit = leader_limit(replica, limit);
     }
     partition->shard->needs_check |= limit < wanted;

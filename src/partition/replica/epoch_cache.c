@@ -17,6 +17,22 @@ enum {
     ROWS_SPARE = 2, /* The most epochs that one consensus step can add. */
 };
 
+static bool table_resize(struct replica *replica, uint32_t count_max)
+{
+    struct epoch_table *table = &replica->consensus.epochs;
+    struct io *io = replica->partition->shard->io;
+
+    struct epoch_row *rows = io_alloc(io, sizeof *rows * count_max, _Alignof(struct epoch_row));
+    if (rows) {
+        memcpy(rows, replica->rows, table->count * sizeof *rows);
+        io_free(io, replica->rows);
+        replica->rows = rows;
+        table->rows = rows;
+        table->count_max = count_max;
+    }
+    return rows != NULL;
+}
+
 bool replica_epochs_grow(struct replica *replica)
 {
     struct epoch_table *table = &replica->consensus.epochs;
@@ -37,19 +53,16 @@ bool replica_epochs_grow(struct replica *replica)
         replica_fail(replica, &error);
         return false;
     }
-    struct io *io = replica->partition->shard->io;
-    bool may_grow = table->count_max < SEGMENT_EPOCHS_MAX;
-    struct epoch_row *rows =
-        may_grow ? io_alloc(io, 2 * sizeof *rows * table->count_max, _Alignof(struct epoch_row))
-                 : NULL;
-    if (rows) {
-        memcpy(rows, replica->rows, table->count * sizeof *rows);
-        io_free(io, replica->rows);
-        replica->rows = rows;
-        table->rows = rows;
-        table->count_max *= 2;
+    if (table->count_max < SEGMENT_EPOCHS_MAX) {
+        (void)table_resize(replica, 2 * table->count_max);
     }
     return true;
+}
+
+bool replica_epochs_reserve(struct replica *replica, uint32_t count)
+{
+    return replica->consensus.epochs.count_max >= count + ROWS_FIRST ||
+           table_resize(replica, count + ROWS_FIRST);
 }
 
 /* Read the batch header at *@position and advance past the batch. Returns false at the end of

@@ -14,38 +14,66 @@
  * The follower first replaces its snapshot file and then writes the WAL entry, which is the commit
  * point. After a crash in between, the old log remains, and waits for the snapshot's offset unless
  * it can be replayed from 0.
+ *
+ * If the leader has compacted segments, the message also lists them, and its position is their end.
+ * The follower's log is then reset to a copy of those segments (install_segments.c).
  */
 #include <inttypes.h>
 
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
-#include "segment/writer.h"
+#include "segment/install.h"
 
 void install_snapshot_send(struct replica *replica,
                            int32_t number,
                            const struct consensus_message *message)
 {
     const struct partition *partition = replica->partition;
+    struct io *io = partition->shard->io;
     struct consensus_message head = *message;
     int64_t position = head.as.install_snapshot.position.end;
     ASSERT(head.kind == CONSENSUS_INSTALL_SNAPSHOT);
-    ASSERT(position <= partition->offset_start);
 
+    /* A follower that is copying segments needs the message again only when it has finished. */
+    uint64_t copy_ns = replica->streams[number].copy_ns;
+    bool is_copying =
+        copy_ns > 0 && io_now_mono_ns(io) - copy_ns < replica->consensus.timeout_ns / 4;
     struct segment_end base = segment_log_base(partition->segments, position);
-    size_t count = 0;
-    uint8_t *data = NULL;
-    if (replica->state.is_known && base.offset == position) {
-        data = partition_state_encode(&replica->state, &partition->id, &replica->consensus.epochs,
-                                      &count);
+    bool has_segments = position > partition->offset_start;
+    bool is_boundary = has_segments ? position == segment_log_cleaned_end(partition->segments)
+                                    : position == base.offset;
+    struct bytes_mut snapshot = {0};
+    if (replica->state.is_known && is_boundary && !is_copying) {
+        snapshot.data = partition_state_encode(&replica->state, &partition->id,
+                                               &replica->consensus.epochs, &snapshot.count);
+    }
+    struct bytes_mut payload = snapshot;
+    if (snapshot.data && has_segments) {
+        payload = segment_manifest_encode(partition->segments, partition->offset_start,
+                                          partition->record_start, position,
+                                          (struct bytes){snapshot.data, snapshot.count});
+        io_free(io, snapshot.data);
     }
     /* If no snapshot could be built, try again when the follower next rejects an append. */
-    if (data) {
-        head.as.install_snapshot.digest = base.digest;
-        head.as.install_snapshot.internal_count = base.internal_count;
+    if (payload.data) {
+        head.as.install_snapshot.digest = has_segments ? 0 : base.digest;
+        head.as.install_snapshot.internal_count = has_segments ? 0 : base.internal_count;
         replica->counts.snapshots_sent++;
-        replica_send(replica, number, &head, (struct bytes){data, count});
-        io_free(partition->shard->io, data);
+        replica_send(replica, number, &head, (struct bytes){payload.data, payload.count});
+        io_free(io, payload.data);
     }
+}
+
+/* Remove the manifest of segments from the start of *@payload, which leaves the snapshot. Returns
+ * whether there was one. */
+static bool manifest_take(struct bytes *payload, struct segment_manifest *ret_manifest)
+{
+    if (!segment_manifest_decode(*payload, ret_manifest)) {
+        return false;
+    }
+    size_t bytes = ret_manifest->data.count;
+    *payload = (struct bytes){payload->data + bytes, payload->count - bytes};
+    return true;
 }
 
 enum pyr_err install_snapshot_check(const struct replica *replica,
@@ -54,11 +82,16 @@ enum pyr_err install_snapshot_check(const struct replica *replica,
 {
     const struct consensus_install_snapshot *head = &msg->message.as.install_snapshot;
     struct snapshot_info position = {0};
+    struct segment_manifest manifest;
+    struct bytes payload = msg->batches;
     ASSERT(msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT);
 
-    enum pyr_err err = partition_state_inspect(msg->batches, &replica->partition->id, &position);
-    if (err == PYR_OK && position.position.end >= head->position.end && head->internal_count >= 0 &&
-        head->internal_count <= head->position.end) {
+    bool is_matching =
+        !manifest_take(&payload, &manifest) ||
+        (manifest.end.offset == head->position.end && manifest.end.epoch == head->position.epoch);
+    enum pyr_err err = partition_state_inspect(payload, &replica->partition->id, &position);
+    if (err == PYR_OK && is_matching && position.position.end >= head->position.end &&
+        head->internal_count >= 0 && head->internal_count <= head->position.end) {
         return PYR_OK;
     }
     return err_set(reterr, err == PYR_OK ? PYR_ERR_INVALID : err,
@@ -67,49 +100,84 @@ enum pyr_err install_snapshot_check(const struct replica *replica,
                    replica->partition->name, head->position.end);
 }
 
+/* Save the @snapshot that @info describes, and empty the log. */
+static enum pyr_err reset_to_empty(struct replica *replica,
+                                   const struct consensus_install_snapshot *head,
+                                   struct bytes snapshot,
+                                   const struct snapshot_info *info,
+                                   struct pyr_error *reterr)
+{
+    struct partition *partition = replica->partition;
+    char dir[PATH_BYTES_MAX];
+
+    dir_path(partition->shard->dir, partition->name, dir);
+    enum pyr_err err =
+        segment_file_replace(partition->shard->io, dir, SNAPSHOT_FILE_NAME, snapshot, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    replica_snapshot_await(replica, info->position);
+    const struct partition_reset_point where = {.offset = head->position.end,
+                                                .epoch = head->position.epoch,
+                                                .digest = head->digest,
+                                                .internal_count = head->internal_count,
+                                                .clock_ms = info->clock_ms};
+    return partition_reset(partition, &where, reterr);
+}
+
+/* Return PYR_OK if the log can be reset now, to copied segments if @has_segments. */
+static enum pyr_err reset_check(struct replica *replica,
+                                bool has_segments,
+                                struct pyr_error *reterr)
+{
+    struct partition *partition = replica->partition;
+
+    replica_unreserve(replica);
+    enum pyr_err err = partition_reset_check(partition, reterr);
+    /* Copied segments are committed outside the WAL, and must not have an epoch above the durable
+     * promise (PAR-8). */
+    bool is_busy = !replica_snapshot_is_idle(replica) || install_is_committing(replica) ||
+                   (has_segments && partition_promise_durable(partition) < partition->epoch);
+    if (err == PYR_OK && is_busy) {
+        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': its state is being saved; retry",
+                      partition->name);
+    }
+    return err;
+}
+
 enum pyr_err install_snapshot_apply(struct replica *replica,
                                     const struct consensus_install_snapshot *head,
                                     struct bytes payload,
                                     struct pyr_error *reterr)
 {
     struct partition *partition = replica->partition;
-    struct snapshot_info position = {0};
+    struct snapshot_info info = {0};
+    struct segment_manifest manifest;
     ASSERT(head->position.end > partition->offset_committed); /* RPL-10 */
-    ASSERT(payload.count > 0);
 
-    replica_unreserve(replica);
-    enum pyr_err err = partition_reset_check(partition, reterr);
-    if (err == PYR_OK && !replica_snapshot_is_idle(replica)) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': a snapshot is being saved; retry",
-                      partition->name);
-    }
-    if (err == PYR_OK) {
-        err = partition_state_inspect(payload, &partition->id, &position);
-        ASSERT(err == PYR_OK); /* MEM-3 */
-        err = config_reset_check(replica, &position, reterr);
-    }
+    bool has_segments = manifest_take(&payload, &manifest);
+    enum pyr_err err = partition_state_inspect(payload, &partition->id, &info);
+    ASSERT(err == PYR_OK); /* MEM-3 */
     uint64_t records = 0;
-    if (err == PYR_OK) {
-        err = quarantine_tail(replica, partition->offset_committed, &records, reterr);
+    if (!has_segments || !install_is_committing(replica)) {
+        err = reset_check(replica, has_segments, reterr);
+        err = err == PYR_OK ? config_reset_check(replica, &info, reterr) : err;
+        if (err == PYR_OK) {
+            err = quarantine_tail(replica, partition->offset_committed, &records, reterr);
+        }
+        if (err == PYR_OK && has_segments && install_commit(replica, payload)) {
+            replica_snapshot_await(replica, info.position);
+            replica->counts.records_quarantined += records;
+            records = 0;
+        }
     }
     if (err == PYR_OK) {
-        char dir[PATH_BYTES_MAX];
-        dir_path(partition->shard->dir, partition->name, dir);
-        err = segment_file_replace(partition->shard->io, dir, SNAPSHOT_FILE_NAME, payload, reterr);
+        err = has_segments ? install_apply(replica, reterr)
+                           : reset_to_empty(replica, head, payload, &info, reterr);
     }
-    if (err != PYR_OK) {
-        return err;
-    }
-    replica_snapshot_await(replica, position.position);
-    const struct partition_reset_point where = {.offset = head->position.end,
-                                                .epoch = head->position.epoch,
-                                                .digest = head->digest,
-                                                .internal_count = head->internal_count,
-                                                .clock_ms = position.clock_ms};
-    err = partition_reset(partition, &where, reterr);
     if (err == PYR_OK) {
         replica->counts.records_quarantined += records;
-        config_reset(replica, &position);
+        config_reset(replica, &info);
     }
     return err;
 }

@@ -38,6 +38,7 @@ struct follower_stream {
     uint64_t throttled_until_ns; /* The follower is throttled until this time; 0 if it is not. */
     struct throttle_debt debt;
     uint64_t heard_ns; /* When the last message from the follower arrived, or 0. */
+    uint64_t copy_ns;  /* When the follower last asked for compacted batches, or 0. */
 };
 
 /* The externally visible status of a replica. */
@@ -108,9 +109,7 @@ struct replica {
     enum pyr_err state_failure; /* Why `state` could not be rebuilt from the log. */
     uint32_t state_failures;    /* Consecutive failures. */
     uint64_t state_retry_ns;
-    struct copy_forward *copy_forward; /* The compaction in progress, or NULL. */
-    /* Consider the next compaction once the log holds this many committed records. */
-    int64_t copy_forward_due;
+    struct replica_install *install; /* See install_segments.c; NULL if there is none. */
     /* The configuration is unreadable because of damage. The replica does not participate until it
      * is repaired. */
     bool is_config_unknown;
@@ -121,8 +120,8 @@ struct replica {
     int64_t damage;     /* Offset of corrupt log data that needs repair, or -1. */
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
     struct replica_repair *repair;
-    struct peer_read *repair_source;
-    uint64_t start_retry_ns; /* When to retry advancing the log start, or UINT64_MAX. */
+    struct peer_read *repair_sources; /* The reads for peers' repair requests, one per peer. */
+    uint64_t start_retry_ns;          /* When to retry advancing the log start, or UINT64_MAX. */
     /* Leader: since when advancing the log start has waited for the slowest voter, or 0. */
     uint64_t start_waits_ns;
     /* Leader: since when compaction has waited for a follower, or 0; and how many such waits in a
@@ -200,6 +199,10 @@ void replica_epochs_fill(const struct partition *partition, struct epoch_table *
 /** Grow the epoch table for the next consensus step. Returns false, and fails @replica, if it is at
  * its maximum size. If memory is short, the replica rejects appends and does not campaign. */
 bool replica_epochs_grow(struct replica *replica);
+
+/** Make space in the epoch table for the @count epochs of new segments. Returns false if out of
+ * memory. */
+bool replica_epochs_reserve(struct replica *replica, uint32_t count);
 
 /* -- reconfigure.c -- */
 
@@ -370,7 +373,50 @@ MUST_CHECK enum pyr_err install_snapshot_apply(struct replica *replica,
                                                struct bytes payload,
                                                struct pyr_error *reterr);
 
+/* -- install_segments.c -- */
+
+/** Start or continue to copy the segments that the INSTALL_SNAPSHOT @msg lists. Returns whether the
+ * consensus state machine may see @msg, whose position is then that of the staged segments. */
+bool install_on_offer(struct replica *replica, struct peer_msg *msg);
+
+/** Start to replace the damaged segment, and all compacted ones. Returns false if that is not
+ * possible now. */
+bool install_start_repair(struct replica *replica);
+
+/** Stage the batches that @msg returns for a copy. */
+void install_on_batches(struct replica *replica, const struct peer_msg *msg);
+
+/** Start to save @snapshot and to commit the staged segments. Returns false if out of memory. */
+bool install_commit(struct replica *replica, struct bytes snapshot);
+
+/** Switch the log to the committed segments. Returns PYR_ERR_BUSY until that is possible. Other
+ * errors are those of partition_install(). */
+MUST_CHECK enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr);
+
+/** Return whether new segments are being staged or committed. */
+bool install_is_copying(const struct replica *replica);
+
+/** Return whether new segments may be committed on disk, but are not in use yet. */
+bool install_is_committing(const struct replica *replica);
+
+/** Advance the install, if there is one. */
+void install_step(struct replica *replica);
+
+/** Return when install_step() is next due. */
+uint64_t install_due_ns(const struct replica *replica);
+
+/** Free the install, and revoke its commit if the log has not switched yet. May block. */
+void install_free(struct replica *replica);
+
 /* -- repair.c -- */
+
+/** Ask @to for the batches of @range. For a copy, @to may be this replica. */
+void repair_send_request(struct replica *replica,
+                         const struct replica_id *to,
+                         struct consensus_repair range);
+
+/** Record that the segments below @offset_end were replaced, and with them any damage there. */
+void repair_on_install(struct replica *replica, int64_t offset_end);
 
 /** Handle a peer's response with the batches for a damaged range. */
 void repair_on_response(struct replica *replica, const struct peer_msg *msg);
@@ -388,6 +434,9 @@ uint64_t repair_due_ns(const struct replica *replica);
 void repair_free(struct replica *replica);
 
 /* -- snapshot.c -- */
+
+/** Return the offset from which the log has every batch as it was appended. */
+int64_t replica_replay_start(const struct replica *replica);
 
 /** Return whether a durable snapshot covers @offset. If not, start writing one if possible. */
 bool replica_snapshot_covers(struct replica *replica, int64_t offset);

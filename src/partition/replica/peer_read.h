@@ -19,7 +19,8 @@ struct peer_read {
     struct consensus_message message;
     /* The replica that requested this read to repair its log; otherwise unset. */
     struct replica_id to;
-    struct peer_read *next; /* Link in the list of reads whose follower was removed. */
+    uint64_t send_ns;       /* For a repair: when the catch-up throttle allows the response. */
+    struct peer_read *next; /* Link in a list of repair reads, or of reads for removed followers. */
     bool is_done;
 };
 

@@ -57,8 +57,38 @@ static void note_follower_is_up(struct replica *replica, const struct peer_msg *
     }
     int32_t peer = consensus_find(consensus, &msg->envelope.from);
     if (peer != QUORUM_NO_MEMBER && peer < consensus->peer_count) {
-        replica->streams[peer].heard_ns = io_now_mono_ns(replica->partition->shard->io);
+        struct follower_stream *stream = &replica->streams[peer];
+        stream->heard_ns = io_now_mono_ns(replica->partition->shard->io);
+        if (msg->message.kind == CONSENSUS_REPAIR && msg->message.as.repair.is_copy) {
+            stream->copy_ns = stream->heard_ns;
+        }
     }
+}
+
+/* Pass the valid @msg to the consensus state machine. */
+static enum pyr_err msg_dispatch(struct replica *replica,
+                                 const struct peer_msg *msg,
+                                 struct pyr_error *reterr)
+{
+    /* Reserve memory for any membership configurations among the batches. Snapshots and repair data
+     * add none, so skip them. */
+    bool has_own = msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT ||
+                   msg->message.kind == CONSENSUS_REPAIR_RESPONSE;
+    enum pyr_err err = has_own ? PYR_OK : config_admit(replica, msg->batches, reterr);
+    if (err != PYR_OK) {
+        replica->counts.msgs_busy++;
+        return err;
+    }
+    note_catch_up_target(replica->partition, &msg->message);
+    note_follower_is_up(replica, msg);
+    replica_read_on_response(replica, msg);
+    replica_dispatch(replica,
+                     (struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
+                                              .from = &msg->envelope,
+                                              .message = &msg->message},
+                     msg->batches);
+    replica_after_event(replica);
+    return PYR_OK;
 }
 
 enum pyr_err replica_receive(struct replica *replica,
@@ -106,23 +136,9 @@ enum pyr_err replica_receive(struct replica *replica,
         replica_schedule(replica);
         return PYR_OK; /* The sender will retry. */
     }
-    /* Reserve memory for any membership configurations among the batches. Snapshots and repair data
-     * add none, so skip them. */
-    bool has_own = msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT ||
-                   msg->message.kind == CONSENSUS_REPAIR_RESPONSE;
-    err = has_own ? PYR_OK : config_admit(replica, msg->batches, reterr);
-    if (err != PYR_OK) {
-        replica->counts.msgs_busy++;
-        return err;
+    if (is_our_log && msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
+        struct peer_msg offer = *msg;
+        return install_on_offer(replica, &offer) ? msg_dispatch(replica, &offer, reterr) : PYR_OK;
     }
-    note_catch_up_target(replica->partition, &msg->message);
-    note_follower_is_up(replica, msg);
-    replica_read_on_response(replica, msg);
-    replica_dispatch(replica,
-                     (struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
-                                              .from = &msg->envelope,
-                                              .message = &msg->message},
-                     msg->batches);
-    replica_after_event(replica);
-    return PYR_OK;
+    return msg_dispatch(replica, msg, reterr);
 }

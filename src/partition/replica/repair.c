@@ -16,9 +16,12 @@
  * The log stays available, except for reads of the damaged range. Segments hold only committed data
  * (PAR-9) and the digests prove a response correct, so any peer may respond, regardless of epoch.
  *
- * A replica repairs one range and serves one request at a time. If no peer supplies the range, it
- * retries later. A range that all peers have deleted disappears when the local log start advances,
- * unless it hides the configuration (see below).
+ * If the damaged segment is compacted, or the peers have compacted the range, the original batches
+ * are gone. The replica then replaces whole segments instead (install_segments.c).
+ *
+ * A replica repairs one range at a time, and serves one request per peer. If no peer supplies the
+ * range, it retries later. A range that all peers have deleted disappears when the local log start
+ * advances, unless it hides the configuration (see below).
  *
  * Threads: the shard's thread; jobs run on the thread pool.
  */
@@ -26,6 +29,7 @@
 
 #include <inttypes.h>
 
+#include "base/checksum.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "partition/shard/internal.h"
@@ -50,6 +54,7 @@ struct replica_repair {
     enum repair_state state;
     bool is_done;         /* The repair's current background job has finished. */
     bool is_written;      /* The segment under repair may still be appended to. */
+    bool is_compacted;    /* This replica or a peer has compacted the damaged range. */
     int64_t offset;       /* Where the damage was found. */
     int64_t repaired_end; /* End of the last range repaired, or 0. */
     struct segment_scrub scrub;
@@ -94,7 +99,8 @@ static uint64_t now_of(const struct replica *replica)
  */
 
 /* Respond to the repair request @msg with a snapshot if its sender cannot read its own membership
- * configuration and this replica has deleted the requested batches. Returns true if so. */
+ * configuration and this replica has deleted or compacted the requested batches. Returns true if
+ * so. */
 static bool send_snapshot_for_config(struct replica *replica, const struct peer_msg *msg)
 {
     struct partition *partition = replica->partition;
@@ -102,9 +108,10 @@ static bool send_snapshot_for_config(struct replica *replica, const struct peer_
     ASSERT(msg->message.kind == CONSENSUS_REPAIR);
 
     /* A repair request for an empty range is a request for a snapshot. */
-    bool is_gone =
-        wanted->offset_end == wanted->offset || wanted->offset < replica->consensus.log_start.end;
-    bool is_asked = msg->message.config_end == QUORUM_END_UNKNOWN && is_gone;
+    bool is_gone = wanted->offset_end == wanted->offset ||
+                   wanted->offset < replica->consensus.log_start.end ||
+                   wanted->offset < segment_log_cleaned_end(partition->segments);
+    bool is_asked = msg->message.config_end == QUORUM_END_UNKNOWN && is_gone && !wanted->is_copy;
     if (!is_asked || !replica->state.is_known || MUTANT(unknown_config_waits_forever)) {
         return false;
     }
@@ -132,6 +139,7 @@ static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
     ASSERT(replica_snapshot_is_idle(replica));
 
     bool is_past = partition_state_inspect(payload, &partition->id, &place) == PYR_OK &&
+                   place.position.end >= replica_replay_start(replica) &&
                    place.position.end > replica->damage; /* BLD-1 */
     if (!replica->is_config_unknown || !is_past) {
         return false;
@@ -219,14 +227,20 @@ static void repair_release_buffers(struct replica *replica)
     replica->repair = NULL;
 }
 
-/* Give up until the retry time, and notify the owner. */
+/* Stop repairing in place. Replace whole segments if that can help; otherwise give up until the
+ * retry time, and notify the owner. */
 static void repair_give_up(struct replica *replica)
 {
+    const struct replica_repair *repair = replica->repair;
     ASSERT(replica->damage >= 0);
+
+    bool is_replaced =
+        repair->is_compacted && !replica->is_config_unknown && install_start_repair(replica);
+    replica->damage = is_replaced ? repair->offset : replica->damage;
     repair_release_buffers(replica);
     replica->repair_ns = now_of(replica) + REPAIR_RETRY_NS;
-    replica->counts.repairs_failed++;
-    if (replica->options.changed) {
+    replica->counts.repairs_failed += !is_replaced;
+    if (!is_replaced && replica->options.changed) {
         replica->options.changed(replica->options.ctx);
     }
 }
@@ -282,6 +296,16 @@ static void repair_record_success(struct replica *replica)
     }
 }
 
+void repair_on_install(struct replica *replica, int64_t offset_end)
+{
+    ASSERT(!replica->repair);
+
+    if (replica->damage >= 0 && replica->damage < offset_end) {
+        replica->damage = -1;
+        repair_record_success(replica);
+    }
+}
+
 static void repair_on_seek_done(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -306,6 +330,7 @@ static void repair_on_seek_done(struct replica *replica)
         repair_finish(replica);
         return;
     }
+    repair->is_compacted = repair->view.info.is_cleaned;
     repair->is_written =
         repair->view.info.identity.offset_base == segment_log_synced(segments).segment &&
         !is_quiescent(replica);
@@ -321,6 +346,32 @@ static uint32_t requests_max(const struct replica *replica)
 
     return REQUESTS_PER_PEER *
            ((uint32_t)replica->consensus.peer_count + replica->is_config_unknown);
+}
+
+static bool is_self(const struct replica *replica, const struct replica_id *id)
+{
+    return node_id_equal(id->node, replica->consensus.self.from.node);
+}
+
+void repair_send_request(struct replica *replica,
+                         const struct replica_id *to,
+                         struct consensus_repair range)
+{
+    const struct consensus *consensus = &replica->consensus;
+    const struct peer_msg msg = {.envelope = consensus->self,
+                                 .message = {.kind = CONSENSUS_REPAIR,
+                                             .epoch = consensus->promised_epoch,
+                                             .promised_epoch = consensus->promised_epoch_durable,
+                                             .config_end = replica->is_config_unknown
+                                                               ? QUORUM_END_UNKNOWN
+                                                               : consensus->config_end,
+                                             .as.repair = range}};
+
+    if (is_self(replica, to)) {
+        repair_on_request(replica, &msg);
+    } else {
+        replica_send_to(replica, to, &msg.message, (struct bytes){0});
+    }
 }
 
 /* Ask the next peer for good copies of the batches that are damaged in the local log. */
@@ -340,14 +391,10 @@ static void repair_request(struct replica *replica)
         peer < consensus->peer_count ? consensus_peer(consensus, peer) : &replica->presumed_leader;
     repair->requests++;
     repair->asked_ns = now_of(replica);
-    if (to->node.value > 0 && !node_id_equal(to->node, consensus->self.from.node)) {
-        const struct consensus_message message = {
-            .kind = CONSENSUS_REPAIR,
-            .epoch = consensus->promised_epoch,
-            .promised_epoch = consensus->promised_epoch_durable,
-            .config_end = replica->is_config_unknown ? QUORUM_END_UNKNOWN : consensus->config_end,
-            .as.repair = {.offset = repair->next, .offset_end = repair->place.after.offset}};
-        replica_send_to(replica, to, &message, (struct bytes){0});
+    if (to->node.value > 0 && !is_self(replica, to)) {
+        repair_send_request(replica, to,
+                            (struct consensus_repair){.offset = repair->next,
+                                                      .offset_end = repair->place.after.offset});
     } else {
         /* There is no peer at this index, so ask the next peer without waiting. */
         repair->asked_ns = 0;
@@ -450,8 +497,17 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
     ASSERT(msg->message.kind == CONSENSUS_REPAIR_RESPONSE);
     ASSERT(!repair || repair->replica == replica);
 
-    bool is_ours = repair && repair->state == REPAIR_ASKING && response->offset == repair->next &&
-                   msg->batches.count > 0;
+    if (response->is_copy) {
+        install_on_batches(replica, msg);
+        return;
+    }
+    bool is_ours = repair && repair->state == REPAIR_ASKING && response->offset == repair->next;
+    if (is_ours && response->is_compacted) {
+        repair->is_compacted = true;
+        repair_request(replica);
+        return;
+    }
+    is_ours = is_ours && msg->batches.count > 0;
     if (is_ours && consensus_message_has_snapshot(&msg->message) &&
         accept_peer_snapshot(replica, msg->batches)) {
         /* The peer's snapshot replaces the damaged batches, so the repair is complete. */
@@ -489,37 +545,92 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     if (wanted->offset >= 0 && send_snapshot_for_config(replica, msg)) {
         return;
     }
-    /* Serve one request at a time. An ignored requester retries or asks another peer. */
-    if (is_valid && !replica->repair_source) {
-        replica->repair_source = peer_read_create(replica, &msg->message, wanted->offset,
-                                                  wanted->offset_end, RESPONSE_BYTES);
-        if (replica->repair_source) {
-            replica->repair_source->to = msg->envelope.from;
-            peer_read_start(replica->repair_source);
-        }
+    /* Serve one request per peer. An ignored requester retries or asks another peer. */
+    int32_t count = 0;
+    for (const struct peer_read *at = replica->repair_sources; at; at = at->next) {
+        is_valid = is_valid && ++count < CONSENSUS_PEERS_MAX &&
+                   !replica_id_equal(&at->to, &msg->envelope.from);
+    }
+    struct peer_read *read = is_valid ? peer_read_create(replica, &msg->message, wanted->offset,
+                                                         wanted->offset_end, RESPONSE_BYTES)
+                                      : NULL;
+    if (!read) {
+        return;
+    }
+    struct compaction_marks marks = partition_compaction_marks(replica->partition, &read->log.view);
+    read->message.as.repair.cleaned_to = marks.cleaned_to;
+    read->message.as.repair.purged_to = marks.purged_to;
+    read->to = msg->envelope.from;
+    read->next = replica->repair_sources;
+    replica->repair_sources = read;
+    peer_read_start(read);
+}
+
+/* Send the data that @read has returned for a repair request. */
+static void repair_send_response(struct replica *replica, const struct peer_read *read)
+{
+    const struct segment_run *run = &read->log.reader.run;
+    struct peer_msg msg = {.message = read->message, .batches = run->data};
+    struct consensus_repair *response = &msg.message.as.repair;
+    ASSERT(read->message.kind == CONSENSUS_REPAIR);
+
+    msg.message.kind = CONSENSUS_REPAIR_RESPONSE;
+    msg.message.promised_epoch = replica->consensus.promised_epoch_durable;
+    msg.message.config_end = replica->consensus.config_end;
+    response->is_compacted = read->log.view.info.is_cleaned;
+    if (response->is_compacted && !response->is_copy) {
+        msg.batches = (struct bytes){0};
+    } else if (read->log.err != PYR_OK || (run->data.count == 0 && !response->is_compacted)) {
+        return;
+    } else if (run->offset_next > response->offset && run->offset_next < response->offset_end) {
+        /* Otherwise the batches reach the end of the range, or compaction has removed the rest. */
+        response->offset_end = run->offset_next;
+    }
+    response->internal_count = run->internal_count;
+    response->checksum = response->is_copy ? checksum_crc32c(0, msg.batches) : 0;
+    /* Send the repair data even to a non-member: a replica whose membership configuration is
+     * damaged may not know who its current peers are. */
+    if (is_self(replica, &read->to)) {
+        install_on_batches(replica, &msg);
+    } else {
+        replica_send_to(replica, &read->to, &msg.message, msg.batches);
     }
 }
 
-/* Send the data that was read for a repair request. */
-static void repair_send_response(struct replica *replica)
+/* Return whether the finished @read for a peer may be sent now. */
+static bool source_is_ready(struct replica *replica, struct peer_read *read)
 {
-    struct peer_read *read = replica->repair_source;
-    const struct segment_run *run = &read->log.reader.run;
-    ASSERT(read->is_done);
-    ASSERT(read->message.kind == CONSENSUS_REPAIR);
-
-    /* Send the repair data even to a non-member: a replica whose membership configuration is
-     * damaged may not know who its current peers are. */
-    if (read->log.err == PYR_OK && run->data.count > 0) {
-        struct consensus_message message = read->message;
-        message.kind = CONSENSUS_REPAIR_RESPONSE;
-        message.promised_epoch = replica->consensus.promised_epoch_durable;
-        message.config_end = replica->consensus.config_end;
-        message.as.repair.offset_end = run->offset_next;
-        replica_send_to(replica, &read->to, &message, run->data);
+    struct partition *partition = replica->partition;
+    if (!read->message.as.repair.is_copy) {
+        return true;
     }
-    peer_read_free(read);
-    replica->repair_source = NULL;
+    if (read->log.err == PYR_ERR_CORRUPT && read->log.want.bytes_max > 1) {
+        /* The first batch may be intact, and every other replica may be damaged nearby. */
+        partition_report_damage(partition, read->log.want.offset);
+        read->log.want.bytes_max = 1;
+        read->is_done = false;
+        peer_read_start(read);
+        return false;
+    }
+    if (read->send_ns == 0 && read->log.reader.run.data.count > 0) {
+        read->send_ns = throttle_schedule(&partition->shard->throttle,
+                                          read->log.reader.run.data.count, now_of(replica));
+    }
+    return read->send_ns <= now_of(replica);
+}
+
+static void sources_step(struct replica *replica)
+{
+    for (struct peer_read **link = &replica->repair_sources; *link;) {
+        struct peer_read *read = *link;
+        if (read->is_done && source_is_ready(replica, read)) {
+            *link = read->next;
+            repair_send_response(replica, read);
+            peer_read_free(read);
+        } else {
+            link = &read->next;
+        }
+    }
 }
 
 /* -- Stepping -- */
@@ -530,10 +641,9 @@ void repair_step(struct replica *replica)
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(!replica->is_stopping);
 
-    if (replica->repair_source && replica->repair_source->is_done) {
-        repair_send_response(replica);
-    }
-    if (!repair && replica->damage >= 0 && now_of(replica) >= replica->repair_ns) {
+    sources_step(replica);
+    if (!repair && replica->damage >= 0 && !install_is_copying(replica) &&
+        now_of(replica) >= replica->repair_ns) {
         repair_start(replica);
     } else if (repair && repair->state == REPAIR_ASKING) {
         if (now_of(replica) >= repair->asked_ns + replica->consensus.timeout_ns) {
@@ -553,11 +663,15 @@ uint64_t repair_due_ns(const struct replica *replica)
     const struct replica_repair *repair = replica->repair;
     ASSERT(!repair || replica->damage >= 0);
 
-    if (repair) {
-        return repair->state == REPAIR_ASKING ? repair->asked_ns + replica->consensus.timeout_ns
-                                              : UINT64_MAX;
+    bool is_waiting = !repair && replica->damage >= 0 && !install_is_copying(replica);
+    uint64_t due_ns = is_waiting ? replica->repair_ns : UINT64_MAX;
+    if (repair && repair->state == REPAIR_ASKING) {
+        due_ns = repair->asked_ns + replica->consensus.timeout_ns;
     }
-    return replica->damage >= 0 ? replica->repair_ns : UINT64_MAX;
+    for (const struct peer_read *read = replica->repair_sources; read; read = read->next) {
+        due_ns = read->send_ns > 0 && read->send_ns < due_ns ? read->send_ns : due_ns;
+    }
+    return due_ns;
 }
 
 void repair_free(struct replica *replica)
@@ -568,8 +682,9 @@ void repair_free(struct replica *replica)
     if (replica->repair) {
         repair_release_buffers(replica);
     }
-    if (replica->repair_source) {
-        peer_read_free(replica->repair_source);
-        replica->repair_source = NULL;
+    while (replica->repair_sources) {
+        struct peer_read *read = replica->repair_sources;
+        replica->repair_sources = read->next;
+        peer_read_free(read);
     }
 }

@@ -12,7 +12,6 @@
 
 #include <inttypes.h>
 
-#include "partition/replica/copy_forward.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 #include "record/batch.h"
@@ -68,7 +67,9 @@ static uint64_t deadline_of(const struct replica *replica)
         return effects_deadline_ns(replica);
     }
     if (replica->is_config_unknown) {
-        return replica->damage >= 0 ? repair_due_ns(replica) : replica->state_retry_ns;
+        uint64_t due_ns = repair_due_ns(replica);
+        return replica->damage >= 0 || due_ns < replica->state_retry_ns ? due_ns
+                                                                        : replica->state_retry_ns;
     }
     uint64_t core_ns = consensus_deadline_ns(&replica->consensus);
     bool may_sleep = core_ns != UINT64_MAX && replica->options.is_watched &&
@@ -89,6 +90,7 @@ static void timer_set(struct replica *replica)
 {
     struct io_loop *loop = replica->partition->shard->loop;
     uint64_t deadline_ns = deadline_of(replica);
+    deadline_ns = deadline_ns < install_due_ns(replica) ? deadline_ns : install_due_ns(replica);
     ASSERT(replica->timer.fire == timer_fire);
 
     /* Coalesce timers, so that thousands of replicas do not each wake the shard. */
@@ -252,8 +254,7 @@ void replica_stop(struct replica *replica)
 
 bool replica_is_idle(const struct replica *replica)
 {
-    return replica->reads == 0 && replica_snapshot_is_idle(replica) &&
-           copy_forward_is_idle(replica);
+    return replica->reads == 0 && replica_snapshot_is_idle(replica);
 }
 
 void replica_close(struct replica *replica)
@@ -268,7 +269,7 @@ void replica_close(struct replica *replica)
     while (replicator_send(replica)) {
     }
     replicator_free_orphaned_reads(replica);
-    copy_forward_stop(replica);
+    install_free(replica);
     repair_free(replica);
     replica_unreserve(replica);
     effects_drop(replica);
@@ -506,6 +507,10 @@ void replica_step(struct replica *replica)
         shard_health(replica->partition->shard, &error) != PYR_OK) {
         replica_fail(replica, &error);
     }
+    if (replica->failure.code == PYR_OK && !replica->is_stopping) {
+        install_step(replica);
+        replica->consensus.compacted_end = segment_log_cleaned_end(replica->partition->segments);
+    }
     if (replica->failure.code == PYR_OK && !replica->is_stopping && replica->is_config_unknown) {
         step_without_config(replica);
         return;
@@ -516,9 +521,8 @@ void replica_step(struct replica *replica)
     if (replica->failure.code == PYR_OK && !replica->is_stopping) {
         replica_state_step(replica);
         replica_start_step(replica);
-        copy_forward_step(replica);
         repair_step(replica);
-        if (replica->damage >= 0) {
+        if (replica->damage >= 0 || replica->repair_sources) {
             timer_set(replica);
         }
     }

@@ -107,7 +107,9 @@ struct replica_counts {
     uint64_t starts;         /* Times that the log start offset advanced. */
     uint64_t snapshots_sent; /* Snapshots sent to followers. */
     uint64_t resets;         /* Resets of this log from a leader's snapshot. */
-    uint64_t appends;        /* Messages whose batches were appended. */
+    uint64_t installs;       /* Times that segments copied from peers replaced the local ones. */
+    uint64_t installs_abandoned;
+    uint64_t appends; /* Messages whose batches were appended. */
     uint64_t epoch_starts;
     uint64_t batch_msgs_sent; /* Messages sent with batches. */
     uint64_t throttles;       /* Times that a lagging follower was throttled. */

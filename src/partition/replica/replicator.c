@@ -244,7 +244,10 @@ static void send_read_result(struct replica *replica, int32_t number)
     /* Send the batches only if this replica still leads in the epoch in which it began reading
      * them. */
     bool is_wanted = is_led && !replica->is_stopping;
-    if (is_wanted && read->log.err == PYR_OK && run->data.count > 0) {
+    /* If the segment was compacted just before the read, the follower gets INSTALL_SNAPSHOT
+     * next. */
+    bool is_original = !read->log.view.info.is_cleaned;
+    if (is_wanted && is_original && read->log.err == PYR_OK && run->data.count > 0) {
         send_batches(replica, number, message, run->data, run->offset_next);
     } else if (is_wanted) {
         replica->counts.segment_read_errors++;

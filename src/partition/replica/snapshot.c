@@ -10,9 +10,9 @@
  * starts at 0, a snapshot only speeds up startup, and one that is ahead of the log after a crash is
  * ignored (FOL-2). Saving only when the committed data is locally durable makes that rare.
  *
- * Once the log start has advanced, the snapshot is the only record of the deleted part
- * (log_start.c). If it is ahead of the log, the replica waits: its offset is committed, so the log
- * will reach it.
+ * Once the log start has advanced (log_start.c) or the log is compacted (compaction_limit.c), the
+ * snapshot is the only record of that part. If it is ahead of the log, the replica waits: its
+ * offset is committed, so the log will reach it.
  */
 #include "io/full_io.h"
 #include "partition/log/internal.h"
@@ -34,6 +34,14 @@ struct snapshot_write {
 };
 
 /* -- The snapshot -- */
+
+int64_t replica_replay_start(const struct replica *replica)
+{
+    const struct partition *partition = replica->partition;
+    int64_t cleaned_end = segment_log_cleaned_end(partition->segments);
+
+    return cleaned_end > partition->offset_start ? cleaned_end : partition->offset_start;
+}
 
 /* Read a whole file, or return NULL. The caller must free the result with io_free(). */
 static uint8_t *file_read(struct io *io, const char *path, size_t *ret_count)
@@ -88,6 +96,7 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
 
     bool is_ahead = partition_state_inspect(data, &partition->id, &position) == PYR_OK &&
                     position.position.end > partition->offset_start &&
+                    position.position.end >= replica_replay_start(replica) &&
                     !log_contains(replica, position.position);
     struct membership *membership = &replica->membership;
     if (is_ahead && !membership->is_known) {
@@ -108,8 +117,8 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
 }
 
 /* Initialize the replica's log-derived state. Use the snapshot if the log contains the snapshot's
- * position. Failing that, start empty if the log starts at offset 0. Otherwise wait for the log to
- * reach the snapshot. */
+ * position. Failing that, start empty if the log still has every batch. Otherwise wait for the log
+ * to reach the snapshot. */
 static enum pyr_err snapshot_load(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -124,16 +133,15 @@ static enum pyr_err snapshot_load(struct replica *replica)
         err = partition_state_decode(&replica->state, (struct bytes){data, count}, &partition->id,
                                      &replica->consensus.epochs, partition->offset_committed);
     }
-    if (err == PYR_OK && replica->state.conditions.offset_end < partition->offset_start) {
-        /* Reject a snapshot older than the log start offset. Only a manually copied file can be
-         * that old (STR-2). */
+    if (err == PYR_OK && replica->state.conditions.offset_end < replica_replay_start(replica)) {
+        /* Only a manually copied snapshot can be this old (STR-2, CMP-4). */
         partition_state_clear(&replica->state);
         err = PYR_ERR_CORRUPT;
     }
     if (err == PYR_OK) {
         replica->snapshot_offset = replica->state.conditions.offset_end;
         replica->counts.snapshots_loaded++;
-    } else if (partition->offset_start == 0) {
+    } else if (replica_replay_start(replica) == 0) {
         partition_state_start(&replica->state, 0, partition->offset_committed);
         err = PYR_OK;
     } else if (err != PYR_ERR_NO_MEMORY) {

@@ -60,7 +60,7 @@ void shard_check_done(struct shard *shard, uint64_t due_ns)
     ASSERT(shard->idle_progress <= shard->progress);
 
     shard->idle_progress = shard->progress;
-    if (shard->compactions > 0 || shard->cleaner.running > 0 || shard->needs_check) {
+    if (shard->cleaner.running > 0 || shard->needs_check) {
         /* Poll: a compaction may be waiting for the rate limit or for a reader. */
         due_ns = shard->retention_due_ns;
     }

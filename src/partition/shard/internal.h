@@ -146,12 +146,7 @@ struct shard {
     struct partition *deleted_held; /* Deleted logs that still have an open handle. */
 
     uint64_t retention_due_ns; /* Earliest time of the next retention and compaction check. */
-    uint32_t compactions;      /* Logs that are being compacted. */
-    uint32_t
-        /* Number of replicated-log compactions that currently hold a key map in memory; see
-         * partition/replica/copy_forward.c. */
-        copy_forwards;
-    bool has_removals; /* Some log has segments to remove. */
+    bool has_removals;         /* Some log has segments to remove. */
 
     /* Wakes an idle shard; see idle_timer.c. */
     struct io_timer idle_timer;

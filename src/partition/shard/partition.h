@@ -163,7 +163,8 @@ struct partition {
     struct segment_compact *compact; /* The compaction in progress, or NULL. */
     /* The replica is replacing segments, so a running compaction must end and none may start. */
     bool is_compaction_paused;
-    int64_t cleaned_to; /* The log is compacted below this offset. */
+    bool has_install_file; /* The directory holds install.state; see segment/install.h. */
+    int64_t cleaned_to;    /* The log is compacted below this offset. */
     int64_t thinned_to; /* Compactions since startup may have dropped records below this offset. */
     /* Base offset of the segment that held the end of the synced data at the newest checkpoint. */
     int64_t recovery_segment_written;

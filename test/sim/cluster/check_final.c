@@ -282,18 +282,20 @@ bool checker_read_log(struct fuzz *fuzz,
     bool is_metadata = log_id_equal(log, &manager->log->partition->id);
     size_t capacity = READ_BYTES;
     int64_t committed = offset + 1;
+    int64_t cleaned_to = 0;
     uint64_t end_ns = cluster_sim_now_ns(fuzz->cluster) + REPAIR_NS;
     while (offset < committed) {
-        struct wire_message request = {
-            .kind = WIRE_FETCH,
-            .shard = key,
-            .as.fetch = {.log = *log, .offset = offset, .bytes_max = READ_BYTES}};
+        struct wire_message request = {.kind = WIRE_FETCH,
+                                       .shard = key,
+                                       .as.fetch = {.log = *log,
+                                                    .offset = offset,
+                                                    .cleaned_to = cleaned_to,
+                                                    .bytes_max = READ_BYTES}};
         struct wire_message response;
         bool is_answered =
             cluster_sim_request(fuzz->cluster, number, &request, 10 * NS_PER_S, &response);
         const struct wire_fetch_response *fetch = &response.as.fetch_response;
-        if (is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE && is_metadata &&
-            offset < manager->log->partition->record_start) {
+        if (is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE && is_metadata && offset > 0) {
             free(batches.data);
             return false;
         }
@@ -310,6 +312,7 @@ bool checker_read_log(struct fuzz *fuzz,
             return false;
         }
         committed = fetch->offset_committed;
+        cleaned_to = fetch->cleaned_to;
         if (batches.count + response.payload.count > capacity) {
             capacity = 2 * (batches.count + response.payload.count);
             ASSERT(capacity < LOG_BYTES_MAX);

@@ -13,8 +13,8 @@
  * requests in the log. A successful request must appear once, for the reported topic; a rejected
  * one must not appear.
  *
- * The log is compacted, so records may repeat unchanged. If its start offset has advanced, only the
- * final state can be checked, and successful requests may be missing.
+ * Once the log has been compacted, only the final state can be checked, and successful requests may
+ * be missing.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -39,7 +39,7 @@ struct model {
     size_t request_count; /* Requests in log order. */
     size_t request_capacity;
     struct cluster_request *requests;
-    int64_t offset_start; /* Of the log. */
+    int64_t cleaned_end; /* The log is compacted below this offset on some node. */
 };
 
 /* -- The list -- */
@@ -98,7 +98,7 @@ static void check_topic(struct model *model, const struct row *row)
                     (now == CLUSTER_TOPIC_PURGED && before == CLUSTER_TOPIC_DELETED) ||
                     (!now && before == CLUSTER_TOPIC_PURGED);
     bool is_again = old && bytes_equal(old->value, row->value);
-    if (!is_legal && !is_again && (old || model->offset_start == 0)) {
+    if (!is_legal && !is_again && model->cleaned_end == 0) {
         fuzz_violate(model->fuzz, "topic '%s' went from state %d to %d", topic->name, (int)before,
                      (int)now);
     }
@@ -213,7 +213,7 @@ static void apply_log(struct model *model, struct bytes batches)
             apply_record(model, &record);
         }
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
-        if (model->offset_start == 0 || batches.count == 0) {
+        if (model->cleaned_end == 0 || batches.count == 0) {
             check_model(model);
         }
     }
@@ -254,7 +254,7 @@ static void check_response(const struct model *model, const struct fuzz_request 
         bool is_it = memcmp(&model->requests[index].id, &request->id, sizeof request->id) == 0;
         done = is_it ? &model->requests[index] : NULL;
     }
-    if (request->end == REQUEST_DONE && !done && model->offset_start > 0) {
+    if (request->end == REQUEST_DONE && !done && model->cleaned_end > 0) {
         return; /* Its record may have been compacted away. */
     }
     if (request->end == REQUEST_DONE && !done) {
@@ -280,31 +280,32 @@ static int64_t image_end(struct fuzz *fuzz)
     return end;
 }
 
-/* Return the highest start offset of the metadata log on any node. */
-static int64_t log_start(struct fuzz *fuzz)
+/* Return the highest offset up to which any node has compacted the metadata log. */
+static int64_t cleaned_end(struct fuzz *fuzz)
 {
-    int64_t start = 0;
+    int64_t highest = 0;
     for (int32_t number = 0; number < fuzz->options->nodes; number++) {
         const struct hosted_partition *log =
             cluster_sim_broker(fuzz->cluster, number, 0)->manager->log;
-        start = log->partition->record_start > start ? log->partition->record_start : start;
+        int64_t end = segment_log_cleaned_end(log->partition->segments);
+        highest = end > highest ? end : highest;
     }
-    return start;
+    return highest;
 }
 
-/* Read the log from @start on every node and compare the replicas. The caller must free the
- * result. */
-static struct bytes_mut log_read(struct fuzz *fuzz, int64_t start)
+/* Read the log on every node, and compare the replicas unless they are compacted. The caller must
+ * free the result. */
+static struct bytes_mut log_read(struct fuzz *fuzz)
 {
     struct bytes_mut first = {0};
     const struct identity *identity = cluster_sim_broker(fuzz->cluster, 0, 0)->node->identity;
     const struct log_id log = cluster_metadata_log_id(&identity->cluster);
     for (int32_t number = 0; number < fuzz->options->nodes; number++) {
         struct bytes_mut batches = {0};
-        bool is_read = checker_read_log(fuzz, number, &log, 0, start, &batches);
+        bool is_read = checker_read_log(fuzz, number, &log, 0, 0, &batches);
         size_t count = batches.count < first.count ? batches.count : first.count;
         bool is_alike = count == 0 || memcmp(first.data, batches.data, count) == 0;
-        if (is_read && !is_alike) {
+        if (is_read && !is_alike && cleaned_end(fuzz) == 0) {
             fuzz_violate(fuzz, "nodes 1 and %d have different metadata", number + 1);
         }
         if (number == 0) {
@@ -325,13 +326,11 @@ void checker_verify_metadata(struct fuzz *fuzz)
         free(batches.data); /* Retry: the log changed during the read. */
         cluster_sim_run(fuzz->cluster, NS_PER_S / 2);
         end = image_end(fuzz);
-        model.offset_start = log_start(fuzz);
-        /* The leader's start may be ahead of the others. */
-        bool is_known = model.offset_start < end;
-        batches = is_known ? log_read(fuzz, model.offset_start) : (struct bytes_mut){0};
-        end = is_known && log_start(fuzz) == model.offset_start ? end : -1;
+        batches = log_read(fuzz);
+        end = batches.data ? end : -1;
     }
-    if (model.offset_start > 0) {
+    model.cleaned_end = cleaned_end(fuzz);
+    if (model.cleaned_end > 0) {
         fuzz_count(fuzz, FUZZ_COUNT_compacted);
     }
     apply_log(&model, (struct bytes){batches.data, batches.count});

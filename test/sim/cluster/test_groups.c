@@ -301,17 +301,15 @@ TEST(groups, reload_with_backoff_after_read_errors)
     cluster_sim_destroy(cluster);
 }
 
-/* Return the start offset of the groups' log on node @number. */
-static int64_t groups_start(struct readers *readers, int32_t number)
+/* Return the groups' log on node @number. */
+static struct partition *groups_log(struct readers *readers, int32_t number)
 {
-    for (uint32_t index = 0; index < cluster_sim_shard_count(readers->cluster, number); index++) {
+    struct partition *log = NULL;
+    for (uint32_t index = 0; !log; index++) {
         struct broker_shard *broker = cluster_sim_broker(readers->cluster, number, index);
-        const struct partition *log = logs_find(broker_storage_shard(broker), &readers->log);
-        if (log) {
-            return log->offset_start;
-        }
+        log = logs_find(broker_storage_shard(broker), &readers->log);
     }
-    return -1;
+    return log;
 }
 
 /* Compaction bounds the groups' log however often they commit, and a node that replays the
@@ -322,12 +320,15 @@ TEST(groups, survive_compaction)
     struct cluster_sim *cluster = cluster_sim_bootstrap(3, 8);
     readers_begin(&readers, cluster, 3, "orders-app");
     settle(&readers, 2);
+    for (int32_t number = 0; number < 3; number++) {
+        groups_log(&readers, number)->options.segment_bytes = 4096;
+    }
     while (readers.commit_count < 600) {
         (void)reader_step(&readers, readers.commit_count % 2);
     }
     cluster_sim_run(cluster, 5 * S);
     for (int32_t number = 0; number < 3; number++) {
-        CHECK(groups_start(&readers, number) > 500);
+        CHECK(groups_log(&readers, number)->cleaned_to > 400);
         cluster_sim_crash(cluster, number);
     }
     for (int32_t number = 0; number < 3; number++) {

@@ -21,7 +21,7 @@ enum {
     NODES = 3,
     /* Changes to one topic; only the newest results are kept. */
     CHANGES = 3 * CLUSTER_REQUESTS_MAX,
-    RECORDS_MAX = 5 * CLUSTER_REQUESTS_MAX,
+    LOG_BYTES_MAX = 1024 * CLUSTER_REQUESTS_MAX,
 };
 
 static const struct metadata_manager *manager_at(struct cluster_sim *cluster, int32_t number)
@@ -58,13 +58,6 @@ static void files_shrink(struct cluster_sim *cluster)
         options.segment_bytes = 64 << 10;
         partition_update_options(partition, &options);
     }
-}
-
-/* Return how many records the metadata log has at node @number. */
-static int64_t records_at(struct cluster_sim *cluster, int32_t number)
-{
-    const struct partition *partition = manager_at(cluster, number)->log->partition;
-    return partition->offset_end - partition->offset_start;
 }
 
 /* Return whether node @number has a replica of the log of @name. */
@@ -131,12 +124,17 @@ TEST(metadata, is_compacted_and_reloaded)
     for (uint32_t change = 1; change <= CHANGES; change++) {
         alter(cluster, change << 8);
     }
-    cluster_sim_run(cluster,
-                    START_WAIT_NS + 10 * S); /* The log start waits this long for a lagging node. */
+    struct partition *log = manager_at(cluster, 0)->log->partition;
+    for (int32_t number = 0; number < NODES; number++) {
+        manager_at(cluster, number)->log->partition->options.compaction.tombstone_retention_ms =
+            1000;
+    }
+    cluster_sim_run(cluster, 30 * S);
 
-    CHECK(records_at(cluster, 0) < RECORDS_MAX);
+    CHECK(segment_log_bytes(log->segments) < LOG_BYTES_MAX);
+    CHECK_INT(log->offset_start, 0);
     int64_t known = metadata_image_end(manager_at(cluster, 2)->meta);
-    CHECK(known < manager_at(cluster, 0)->log->partition->offset_start);
+    CHECK(known < log->purged_to);
     cluster_sim_cut(cluster, 0, 2, false);
     cluster_sim_cut(cluster, 1, 2, false);
     check_never_denies(cluster, 2);

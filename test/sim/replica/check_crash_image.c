@@ -49,6 +49,7 @@ static bool image_has(struct world *world,
         ASSERT(err == PYR_OK); /* Makes segments readable too. */
         (void)read_walk(world, replica, partition->offset_start, partition->offset_end, find,
                         &search);
+        search.is_found |= batch->offset_end <= segment_log_cleaned_end(partition->segments);
     } else {
         world_violate(world, "node %d: cannot open a crash image: %s", node->number + 1,
                       error.message);

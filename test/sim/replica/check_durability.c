@@ -226,8 +226,11 @@ void checker_on_send(struct world *world,
     int32_t sent = is_granted || is_alike || is_own ? message->epoch : message->promised_epoch;
     sent = message->promised_epoch > sent ? message->promised_epoch : sent;
     replica->promise_sent = sent > replica->promise_sent ? sent : replica->promise_sent;
-    struct bytes rest =
-        consensus_message_has_snapshot(message) ? (struct bytes){0} : msg->inner.batches;
+    bool is_compacted =
+        message->kind == CONSENSUS_REPAIR_RESPONSE && message->as.repair.is_compacted;
+    struct bytes rest = consensus_message_has_snapshot(message) || is_compacted
+                            ? (struct bytes){0}
+                            : msg->inner.batches;
     while (rest.count > 0) {
         struct batch_header header;
         if (batch_header_read(rest, &header, NULL) != PYR_OK) {
@@ -250,6 +253,8 @@ static void record_start(struct world *world, struct world_replica *replica)
     replica->committed = replica->partition->offset_committed;
     replica->start = replica->partition->offset_start;
     replica->restarts = 0;
+    replica->installs = 0;
+    replica->purged_to = replica->partition->purged_to;
     replica->config_repairs = 0;
     replica->proposal_first = 0;
     replica->proposal_count = 0;

@@ -7,6 +7,8 @@
  *     end, all keys are compared, also by forward and backward scans.
  *   - This must hold through lag, crashes, truncation, log resets and compaction: no key reappears
  *     or vanishes, and each value is the one that the client wrote.
+ *   - A record in a compacted segment is the one that was committed at its offset. A missing one is
+ *     superseded, or is a purged tombstone before which no value of its key remains (CMP-1).
  *
  * A starting node rebuilds a table from its snapshot and the rest of the log, or from the log
  * alone. A snapshot is written one block per step while the table changes, and a crash may
@@ -17,9 +19,10 @@
  *
  *      table end < log start          records were missed: rebuild from the log start
  *      snapshot < log start           the same; a tombstone may have been missed
+ *      a tombstone was purged         the same, if partition_view_continue() says so
  *      snapshot > high watermark      wait for the log to catch up
  *
- * A table built from a log start above 0 lacks older keys until compaction re-appends them.
+ * While a table is within the compacted part of a log, it may lack keys that are overwritten later.
  */
 #include "sim/replica/check_kv.h"
 
@@ -45,9 +48,9 @@ enum {
 
 /* The newest record of a key. */
 struct newest {
-    int64_t offset; /* Of its latest re-append. */
+    int64_t offset;
     uint64_t number;
-    uint32_t crc;  /* Checksum of the original value. */
+    uint32_t crc;  /* Checksum of the value. */
     bool is_there; /* False: no record, or a tombstone. */
 };
 
@@ -75,6 +78,8 @@ struct replica_table {
     int64_t offset_first; /* First offset that the table covers. */
     int64_t offset_end;   /* End of the applied records. */
     int64_t offset_whole; /* A loaded table is consistent once offset_end reaches this. */
+    int64_t cleaned_to;   /* See partition_view_continue(). */
+    int64_t cleaned_end;  /* The highest offset up to which the log has ever been compacted. */
     bool is_saved;        /* Try to load a snapshot. */
     int64_t wanted_end;   /* High watermark needed to load it. */
 
@@ -119,19 +124,83 @@ void tables_apply(struct world *world,
     while (record_iter_next(&walk, &view)) {
         struct change change = {.key = view.key.data[0]};
         struct newest *newest = &change.newest;
-        uint64_t number = (uint64_t)view.timestamp;
-        const struct newest *before = &history->newest[change.key];
         ASSERT(change.key < WORLD_KEYS_MAX);
-        if (before->number == number) { /* Re-appended by compaction: keep the original value. */
-            *newest = *before;
-        } else if (!record_is_null(view.value)) {
-            newest->is_there = true;
-            newest->crc = checksum_crc32c(0, view.value);
-        }
-        newest->number = number;
+        newest->is_there = !record_is_null(view.value);
+        newest->crc = newest->is_there ? checksum_crc32c(0, view.value) : 0;
+        newest->number = (uint64_t)view.timestamp;
         newest->offset = view.offset;
         history_add(history, &change);
     }
+}
+
+/* -- Compacted segments -- */
+
+/* Return the index of the first change at or after @offset. */
+static size_t history_search(const struct history *history, int64_t offset)
+{
+    size_t low = 0;
+    for (size_t high = history->count; low < high;) {
+        size_t middle = low + (high - low) / 2;
+        bool is_below = history->changes[middle].newest.offset < offset;
+        low = is_below ? middle + 1 : low;
+        high = is_below ? high : middle;
+    }
+    return low;
+}
+
+void keys_check_missing(struct world *world,
+                        const struct world_replica *replica,
+                        struct key_scan *scan,
+                        int64_t offset,
+                        int64_t offset_end)
+{
+    const struct history *history = &world->tables->histories[replica->log];
+    int64_t start = world->logs[replica->log].state.start;
+    for (size_t at = history_search(history, offset > start ? offset : start);
+         at < history->count && history->changes[at].newest.offset < offset_end; at++) {
+        const struct change *change = &history->changes[at];
+        bool is_superseded = history->newest[change->key].offset > change->newest.offset;
+        bool is_purged = !change->newest.is_there && !scan->has_value[change->key] &&
+                         change->newest.offset < replica->partition->purged_to;
+        if (!is_superseded && !is_purged) {
+            world_violate(world, "node %d log %u: lacks the newest %s of key %u, at %" PRId64 "%s",
+                          replica->node + 1, replica->log,
+                          change->newest.is_there ? "value" : "tombstone", change->key,
+                          change->newest.offset,
+                          scan->has_value[change->key] ? ", but has an older value" : "");
+            return;
+        }
+    }
+}
+
+void keys_check_batch(struct world *world,
+                      const struct world_replica *replica,
+                      struct key_scan *scan,
+                      int64_t offset,
+                      const struct batch_header *header,
+                      struct bytes batch)
+{
+    const struct history *history = &world->tables->histories[replica->log];
+    struct record_iter walk;
+    struct record_view view;
+    record_iter_init(&walk, header, batch_records(batch, header));
+    while (!batch_is_control(header) && record_iter_next(&walk, &view)) {
+        keys_check_missing(world, replica, scan, offset, view.offset);
+        offset = view.offset + 1;
+        size_t at = history_search(history, view.offset);
+        const struct change *change = at < history->count ? &history->changes[at] : NULL;
+        bool is_there = !record_is_null(view.value);
+        if (!change || change->newest.offset != view.offset || change->key != view.key.data[0] ||
+            change->newest.number != (uint64_t)view.timestamp ||
+            change->newest.is_there != is_there ||
+            (is_there && change->newest.crc != checksum_crc32c(0, view.value))) {
+            world_violate(world, "node %d log %u: compaction has changed the record at %" PRId64,
+                          replica->node + 1, replica->log, view.offset);
+            return;
+        }
+        scan->has_value[change->key] = is_there;
+    }
+    keys_check_missing(world, replica, scan, offset, batch_offset_end(header));
 }
 
 /* -- Comparing -- */
@@ -142,6 +211,11 @@ static bool matches_model(const struct replica_table *table,
                           const struct kv_entry *entry)
 {
     const struct newest *newest = &table->newest[key];
+    const struct world_replica *replica = table->replica;
+    const struct history *history = &replica->world->tables->histories[replica->log];
+    if (newest->offset < table->cleaned_end && history->newest[key].offset >= table->offset_end) {
+        return true;
+    }
     if (!entry) {
         return !newest->is_there || newest->offset < table->offset_first;
     }
@@ -318,6 +392,7 @@ static void table_create(struct world *world, struct replica_table *table, uint6
     table->seat = kv_table_add_reader(table->table);
     table->offset_first = table->offset_end = table->replica->partition->offset_start;
     table->offset_whole = 0;
+    table->cleaned_to = INT64_MAX;
     table->change_next = 0;
     memset(table->newest, 0, sizeof table->newest);
     world_count(world, WORLD_COUNT_tables);
@@ -347,6 +422,7 @@ static void table_load(struct world *world,
     table->offset_first = place->offset_start;
     table->offset_end = place->offset;
     table->offset_whole = place->offset_end;
+    table->cleaned_to = 0;
     world_count(world, WORLD_COUNT_tables_loaded);
 }
 
@@ -390,8 +466,25 @@ void tables_check(struct world *world, struct world_replica *replica)
         return;
     }
     struct apply_ctx apply_ctx = {world, table};
-    (void)read_walk(world, replica, table->offset_end, partition->offset_committed, apply_batch,
-                    &apply_ctx);
+    int64_t cleaned_end = segment_log_cleaned_end(partition->segments);
+    table->cleaned_end = cleaned_end > table->cleaned_end ? cleaned_end : table->cleaned_end;
+    bool is_read = read_continue(world, replica, table->offset_end, &table->cleaned_to, apply_batch,
+                                 &apply_ctx);
+    if (table->cleaned_to < 0) {
+        world_count(world, WORLD_COUNT_readers_restarted);
+        table_drop(table);
+        table_create(world, table, prng_next(&world->tables->prng));
+        is_read = read_continue(world, replica, table->offset_end, &table->cleaned_to, apply_batch,
+                                &apply_ctx);
+    }
+    if (!is_read) {
+        world_violate(world,
+                      "node %d log %u: a reader from the log start cannot continue at %" PRId64,
+                      replica->node + 1, replica->log, table->offset_end);
+        return;
+    }
+    table->offset_end = partition->offset_committed; /* The log may end with a gap. */
+    changes_compare(world, table);
     struct prng *prng = &world->tables->prng;
     if (!world->is_over && (is_new || prng_below(prng, WHOLE_ONE_IN) == 0)) {
         table_compare(world, table);

@@ -24,6 +24,9 @@ static const char *member_missing(const struct replica *replica)
     if (replica->reads > 0 || replica->streams_busy > 0) {
         return "batches in flight to a follower";
     }
+    if (replica->install || replica->repair_sources) {
+        return "a copy of segments in progress";
+    }
     if (replica->quorum_reads || replica->has_reserved) {
         return "a waiting request or reservation";
     }
@@ -49,7 +52,7 @@ static bool has_leaked(const struct world *world, const struct world_node *node)
 
 static bool is_working(const struct shard *shard)
 {
-    bool is_busy = shard->checkpoint_state != SHARD_CHECKPOINT_IDLE;
+    bool is_busy = shard->checkpoint_state != SHARD_CHECKPOINT_IDLE || shard->cleaner.running > 0;
     for (uint32_t work = 0; work < SHARD_JOBS_MAX; work++) {
         is_busy |= shard->works[work].state != WORK_STATE_FREE;
     }

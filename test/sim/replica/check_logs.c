@@ -2,7 +2,8 @@
 /*
  * The log invariants, checked after every step of a node:
  *
- *   - All replicas commit the same batch at an offset, and committed batches have no gaps.
+ *   - All replicas commit the same batch at an offset, and committed batches have no gaps. In
+ *     compacted segments, they are compared by key instead (check_kv.c).
  *   - No two different batches are written at the same offset in the same epoch.
  *   - A batch that a leader commits or acknowledges is durable on W nodes.
  *   - No replica is asked to truncate committed records.
@@ -143,7 +144,39 @@ struct scan {
     bool is_committed;             /* Add committed batches to the history. */
     bool is_verified;              /* Verify checksums. */
     struct partition_state *state; /* If not NULL, rebuild the state here. */
+    struct key_scan keys;
 };
+
+/* Check a batch from a compacted segment, and the records that are missing before it. */
+static bool visit_compacted(struct scan *scan, const struct batch_header *header, struct bytes data)
+{
+    struct world_replica *replica = scan->replica;
+    const struct world_batch *known =
+        history_find(&scan->world->logs[replica->log], header->base_offset);
+    if (!known || known->offset != header->base_offset || known->offset < scan->offset_next ||
+        known->offset_end != batch_offset_end(header) || known->epoch != header->epoch ||
+        (batch_is_control(header) && known->crc != header->crc)) {
+        world_violate(scan->world,
+                      "node %d log %u: the compacted batch at %" PRId64
+                      " was never committed there",
+                      replica->node + 1, replica->log, header->base_offset);
+        return false;
+    }
+    keys_check_batch(scan->world, replica, &scan->keys, scan->offset_next, header, data);
+    scan->offset_next = known->offset_end;
+    return !scan->world->is_over;
+}
+
+/* Check the records that compaction has removed between the last batch and @offset. */
+static void scan_skip_to(struct scan *scan, int64_t offset)
+{
+    int64_t cleaned_end = segment_log_cleaned_end(scan->replica->partition->segments);
+    offset = offset < cleaned_end ? offset : cleaned_end;
+    if (scan->offset_next < offset) {
+        keys_check_missing(scan->world, scan->replica, &scan->keys, scan->offset_next, offset);
+        scan->offset_next = offset;
+    }
+}
 
 static bool visit(void *ctx, const struct batch_header *header, struct bytes data)
 {
@@ -153,6 +186,10 @@ static bool visit(void *ctx, const struct batch_header *header, struct bytes dat
     struct world_log *log = &world->logs[replica->log];
     struct world_batch batch = batch_of(header);
     struct pyr_error error = {0};
+    if (batch.offset < segment_log_cleaned_end(replica->partition->segments)) {
+        return visit_compacted(scan, header, data);
+    }
+    scan_skip_to(scan, batch.offset);
     const struct world_batch *known = history_find(log, batch.offset);
     if (!known || !is_same(known, &batch)) { /* Batches in the history are already recorded. */
         checker_on_write(world, replica->log, header);
@@ -195,6 +232,16 @@ static bool visit(void *ctx, const struct batch_header *header, struct bytes dat
     return true;
 }
 
+/* Check the batches from @offset up to @offset_end. Returns false if the scan ended early. */
+static bool scan_run(struct scan *scan, int64_t offset, int64_t offset_end)
+{
+    bool is_good = read_walk(scan->world, scan->replica, offset, offset_end, visit, scan);
+    if (is_good) {
+        scan_skip_to(scan, offset_end);
+    }
+    return is_good;
+}
+
 /* -- Committed batches -- */
 
 /* Add the newly committed batches of @replica to the history, or compare them with it. */
@@ -206,7 +253,7 @@ static void check_committed(struct world *world, struct world_replica *replica)
                         .replica = replica,
                         .offset_next = replica->committed,
                         .is_committed = true};
-    bool is_good = read_walk(world, replica, replica->committed, end, visit, &scan);
+    bool is_good = scan_run(&scan, replica->committed, end);
     if (is_good && scan.offset_next != end) {
         world_violate(world, "node %d log %u: committed to %" PRId64 ", batches end at %" PRId64,
                       replica->node + 1, replica->log, end, scan.offset_next);
@@ -246,6 +293,22 @@ static void check_log_start(struct world *world, struct world_replica *replica)
                       "node %d log %u: log start offset is %" PRId64
                       ", but the committed start is %" PRId64,
                       replica->node + 1, replica->log, start, log->state.start);
+    }
+}
+
+/* Count the installs and purges of @replica, and check the whole log after an install. */
+static void check_compaction(struct world *world, struct world_replica *replica)
+{
+    const struct partition *partition = replica->partition;
+    uint64_t installs = replica_counts(replica->replica)->installs;
+    world->result->counts[WORLD_COUNT_purges] += partition->purged_to > replica->purged_to;
+    replica->purged_to = partition->purged_to;
+    if (installs > replica->installs) {
+        replica->installs = installs;
+        world_count(world, WORLD_COUNT_installs);
+        HISTORY(world, replica->node, replica->log, "installs segments up to %" PRId64,
+                segment_log_cleaned_end(partition->segments));
+        checker_scan_log(world, replica, false);
     }
 }
 
@@ -301,8 +364,14 @@ void checker_check_replica(struct world *world, struct world_replica *replica)
     }
     if (replica->committed < replica->partition->offset_start &&
         replica_counts(replica->replica)->resets > replica->restarts) {
+        const struct world_batch *first =
+            history_find(&world->logs[replica->log], replica->partition->offset_start);
         replica->committed = replica->partition->offset_start;
+        /* Installed segments may hold the log start in the middle of a batch. */
+        replica->committed =
+            first && first->offset < replica->committed ? first->offset_end : replica->committed;
     }
+    check_compaction(world, replica);
     if (replica->partition->offset_committed > replica->committed && !world->is_over) {
         check_committed(world, replica);
     }
@@ -446,7 +515,7 @@ void checker_read(struct world *world, struct world_replica *replica)
                         .is_verified = true};
     int64_t read_end = last->offset_end < end ? last->offset_end : end;
     world_count(world, WORLD_COUNT_reads);
-    bool is_good = read_walk(world, replica, first->offset, read_end, visit, &scan);
+    bool is_good = scan_run(&scan, first->offset, read_end);
     if (is_good && scan.offset_next != read_end) {
         world_violate(world,
                       "node %d log %u: a read from %" PRId64 " ends at %" PRId64 ", not %" PRId64,
@@ -461,17 +530,17 @@ void checker_scan_log(struct world *world, struct world_replica *replica, bool i
     struct partition_state state;
     int64_t start = partition->offset_start;
     const struct world_batch *first = history_find(&world->logs[replica->log], start);
+    bool is_whole = start == 0 && segment_log_cleaned_end(partition->segments) == 0;
     struct scan scan = {.world = world,
                         .replica = replica,
                         .offset_next = first ? first->offset : start,
                         .is_committed = true,
                         .is_verified = is_final,
-                        .state = start == 0 ? &state : NULL}; /* Needs the log from offset 0. */
+                        .state = is_whole ? &state : NULL};
     world_count(world, WORLD_COUNT_log_scans);
     partition_state_init(&state, sim_io(world->nodes[replica->node].sim));
     partition_state_start(&state, partition->offset_start, partition->offset_committed);
-    bool is_good =
-        read_walk(world, replica, partition->offset_start, partition->offset_end, visit, &scan);
+    bool is_good = scan_run(&scan, partition->offset_start, partition->offset_end);
     if (is_good && scan.state && scan.offset_next == partition->offset_end && known->is_known &&
         !partition_state_equal(known, &state)) {
         world_violate(world, "node %d log %u: producer state differs from a replay of the log",

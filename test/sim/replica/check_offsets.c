@@ -70,9 +70,10 @@ static void check_first_batch(struct world *world,
     }
     int64_t first = header.base_offset - run->internal_count;
     expect(world, replica, "a fetched batch", first, records_before(log, header.base_offset));
-    bool is_cleaned = header.base_offset <= replica->partition->cleaned_to;
-    if (batch_is_control(&header) || first + header.last_offset_delta < record_offset ||
-        (first > record_offset && !is_cleaned)) {
+    bool is_cleaned = header.base_offset <= segment_log_cleaned_end(replica->partition->segments);
+    bool holds_record = !batch_is_control(&header) && first <= record_offset &&
+                        first + header.last_offset_delta >= record_offset;
+    if (!holds_record && !(is_cleaned && first > record_offset)) {
         expect(world, replica, "the first batch of a fetch", first, record_offset);
     }
 }

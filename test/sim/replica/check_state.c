@@ -66,8 +66,7 @@ static void apply_clock(struct world *world, uint32_t index, int64_t clock_ms)
     *before_ms = clock_ms;
 }
 
-/* CMP-2: a record may appear again only when compaction re-appends it, and then it must still be
- * the newest for its key. */
+/* A record is in the log only once. */
 static void apply_keys(struct world *world,
                        uint32_t index,
                        const struct batch_header *header,
@@ -78,37 +77,24 @@ static void apply_keys(struct world *world,
     struct record_view view;
     record_iter_init(&walk, header, batch_records(batch, header));
     while (record_iter_next(&walk, &view)) {
-        struct world_newest *newest = &state->newest[view.key.data[0]];
         uint64_t number = (uint64_t)view.timestamp;
         uint8_t *seen = &state->seen[number / 8 % WORLD_SEEN_BYTES];
         uint8_t bit = (uint8_t)(1U << number % 8);
-        if ((*seen & bit) != 0 && newest->number != number) {
-            world_violate(world,
-                          "log %u: record %" PRIu64 " reappears at %" PRId64
-                          ", after a newer record for its key at %" PRId64,
-                          index, number, view.offset, newest->offset);
+        if ((*seen & bit) != 0) {
+            world_violate(world, "log %u: record %" PRIu64 " appears again at %" PRId64, index,
+                          number, view.offset);
         }
         *seen |= bit;
-        *newest = (struct world_newest){view.offset, number, record_is_null(view.value)};
     }
 }
 
-/* CMP-3: the start offset of a compacted log must not pass a live record. */
+/* Only retention and clients move the log start; compaction does not. */
 static void check_compaction_start(struct world *world, uint32_t index, int64_t start)
 {
     const struct world_options *options = world->options;
-    const struct world_state *state = &world->logs[index].state;
-    if (options->retention_bytes > 0 || options->deletes > 0 || options->retention_ns > 0) {
-        return;
-    }
-    for (uint32_t key = 0; key <= options->keys; key++) {
-        const struct world_newest *newest = &state->newest[key];
-        if (newest->offset > 0 && newest->offset < start && !newest->is_deletion) {
-            world_violate(world,
-                          "log %u: the start offset moves to %" PRId64
-                          ", but the newest record of key %u is at %" PRId64,
-                          index, start, key, newest->offset);
-        }
+    if (options->retention_bytes == 0 && options->deletes == 0 && options->retention_ns == 0) {
+        world_violate(world, "log %u: the start offset moves to %" PRId64 " without a reason",
+                      index, start);
     }
 }
 

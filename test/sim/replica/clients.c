@@ -36,11 +36,13 @@ static size_t batch_build(const struct world *world,
         put_le64(value + 8, index);
         memset(value + 16, (int)(number & 0xff), count - 16);
         uint32_t keys = world->options->keys;
-        uint8_t key = keys > 0 ? (uint8_t)prng_below(&prng, keys) : 0;
+        /* Most keys are seldom written, so that their records outlive several compactions. */
+        uint32_t choice = prng_below(&prng, 16) == 0 ? keys : 1 + keys / 16;
+        uint8_t key = keys > 0 ? (uint8_t)prng_below(&prng, choice) : 0;
         struct record record = {.timestamp = (int64_t)number, .value = {value, count}};
-        if (keys > 0) { /* Every eighth record is a tombstone. */
+        if (keys > 0) { /* Every fourth record is a tombstone. */
             record.key = (struct bytes){&key, 1};
-            record.value = number % 8 == 7 ? (struct bytes){0} : record.value;
+            record.value = number % 4 == 3 ? (struct bytes){0} : record.value;
         }
         enum pyr_err err = builder_add(&builder, &record, NULL);
         ASSERT(err == PYR_OK);

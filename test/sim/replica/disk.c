@@ -32,6 +32,8 @@ static enum pyr_err open_logs(const struct world_options *options,
         .is_cached = true,
         .is_replicated = true,
         .is_compacted = options->keys > 0,
+        .compaction = {.tombstone_retention_ms = options->tombstone_ns / NS_PER_MS,
+                       .dirty_percent = 20},
         .segment_bytes = options->segment_bytes,
         .retention_ms = options->retention_ns / NS_PER_MS,
         .retention_bytes = options->retention_bytes};

@@ -96,15 +96,7 @@ struct world_ends {
 
 enum { WORLD_SEEN_BYTES = 1 << 15 };
 
-/* The newest record for one key of a compacted log. */
-struct world_newest {
-    int64_t offset; /* 0: none. */
-    uint64_t number;
-    bool is_deletion;
-};
-
 struct world_state {
-    struct world_newest newest[WORLD_KEYS_MAX + 1];
     uint8_t seen[WORLD_SEEN_BYTES]; /* Bitmap of the record numbers in the log. */
     struct world_ends ends;
     int64_t start; /* Log start offset. */
@@ -265,6 +257,8 @@ struct world_replica {
     int64_t committed;       /* Verified against the history up to here. */
     int64_t start;           /* Log start offset. */
     uint64_t restarts;       /* Log resets since the node started. */
+    uint64_t installs;       /* Installs of copied segments since the node started. */
+    int64_t purged_to;       /* The last value seen of the partition's field. */
     uint64_t config_repairs; /* Configuration repairs since the node started. */
 
     uint32_t proposal_first; /* A ring. */
@@ -648,6 +642,15 @@ bool read_walk(struct world *world,
                int64_t offset_end,
                read_visit_fn visit,
                void *ctx);
+
+/** Like read_walk(), up to the high watermark, for a reader whose number is *@cleaned_to
+ * (partition_view_continue). Sets that to -1 if the reader must restart at the log start. */
+bool read_continue(struct world *world,
+                   struct world_replica *replica,
+                   int64_t offset,
+                   int64_t *cleaned_to,
+                   read_visit_fn visit,
+                   void *ctx);
 
 /* -- check_linearizable.c -- */
 

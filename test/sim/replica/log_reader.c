@@ -13,6 +13,7 @@ struct walk_state {
     int64_t offset_end;
     read_visit_fn visit;
     void *ctx;
+    int64_t *cleaned_to; /* See read_continue(); NULL if the reader may miss tombstones. */
 };
 
 /* Pass each batch in @run to the visitor. */
@@ -48,7 +49,14 @@ static bool segment_visit(struct walk_state *walk)
     struct cache_cursor place = {0};
     struct segment_run run = {0};
     int64_t offset = walk->offset;
-    enum pyr_err err = partition_view_acquire(partition, offset, &place, &view, &error);
+    enum pyr_err err =
+        walk->cleaned_to
+            ? partition_view_continue(partition, offset, walk->cleaned_to, &view, &error)
+            : partition_view_acquire(partition, offset, &place, &view, &error);
+    if (err == PYR_ERR_OUT_OF_RANGE && walk->cleaned_to) {
+        *walk->cleaned_to = -1;
+        return false;
+    }
     bool is_taken = err == PYR_OK;
     if (err == PYR_OK && view.kind == PARTITION_VIEW_SEGMENT) {
         const struct segment_read want = {.offset = offset,
@@ -58,6 +66,9 @@ static bool segment_visit(struct walk_state *walk)
         err = segment_view_read(&view.segment, &want, &run, &error);
     }
     bool is_good = err == PYR_OK && run_visit(walk, run.data);
+    if (is_good && view.segment.info.is_cleaned && run.offset_next > walk->offset) {
+        walk->offset = run.offset_next;
+    }
     if (run.handle) {
         segment_handle_release(run.handle);
     }
@@ -82,12 +93,31 @@ static bool segment_visit(struct walk_state *walk)
 static bool chunk_visit(struct walk_state *walk, struct cache_chunk *chunk)
 {
     int64_t before = walk->offset;
+    if (walk->cleaned_to) {
+        bool is_accepted =
+            compaction_marks_accept((struct compaction_marks){0}, before, walk->cleaned_to);
+        ASSERT(is_accepted);
+    }
     struct bytes part =
         cache_chunk_slice(chunk, walk->offset, walk->offset_end, &walk->replica->place);
     bool is_good = run_visit(walk, part);
     cache_chunk_release(chunk);
     if (walk->offset == before) {
         walk->offset = walk->offset_end;
+    }
+    return is_good;
+}
+
+static bool walk_run(struct walk_state *walk)
+{
+    struct partition *partition = walk->replica->partition;
+    bool is_good = true;
+    while (is_good && walk->offset < walk->offset_end) {
+        struct cache_chunk *chunk = cache_acquire(&partition->cached, walk->offset);
+        if (!chunk && walk->offset >= partition->offset_committed) {
+            return true;
+        }
+        is_good = chunk ? chunk_visit(walk, chunk) : segment_visit(walk);
     }
     return is_good;
 }
@@ -99,15 +129,16 @@ bool read_walk(struct world *world,
                read_visit_fn visit,
                void *ctx)
 {
-    struct walk_state walk = {world, replica, offset, offset_end, visit, ctx};
-    struct partition *partition = replica->partition;
-    bool is_good = true;
-    while (is_good && walk.offset < offset_end) {
-        struct cache_chunk *chunk = cache_acquire(&partition->cached, walk.offset);
-        if (!chunk && walk.offset >= partition->offset_committed) {
-            return true;
-        }
-        is_good = chunk ? chunk_visit(&walk, chunk) : segment_visit(&walk);
-    }
-    return is_good;
+    return walk_run(&(struct walk_state){world, replica, offset, offset_end, visit, ctx, NULL});
+}
+
+bool read_continue(struct world *world,
+                   struct world_replica *replica,
+                   int64_t offset,
+                   int64_t *cleaned_to,
+                   read_visit_fn visit,
+                   void *ctx)
+{
+    int64_t end = replica->partition->offset_committed;
+    return walk_run(&(struct walk_state){world, replica, offset, end, visit, ctx, cleaned_to});
 }

@@ -136,6 +136,7 @@ static void keys_draw(uint64_t seed, struct world_options *options)
     if (is_chosen(&prng, 5) && seed % SEEDS_PER_MIXED != 0) {
         options->keys = 1 + (uint32_t)prng_below(&prng, is_chosen(&prng, 5) ? 10 : WORLD_KEYS_MAX);
     }
+    options->tombstone_ns = (1 + prng_below(&prng, is_chosen(&prng, 5) ? 20 : 2000)) * NS_PER_MS;
 }
 
 static void faults_draw(struct prng *prng, struct world_options *options)

@@ -116,6 +116,9 @@ enum world_fault {
     X(truncations)                                                                            \
     X(log_starts)           /* Advances of a log start offset. */                             \
     X(expiries)             /* Of those, due to time-based retention. */                      \
+    X(installs)             /* Segments copied from peers, to catch up or repair. */          \
+    X(purges)               /* Times that a replica advanced its purge horizon. */            \
+    X(readers_restarted)    /* Tables rebuilt because they would have missed a tombstone. */  \
     X(log_resets)           /* Followers reset to the leader's log start. */                  \
     X(configs_repaired)     /* Unreadable configurations restored by a peer. */               \
     X(configurations)       /* Configurations committed. */                                   \

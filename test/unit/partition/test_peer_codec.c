@@ -19,8 +19,8 @@ static const struct consensus_message messages[KINDS] = {
     [CONSENSUS_GET_LOG_END] = {.as.log_end = {26, 27, {28, 29}, {39, 40}, 47, {50, 51}}},
     [CONSENSUS_GET_LOG_END_RESPONSE] = {.as.log_end = {30, 31, {32, 33}, {41, 42}, 48, {52, 53}}},
     [CONSENSUS_INSTALL_SNAPSHOT] = {.as.install_snapshot = {{34, 35}, 36, 37}},
-    [CONSENSUS_REPAIR] = {.as.repair = {43, 44}},
-    [CONSENSUS_REPAIR_RESPONSE] = {.as.repair = {45, 46}},
+    [CONSENSUS_REPAIR] = {.as.repair = {43, 44, false, true, 0, 0, 0}},
+    [CONSENSUS_REPAIR_RESPONSE] = {.as.repair = {45, 46, true, false, 54, 55, 56}},
 };
 
 static const struct consensus_envelope envelope = {.log = {{1, 2}},
@@ -93,7 +93,12 @@ static bool is_same(const struct consensus_message *left, const struct consensus
     case CONSENSUS_REPAIR:
     case CONSENSUS_REPAIR_RESPONSE:
         return left->as.repair.offset == right->as.repair.offset &&
-               left->as.repair.offset_end == right->as.repair.offset_end;
+               left->as.repair.offset_end == right->as.repair.offset_end &&
+               left->as.repair.is_copy == right->as.repair.is_copy &&
+               left->as.repair.is_compacted == right->as.repair.is_compacted &&
+               left->as.repair.checksum == right->as.repair.checksum &&
+               left->as.repair.cleaned_to == right->as.repair.cleaned_to &&
+               left->as.repair.purged_to == right->as.repair.purged_to;
     case CONSENSUS_TIMEOUT_NOW:
     case CONSENSUS_MESSAGE_NONE:
     case CONSENSUS_MESSAGE_KINDS:

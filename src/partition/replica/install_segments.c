@@ -1,0 +1,538 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Replaces the compacted part of a log with a copy from other replicas.
+ *
+ * Appends and in-place repair need the original batches. Where those are gone, a replica copies
+ * whatever batches remain into new segments, and switches to them atomically (segment/install.h):
+ *
+ *   to catch up   The leader's INSTALL_SNAPSHOT carries a manifest of its segments, up to the last
+ *                 compacted one. The follower keeps that message from the consensus state machine
+ *                 until it has staged the segments, so it votes and acknowledges with its old log.
+ *                 The leader repeats the message, which then resets the log to the staged segments.
+ *   to repair     The manifest lists the replica's own segments, up to the damaged or the last
+ *                 compacted one. The rest of the log stays, and the replica keeps working.
+ *
+ * The batches are committed, so any replica may supply any range, including this one. Sources have
+ * compacted to different offsets, and may compact during the copy. The copy is therefore treated
+ * like any other reader of a compacted log: it rejects a range that may lack a tombstone for a
+ * record that it has already copied (CMP-1). If no source is acceptable, it starts over.
+ *
+ * Invariants:
+ *   CMP-2  a replica neither acknowledges nor votes with copied segments before they are durable
+ *
+ * Threads: the shard's thread; jobs run on the thread pool.
+ */
+#include "base/checksum.h"
+#include "partition/log/internal.h"
+#include "partition/replica/internal.h"
+#include "segment/install.h"
+
+enum { REQUESTS_PER_PEER = 3, POLLS_PER_TIMEOUT = 8 };
+
+/* In the states marked "job", a background job is running or has just finished. */
+enum install_state {
+    INSTALL_STARTING,   /* Waiting for compaction to stop. */
+    INSTALL_ASKING,     /* Waiting for batches. */
+    INSTALL_WRITING,    /* Job: stage the batches. */
+    INSTALL_STAGED,     /* Waiting for the leader's message or, to repair, for a checkpoint. */
+    INSTALL_DISCARDING, /* Job: delete the staged files. */
+    INSTALL_COMMITTING, /* Job: save the snapshot and install.state. */
+    INSTALL_COMMITTED,  /* Waiting until the open log can switch. */
+    INSTALL_APPLIED,    /* Waiting for a checkpoint that describes the new segments. */
+    INSTALL_FINISHING,  /* Job: delete the old segments and install.state. */
+};
+
+struct replica_install {
+    struct io_job job;
+    struct replica *replica;
+    struct io *io;
+    char dir[PATH_BYTES_MAX];
+    enum install_state state;
+    bool is_running; /* The job has not finished yet. */
+    bool is_repair;
+    bool is_canceled; /* Discard the install when the running job has finished. */
+    enum pyr_err err; /* The result of the last job. */
+    struct segment_install files;
+    struct bytes_mut input; /* The batches or the snapshot that the job writes. */
+    int64_t internal_count; /* Internal entries before the batches in `input`. */
+    int64_t offset;         /* The next offset to request. */
+    struct replica_id leader;
+    uint32_t source;      /* Selects the replica to ask; see source_of(). */
+    uint32_t failures;    /* Requests in a row that brought no batches. */
+    uint64_t due_ns;      /* When to stop waiting for a response, or to poll again. */
+    uint64_t checkpoints; /* Wait until the shard has completed this many checkpoints. */
+};
+
+static uint64_t now_of(const struct replica *replica)
+{
+    return io_now_mono_ns(replica->partition->shard->io);
+}
+
+/* -- Jobs -- */
+
+static void job_run(struct io_job *job)
+{
+    struct replica_install *install = job->ctx;
+    const struct bytes input = {install->input.data, install->input.count};
+    struct segment_manifest manifest;
+    enum pyr_err err = PYR_OK;
+
+    if (install->state == INSTALL_WRITING) {
+        err =
+            segment_install_write(&install->files, input, install->internal_count, install->offset);
+    } else if (install->state == INSTALL_DISCARDING) {
+        segment_install_discard(&install->files);
+    } else if (install->state == INSTALL_COMMITTING) {
+        if (!install->is_repair) { /* CMP-4 */
+            err = segment_file_replace(install->io, install->dir, SNAPSHOT_FILE_NAME, input, NULL);
+        }
+        err = err == PYR_OK ? segment_install_commit(&install->files) : err;
+    } else {
+        err = segment_install_finish(install->io, install->dir, &manifest, NULL);
+        if (err == PYR_OK || err == PYR_ERR_NOT_FOUND) {
+            err = segment_install_forget(install->io, install->dir, NULL);
+        }
+    }
+    install->err = err;
+}
+
+static void job_done(struct io_job *job)
+{
+    struct replica_install *install = job->ctx;
+
+    install->is_running = false;
+    install->replica->reads--;
+    /* Wait before a retry, in case the job has failed. */
+    install->due_ns = now_of(install->replica) + install->replica->consensus.timeout_ns;
+    replica_schedule(install->replica);
+}
+
+static void job_start(struct replica_install *install, enum install_state state)
+{
+    ASSERT(!install->is_running);
+
+    install->state = state;
+    install->is_running = true;
+    install->replica->reads++;
+    install->job = (struct io_job){.run = job_run, .done = job_done, .ctx = install};
+    io_job_start(install->replica->partition->shard->loop, &install->job);
+}
+
+/* Copy @data for the next job. Returns false if out of memory. */
+static bool input_set(struct replica_install *install, struct bytes data)
+{
+    io_free(install->io, install->input.data);
+    install->input = (struct bytes_mut){io_alloc_raw(install->io, data.count + 1, 1), data.count};
+    if (install->input.data && data.count > 0) {
+        memcpy(install->input.data, data.data, data.count);
+    }
+    return install->input.data != NULL;
+}
+
+/* -- Starting and ending -- */
+
+/* Request a checkpoint that starts after this call. */
+static void checkpoint_await(struct replica_install *install)
+{
+    struct shard *shard = install->replica->partition->shard;
+
+    install->checkpoints =
+        shard->checkpoints + (shard->checkpoint_state == SHARD_CHECKPOINT_IDLE ? 1 : 2);
+    shard_checkpoint_request(shard);
+}
+
+static struct replica_install *install_create(struct replica *replica, enum install_state state)
+{
+    struct partition *partition = replica->partition;
+    struct io *io = partition->shard->io;
+    ASSERT(!replica->install);
+
+    struct replica_install *install =
+        io_alloc(io, sizeof *install, _Alignof(struct replica_install));
+    if (install) {
+        install->replica = replica;
+        install->io = io;
+        install->state = state;
+        dir_path(partition->shard->dir, partition->name, install->dir);
+        replica->install = install;
+        partition->is_compaction_paused = true;
+        replica_schedule(replica);
+    }
+    return install;
+}
+
+static void install_destroy(struct replica *replica)
+{
+    struct replica_install *install = replica->install;
+    ASSERT(!install->is_running);
+
+    segment_install_deinit(&install->files);
+    io_free(install->io, install->input.data);
+    io_free(install->io, install);
+    replica->install = NULL;
+    replica->partition->is_compaction_paused = replica->partition->has_install_file;
+    replica->partition->shard->needs_check = true;
+}
+
+/* Prepare to stage the segments of @manifest. Returns false if out of memory. */
+static bool staging_init(struct replica_install *install, const struct segment_manifest *manifest)
+{
+    bool has_memory =
+        segment_install_init(&install->files, install->replica->partition->segments, manifest);
+    install->files.manifest.cleaned_to = manifest->end.offset;
+    install->files.manifest.purged_to = 0;
+    install->offset = manifest->offset_start;
+    return has_memory;
+}
+
+bool install_start_repair(struct replica *replica)
+{
+    bool may_start = !replica->install && !replica->partition->has_install_file;
+    struct replica_install *install = may_start ? install_create(replica, INSTALL_STARTING) : NULL;
+    if (install) {
+        install->is_repair = true;
+        /* Start with another source each time, in case the last attempt chose badly. */
+        install->source = (uint32_t)replica->counts.installs_abandoned;
+    }
+    return install != NULL;
+}
+
+/* Describe the local segments that a repair replaces. Returns false on failure. */
+static bool repair_init(struct replica_install *install)
+{
+    struct replica *replica = install->replica;
+    struct partition *partition = replica->partition;
+    struct segment_manifest manifest;
+
+    int64_t end = segment_log_close_at(partition->segments, replica->damage);
+    int64_t cleaned_end = segment_log_cleaned_end(partition->segments);
+    end = end > cleaned_end ? end : cleaned_end;
+    if (end <= partition->offset_start) {
+        return false;
+    }
+    struct bytes_mut data =
+        segment_manifest_encode(partition->segments, partition->offset_start,
+                                partition->record_start, end, (struct bytes){0});
+    bool is_ready = data.data &&
+                    segment_manifest_decode((struct bytes){data.data, data.count}, &manifest) &&
+                    staging_init(install, &manifest);
+    io_free(install->io, data.data);
+    /* The recovery point must reach the new segments' end, so that WAL replay continues there. */
+    checkpoint_await(install);
+    return is_ready;
+}
+
+static void install_abandon(struct replica_install *install)
+{
+    install->replica->counts.installs_abandoned++;
+    job_start(install, INSTALL_DISCARDING);
+}
+
+void install_free(struct replica *replica)
+{
+    struct replica_install *install = replica->install;
+    struct pyr_error error;
+    if (!install) {
+        return;
+    }
+    /* The log stays open and may change, so a later recovery must not finish this install. */
+    if (install_is_committing(replica) &&
+        segment_install_forget(install->io, install->dir, &error) != PYR_OK) {
+        shard_fail(replica->partition->shard, &error);
+    }
+    install_destroy(replica);
+}
+
+/* -- Copying -- */
+
+/* Return the replica to ask: first the leader, if it sent the manifest, then each peer in turn. */
+static const struct replica_id *source_of(const struct replica_install *install)
+{
+    const struct consensus *consensus = &install->replica->consensus;
+    uint32_t number = install->source % ((uint32_t)consensus->peer_count + !install->is_repair);
+
+    return !install->is_repair && number == 0
+               ? &install->leader
+               : consensus_peer(consensus, (int32_t)(number - !install->is_repair));
+}
+
+static void request_send(struct replica_install *install)
+{
+    struct replica *replica = install->replica;
+    int64_t end = install->files.manifest.end.offset;
+
+    /* Records below the log start offset are not needed, and peers may have deleted them. */
+    int64_t start = replica->partition->offset_start;
+    install->offset = start > install->offset && start < end ? start : install->offset;
+    install->state = INSTALL_ASKING;
+    install->due_ns = now_of(replica) + replica->consensus.timeout_ns;
+    repair_send_request(
+        replica, source_of(install),
+        (struct consensus_repair){.offset = install->offset, .offset_end = end, .is_copy = true});
+}
+
+/* The source has not supplied the batches, so ask the next one. */
+static void request_retry(struct replica_install *install)
+{
+    uint32_t sources = (uint32_t)install->replica->consensus.peer_count + 1;
+
+    install->source++;
+    if (++install->failures < REQUESTS_PER_PEER * sources) {
+        request_send(install);
+    } else {
+        install_abandon(install);
+    }
+}
+
+void install_on_batches(struct replica *replica, const struct peer_msg *msg)
+{
+    struct replica_install *install = replica->install;
+    const struct consensus_repair *response = &msg->message.as.repair;
+    if (!install || install->state != INSTALL_ASKING || response->offset != install->offset) {
+        return;
+    }
+    struct segment_manifest *manifest = &install->files.manifest;
+    /* A batch's own checksum does not cover its offset, and gaps make any offset plausible. */
+    bool is_valid = response->offset_end > response->offset &&
+                    response->offset_end <= manifest->end.offset &&
+                    response->checksum == checksum_crc32c(0, msg->batches);
+    const struct compaction_marks marks = {.cleaned_to = response->cleaned_to,
+                                           .purged_to = response->purged_to < response->offset_end
+                                                            ? response->purged_to
+                                                            : response->offset_end};
+    int64_t cleaned_to = manifest->cleaned_to;
+    bool is_complete = compaction_marks_accept(marks, install->offset, &cleaned_to) ||
+                       MUTANT(install_ignores_purge);
+    if (!is_valid || !is_complete || !input_set(install, msg->batches)) {
+        request_retry(install);
+        return;
+    }
+    if (marks.purged_to > install->offset && marks.purged_to <= cleaned_to) {
+        manifest->purged_to = marks.purged_to;
+    }
+    manifest->cleaned_to = cleaned_to;
+    install->failures = 0;
+    install->internal_count = response->internal_count;
+    install->offset = response->offset_end;
+    job_start(install, INSTALL_WRITING);
+}
+
+/* -- Catching up -- */
+
+/* Return whether the log must be reset to reach the committed position @end. */
+static bool log_lacks(const struct replica *replica, const struct digest_entry *end)
+{
+    const struct consensus *consensus = &replica->consensus;
+
+    return end->offset > consensus->committed &&
+           epochs_before(&consensus->epochs, end->offset) != end->epoch;
+}
+
+/* Return whether @install can still bring the log to a position that the leader has, given the
+ * leader's latest manifest, @offered. */
+static bool is_useful(const struct replica_install *install, const struct segment_manifest *offered)
+{
+    const struct digest_entry *end = &install->files.manifest.end;
+
+    return !install->is_repair && end->offset <= offered->end.offset &&
+           end->offset > offered->offset_start && install->offset >= offered->offset_start &&
+           segment_manifest_epoch(offered, end->offset - 1) == end->epoch &&
+           log_lacks(install->replica, end);
+}
+
+bool install_on_offer(struct replica *replica, struct peer_msg *msg)
+{
+    struct replica_install *install = replica->install;
+    struct segment_manifest offered;
+    if (!segment_manifest_decode(msg->batches, &offered) ||
+        msg->message.epoch < replica->consensus.promised_epoch ||
+        !log_lacks(replica, &offered.end)) {
+        return true;
+    }
+    replica_schedule(replica);
+    if (!install) {
+        install =
+            replica->partition->has_install_file ? NULL : install_create(replica, INSTALL_STARTING);
+        if (install) {
+            install->leader = msg->envelope.from;
+            install->is_canceled = !staging_init(install, &offered);
+        }
+        return false;
+    }
+    install->leader = msg->envelope.from;
+    install->is_canceled |= !is_useful(install, &offered);
+    /* A repair in place holds a segment that the switch would have to wait for. */
+    if (install->is_canceled || install->state != INSTALL_STAGED || replica->repair) {
+        return false; /* CMP-2 */
+    }
+    const struct digest_entry *end = &install->files.manifest.end;
+    msg->message.as.install_snapshot.position = (struct quorum_position){end->epoch, end->offset};
+    return true;
+}
+
+/* -- Switching -- */
+
+bool install_is_committing(const struct replica *replica)
+{
+    const struct replica_install *install = replica->install;
+
+    return install && (install->state == INSTALL_COMMITTING || install->state == INSTALL_COMMITTED);
+}
+
+bool install_commit(struct replica *replica, struct bytes snapshot)
+{
+    struct replica_install *install = replica->install;
+    ASSERT(install && install->state == INSTALL_STAGED); /* CMP-2 */
+
+    if (!input_set(install, snapshot)) {
+        return false;
+    }
+    install->files.manifest.entry_number = replica->partition->entry_number;
+    job_start(install, INSTALL_COMMITTING);
+    return true;
+}
+
+enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
+{
+    struct replica_install *install = replica->install;
+    struct partition *partition = replica->partition;
+    const struct segment_manifest *manifest = &install->files.manifest;
+
+    bool is_ready = install->state == INSTALL_COMMITTED &&
+                    (install->is_repair || replica_epochs_reserve(replica, manifest->epoch_count));
+    if (!is_ready) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is installing segments", partition->name);
+    }
+    enum pyr_err err = partition_install(partition, &install->files, reterr);
+    if (err == PYR_ERR_BUSY || err == PYR_ERR_NO_MEMORY) {
+        return err;
+    }
+    install->state = INSTALL_APPLIED; /* After a failure, recovery finishes the install. */
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (!install->is_repair) {
+        replica_epochs_fill(partition, &replica->consensus.epochs);
+        consensus_set_installed_start(&replica->consensus, replica_first_position(partition));
+    }
+    replica->counts.installs++;
+    repair_on_install(replica, manifest->end.offset);
+    checkpoint_await(install);
+    return PYR_OK;
+}
+
+/* -- Stepping -- */
+
+/* Return whether the staged segments of a repair may replace the damaged ones now. */
+static bool repair_may_commit(struct replica_install *install)
+{
+    struct replica *replica = install->replica;
+    int64_t end = install->files.manifest.end.offset;
+
+    bool has_snapshot = replica->state.is_known ? replica_snapshot_covers(replica, end)
+                                                : replica->snapshot_offset >= end; /* CMP-4 */
+    return has_snapshot && replica->partition->shard->checkpoints >= install->checkpoints;
+}
+
+/* Return whether the log still needs the segments that @install is staging. */
+static bool is_needed(const struct replica_install *install)
+{
+    const struct replica *replica = install->replica;
+    const struct digest_entry *end = &install->files.manifest.end;
+
+    if (install->is_repair) {
+        return install->state == INSTALL_STARTING || end->offset > replica->partition->offset_start;
+    }
+    return log_lacks(replica, end);
+}
+
+/* Advance an install that is not committed yet. */
+static void staging_step(struct replica_install *install, bool is_due)
+{
+    struct replica *replica = install->replica;
+    const struct partition *partition = replica->partition;
+
+    if (install->is_canceled || install->err != PYR_OK || !is_needed(install)) {
+        install_abandon(install);
+    } else if (install->state == INSTALL_STARTING) {
+        if (!partition->compact && !partition->works[WORK_APPEND]) {
+            install->is_canceled = install->is_repair && !repair_init(install);
+            (install->is_canceled ? install_abandon : request_send)(install);
+        }
+    } else if (install->state == INSTALL_ASKING) {
+        if (is_due) {
+            request_retry(install);
+        }
+    } else if (install->offset < install->files.manifest.end.offset) {
+        request_send(install);
+    } else {
+        install->state = INSTALL_STAGED;
+        if (install->is_repair && repair_may_commit(install)) {
+            job_start(install, INSTALL_COMMITTING);
+        }
+    }
+}
+
+/* Advance an install that has started to commit. It can no longer be abandoned, so a job that
+ * failed is repeated. */
+static void switching_step(struct replica_install *install, bool is_due)
+{
+    struct replica *replica = install->replica;
+    struct pyr_error error;
+
+    if (install->err != PYR_OK) {
+        if (is_due) {
+            job_start(install, install->state);
+        }
+    } else if (install->state == INSTALL_FINISHING) {
+        replica->partition->has_install_file = false;
+        install_destroy(replica);
+    } else if (install->state == INSTALL_APPLIED) {
+        if (replica->partition->shard->checkpoints >= install->checkpoints) {
+            job_start(install, INSTALL_FINISHING);
+        }
+    } else {
+        /* To catch up, the deferred reset of the log calls install_apply(). */
+        install->state = INSTALL_COMMITTED;
+        if (install->is_repair) {
+            (void)!install_apply(replica, &error);
+        }
+    }
+}
+
+void install_step(struct replica *replica)
+{
+    if (!replica->install && replica->partition->has_install_file &&
+        install_create(replica, INSTALL_APPLIED)) {
+        checkpoint_await(replica->install); /* Recovery has finished an install. */
+    }
+    struct replica_install *install = replica->install;
+    if (!install || install->is_running) {
+        return;
+    }
+    uint64_t now_ns = now_of(replica);
+    bool is_due = now_ns >= install->due_ns;
+    if (install->state == INSTALL_DISCARDING) {
+        install_destroy(replica);
+    } else if (install->state > INSTALL_DISCARDING) {
+        switching_step(install, is_due);
+    } else if (!replica_has_deferred(replica)) {
+        staging_step(install, is_due);
+    }
+    install = replica->install;
+    if (install && (install->due_ns <= now_ns || install->state == INSTALL_COMMITTED)) {
+        install->due_ns = now_ns + replica->consensus.timeout_ns / POLLS_PER_TIMEOUT;
+    }
+}
+
+bool install_is_copying(const struct replica *replica)
+{
+    return replica->install && replica->install->state < INSTALL_APPLIED;
+}
+
+uint64_t install_due_ns(const struct replica *replica)
+{
+    const struct replica_install *install = replica->install;
+
+    return install && !install->is_running ? install->due_ns : UINT64_MAX;
+}

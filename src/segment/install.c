@@ -1,0 +1,554 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "segment/install.h"
+
+#include <errno.h>
+
+#include "base/assert.h"
+#include "base/checksum.h"
+#include "base/endian.h"
+#include "base/mutant.h"
+#include "io/full_io.h"
+#include "record/batch.h"
+#include "record/builder.h"
+#include "segment/internal.h"
+#include "segment/remove.h"
+
+enum { VERSION = 1, HEAD_BYTES = 56, BOUNDARY_BYTES = 36, EPOCH_BYTES = 20, CRC_BYTES = 4 };
+
+static const uint8_t magic[4] = {'P', 'I', 'N', 'S'};
+
+/* -- The manifest -- */
+
+static size_t epoch_position(uint32_t segment_count, uint32_t index)
+{
+    return HEAD_BYTES + ((size_t)segment_count + 1) * BOUNDARY_BYTES + (size_t)index * EPOCH_BYTES;
+}
+
+/* Return the start of segment @index, which is also the end of the segment before it. */
+static struct digest_entry boundary_get(const struct segment_manifest *manifest, uint32_t index)
+{
+    const uint8_t *data = manifest->data.data + HEAD_BYTES + (size_t)index * BOUNDARY_BYTES;
+    return (struct digest_entry){.offset = (int64_t)get_le64(data),
+                                 .digest = get_le64(data + 8),
+                                 .clock_ms = (int64_t)get_le64(data + 16),
+                                 .epoch = (int32_t)get_le32(data + 24),
+                                 .internal_count = (int64_t)get_le64(data + 28)};
+}
+
+static void boundary_put(uint8_t *data, const struct digest_entry *entry, uint64_t digest)
+{
+    put_le64(data, (uint64_t)entry->offset);
+    put_le64(data + 8, digest);
+    put_le64(data + 16, (uint64_t)entry->clock_ms);
+    put_le32(data + 24, (uint32_t)entry->epoch);
+    put_le64(data + 28, (uint64_t)entry->internal_count);
+}
+
+static struct segment_epoch epoch_get(const struct segment_manifest *manifest, uint32_t index)
+{
+    const uint8_t *data = manifest->data.data + epoch_position(manifest->segment_count, index);
+    return (struct segment_epoch){.epoch = (int32_t)get_le32(data),
+                                  .offset_start = (int64_t)get_le64(data + 4),
+                                  .internal_count = (int64_t)get_le64(data + 12)};
+}
+
+/* Return how many epochs of @manifest start below @offset. */
+static uint32_t epochs_below(const struct segment_manifest *manifest, int64_t offset)
+{
+    uint32_t low = 0;
+    for (uint32_t high = manifest->epoch_count; low < high;) {
+        uint32_t middle = low + (high - low) / 2;
+        bool is_below = epoch_get(manifest, middle).offset_start < offset;
+        low = is_below ? middle + 1 : low;
+        high = is_below ? high : middle;
+    }
+    return low;
+}
+
+int32_t segment_manifest_epoch(const struct segment_manifest *manifest, int64_t offset)
+{
+    uint32_t count = epochs_below(manifest, offset + 1);
+    return count > 0 ? epoch_get(manifest, count - 1).epoch : boundary_get(manifest, 0).epoch;
+}
+
+static void checksum_put(uint8_t *data, size_t bytes)
+{
+    size_t checked = bytes - CRC_BYTES;
+    put_le32(data + checked, checksum_crc32c(0, (struct bytes){data, checked}));
+}
+
+struct bytes_mut segment_manifest_encode(const struct segment_log *log,
+                                         int64_t offset_start,
+                                         int64_t record_start,
+                                         int64_t offset_end,
+                                         struct bytes suffix)
+{
+    size_t first = segment_log_index_of(log, offset_start);
+    uint32_t count = (uint32_t)(segment_log_index_of(log, offset_end) - first);
+    ASSERT(count > 0 && log->rows[first + count - 1]->info.end.offset == offset_end);
+
+    size_t bytes_max = epoch_position(count, (uint32_t)log->epoch_count) + CRC_BYTES + suffix.count;
+    uint8_t *data = io_alloc(log->io, bytes_max, 1);
+    if (!data) {
+        return (struct bytes_mut){0};
+    }
+    const struct digest_entry *start = &log->rows[first]->info.start;
+    boundary_put(data + HEAD_BYTES, start, start->digest);
+    for (size_t index = 1; index <= count; index++) {
+        const struct segment_info *info = &log->rows[first + index - 1]->info;
+        boundary_put(data + HEAD_BYTES + index * BOUNDARY_BYTES, &info->end, info->history_digest);
+    }
+    uint32_t epoch_count = 0;
+    for (size_t index = 0; index < log->epoch_count; index++) {
+        const struct segment_epoch *row = &log->epochs[index];
+        if (row->epoch > start->epoch && row->offset_start < offset_end) {
+            uint8_t *to = data + epoch_position(count, epoch_count++);
+            put_le32(to, (uint32_t)row->epoch);
+            put_le64(to + 4, (uint64_t)row->offset_start);
+            put_le64(to + 12, (uint64_t)row->internal_count);
+        }
+    }
+    memcpy(data, magic, sizeof magic);
+    put_le32(data + 4, VERSION);
+    put_le32(data + 8, count);
+    put_le32(data + 12, epoch_count);
+    put_le64(data + 16, (uint64_t)offset_start);
+    put_le64(data + 48, (uint64_t)record_start);
+    size_t bytes = epoch_position(count, epoch_count) + CRC_BYTES;
+    checksum_put(data, bytes);
+    if (suffix.count > 0) {
+        memcpy(data + bytes, suffix.data, suffix.count);
+    }
+    return (struct bytes_mut){data, bytes + suffix.count};
+}
+
+/* Return whether the boundaries and epochs of @manifest ascend and agree with each other. */
+static bool is_consistent(const struct segment_manifest *manifest)
+{
+    struct digest_entry before = boundary_get(manifest, 0);
+    if (before.offset < 0 || before.epoch < (before.offset > 0 ? 1 : -1) || before.clock_ms < 0 ||
+        manifest->offset_start < before.offset || manifest->offset_start >= manifest->end.offset) {
+        return false;
+    }
+    bool is_valid = manifest->record_start >= 0 && before.internal_count >= 0 &&
+                    before.internal_count <= before.offset;
+    struct segment_epoch last = {.epoch = before.epoch, .offset_start = before.offset - 1};
+    for (uint32_t index = 0; is_valid && index < manifest->epoch_count; index++) {
+        struct segment_epoch row = epoch_get(manifest, index);
+        is_valid = row.epoch > last.epoch && row.offset_start > last.offset_start &&
+                   row.offset_start < manifest->end.offset && row.internal_count >= 0 &&
+                   row.internal_count <= row.offset_start;
+        last = row;
+    }
+    for (uint32_t index = 1; is_valid && index <= manifest->segment_count; index++) {
+        struct digest_entry end = boundary_get(manifest, index);
+        is_valid = end.offset > before.offset && end.clock_ms >= 0 &&
+                   end.internal_count >= before.internal_count &&
+                   end.internal_count <= end.offset &&
+                   end.epoch == segment_manifest_epoch(manifest, end.offset - 1);
+        before = end;
+    }
+    return is_valid;
+}
+
+bool segment_manifest_decode(struct bytes data, struct segment_manifest *ret_manifest)
+{
+    if (data.count < HEAD_BYTES || memcmp(data.data, magic, sizeof magic) != 0 ||
+        get_le32(data.data + 4) != VERSION) {
+        return false;
+    }
+    struct segment_manifest manifest = {.segment_count = get_le32(data.data + 8),
+                                        .epoch_count = get_le32(data.data + 12),
+                                        .offset_start = (int64_t)get_le64(data.data + 16),
+                                        .cleaned_to = (int64_t)get_le64(data.data + 24),
+                                        .purged_to = (int64_t)get_le64(data.data + 32),
+                                        .entry_number = get_le64(data.data + 40),
+                                        .record_start = (int64_t)get_le64(data.data + 48)};
+    size_t checked = epoch_position(manifest.segment_count, manifest.epoch_count);
+    if (manifest.epoch_count > SEGMENT_EPOCHS_MAX || checked + CRC_BYTES > data.count ||
+        get_le32(data.data + checked) != checksum_crc32c(0, (struct bytes){data.data, checked})) {
+        return false;
+    }
+    manifest.data = (struct bytes){data.data, checked + CRC_BYTES};
+    manifest.end = boundary_get(&manifest, manifest.segment_count);
+    if (!is_consistent(&manifest)) {
+        return false;
+    }
+    *ret_manifest = manifest;
+    return true;
+}
+
+/* -- Staging -- */
+
+bool segment_install_init(struct segment_install *install,
+                          const struct segment_log *log,
+                          const struct segment_manifest *manifest)
+{
+    *install = (struct segment_install){
+        .io = log->io,
+        .dir = log->dir,
+        .log = log->log,
+        .encoded = io_alloc(log->io, manifest->data.count, 1),
+        .manifest = *manifest,
+        .segments = io_alloc(log->io, manifest->segment_count * sizeof(struct segment *),
+                             _Alignof(struct segment *))};
+    if (!install->encoded || !install->segments) {
+        return false;
+    }
+    install->manifest.data.data =
+        memcpy(install->encoded, manifest->data.data, manifest->data.count);
+    return true;
+}
+
+void segment_install_deinit(struct segment_install *install)
+{
+    if (!install->io) {
+        return;
+    }
+    segment_writer_close(&install->writer);
+    for (uint32_t index = 0; install->segments && index < install->manifest.segment_count;
+         index++) {
+        segment_destroy(install->io, install->segments[index]);
+    }
+    io_free(install->io, install->segments);
+    io_free(install->io, install->encoded);
+    *install = (struct segment_install){0};
+}
+
+/* Write the entries that a compacted segment keeps from before compaction: one for each of its
+ * epochs, starting with number @epoch_first of the manifest, and one for its @end. */
+static enum pyr_err history_write(struct segment_install *install,
+                                  uint32_t epoch_first,
+                                  struct digest_entry end)
+{
+    uint32_t count = install->writer.info->history_count;
+    struct digest_entry *rows =
+        io_alloc(install->io, count * sizeof *rows, _Alignof(struct digest_entry));
+    if (!rows) {
+        return PYR_ERR_NO_MEMORY;
+    }
+    for (uint32_t index = 0; index + 1 < count; index++) {
+        struct segment_epoch row = epoch_get(&install->manifest, epoch_first + index);
+        rows[index] = (struct digest_entry){
+            .kind = DIGEST_ENTRY_EPOCH,
+            .offset = row.offset_start,
+            .internal_count = row.internal_count,
+            .epoch = segment_manifest_epoch(&install->manifest, row.offset_start - 1),
+            .batch_epoch = row.epoch};
+    }
+    end.kind = DIGEST_ENTRY_END;
+    end.batch_epoch = end.epoch;
+    rows[count - 1] = end;
+    enum pyr_err err = segment_writer_history(&install->writer, rows, count, NULL);
+    io_free(install->io, rows);
+    return err;
+}
+
+/* Create the files of the first segment that is not sealed, unless they exist already. */
+static enum pyr_err segment_begin(struct segment_install *install)
+{
+    struct segment **segment = &install->segments[install->sealed_count];
+    if (*segment) {
+        return PYR_OK;
+    }
+    struct digest_entry start = boundary_get(&install->manifest, install->sealed_count);
+    struct digest_entry end = boundary_get(&install->manifest, install->sealed_count + 1);
+    uint32_t epoch_first = epochs_below(&install->manifest, start.offset);
+    struct segment_info info = segment_info_after(&install->log, &start, start.clock_ms);
+    info.is_cleaned = true;
+    info.history_digest = end.digest;
+    info.history_count = epochs_below(&install->manifest, end.offset) - epoch_first + 1;
+    info.entry_count = info.history_count + 1;
+    *segment = segment_create(install->io, &info, SEGMENT_STATE_CLEANED);
+    enum pyr_err err = *segment
+                           ? segment_writer_open(&install->writer, install->io, install->dir,
+                                                 SEGMENT_SUFFIX_CLEANED, &(*segment)->info, NULL)
+                           : PYR_ERR_NO_MEMORY;
+    if (err == PYR_OK) {
+        install->writer.writes_log = true;
+        err = segment_writer_create_files(&install->writer, NULL);
+    }
+    return err == PYR_OK ? history_write(install, epoch_first, end) : err;
+}
+
+/* Make the number of internal entries that precede the next batch, at @offset, equal @count.
+ *
+ * Peers may have deleted the batches below the log start, so a copy skips them. Record offsets
+ * depend on how many of them were internal, so one empty control batch stands in for those. */
+static enum pyr_err internal_pad(struct segment_install *install, int64_t count, int64_t offset)
+{
+    const struct digest_entry end = install->writer.info->end;
+    if (count == end.internal_count) {
+        return PYR_OK;
+    }
+    if (count < end.internal_count || count - end.internal_count > offset - end.offset ||
+        count - end.internal_count > INT32_MAX) {
+        return PYR_ERR_CORRUPT;
+    }
+    uint8_t data[BATCH_HEADER_BYTES];
+    const struct batch_header header = {.attributes = BATCH_ATTRIBUTE_CONTROL,
+                                        .last_offset_delta =
+                                            (int32_t)(count - end.internal_count - 1),
+                                        .base_timestamp = -1};
+    struct batch_identity identity = BATCH_IDENTITY_NONE;
+    struct builder builder;
+    struct segment_batch batch;
+    const char *why = NULL;
+
+    identity.base_offset = end.offset;
+    identity.epoch = segment_manifest_epoch(&install->manifest, end.offset);
+    builder_init_from(&builder, (struct bytes_mut){data, sizeof data}, &header);
+    const struct bytes pad = {data, builder_seal(&builder, &identity).count};
+    enum pyr_err err = segment_writer_add(&install->writer, pad, end.clock_ms, &batch, &why, NULL);
+    return err == PYR_OK ? segment_writer_flush(&install->writer, NULL) : err;
+}
+
+/* Seal and sync the segments that end at or below @offset. */
+static enum pyr_err seal_below(struct segment_install *install, int64_t offset)
+{
+    while (install->sealed_count < install->manifest.segment_count) {
+        struct digest_entry end = boundary_get(&install->manifest, install->sealed_count + 1);
+        if (end.offset > offset) {
+            break;
+        }
+        enum pyr_err err = segment_begin(install);
+        err = err == PYR_OK ? internal_pad(install, end.internal_count, end.offset) : err;
+        if (err == PYR_OK) {
+            struct segment_info *info = install->writer.info;
+            info->end.offset = end.offset;
+            info->end.epoch = end.epoch;
+            info->end.clock_ms = end.clock_ms;
+            err = segment_writer_seal(&install->writer, NULL);
+        }
+        if (err == PYR_OK && !MUTANT(install_without_sync)) { /* SEG-17 */
+            err = segment_writer_sync(&install->writer, NULL);
+        }
+        if (err != PYR_OK) {
+            return err;
+        }
+        segment_writer_close(&install->writer);
+        install->writer = (struct segment_writer){0};
+        install->sealed_count++;
+    }
+    return PYR_OK;
+}
+
+/* Stage the first batch of *@batches, which follows *@internal_count internal entries, and advance
+ * both past it. */
+static enum pyr_err batch_write(struct segment_install *install,
+                                struct bytes *batches,
+                                int64_t *internal_count)
+{
+    const struct segment_manifest *manifest = &install->manifest;
+    struct segment_batch batch;
+    struct batch_header header;
+    const char *why = segment_batch_peek(batches->data, (int64_t)batches->count, &batch);
+    if (why || batch_header_read(*batches, &header, NULL) != PYR_OK ||
+        batch_verify(*batches, &header, NULL) != PYR_OK ||
+        batch.offset_end > manifest->end.offset ||
+        batch.epoch != segment_manifest_epoch(manifest, batch.offset_base)) {
+        return PYR_ERR_CORRUPT;
+    }
+    enum pyr_err err = seal_below(install, batch.offset_base);
+    err = err == PYR_OK ? segment_begin(install) : err;
+    err = err == PYR_OK ? internal_pad(install, *internal_count, batch.offset_base) : err;
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct digest_entry end = boundary_get(manifest, install->sealed_count + 1);
+    if (batch.offset_end > end.offset) {
+        return PYR_ERR_CORRUPT;
+    }
+    err = segment_writer_add(&install->writer, *batches, end.clock_ms, &batch, &why, NULL);
+    *internal_count = install->writer.info->end.internal_count;
+    *batches = (struct bytes){batches->data + header.bytes, batches->count - header.bytes};
+    return err;
+}
+
+enum pyr_err segment_install_write(struct segment_install *install,
+                                   struct bytes batches,
+                                   int64_t internal_count,
+                                   int64_t offset_next)
+{
+    enum pyr_err err = PYR_OK;
+    while (err == PYR_OK && batches.count > 0) {
+        err = batch_write(install, &batches, &internal_count);
+    }
+    /* The writer may still refer to the caller's memory. */
+    if (err == PYR_OK && install->writer.info) {
+        err = segment_writer_flush(&install->writer, NULL);
+    }
+    return err == PYR_OK ? seal_below(install, offset_next) : err;
+}
+
+void segment_install_discard(struct segment_install *install)
+{
+    segment_writer_close(&install->writer);
+    for (uint32_t index = 0; install->segments && index < install->manifest.segment_count;
+         index++) {
+        if (install->segments[index]) {
+            int64_t base = install->segments[index]->info.identity.offset_base;
+            (void)!segment_cleaned_remove(install->io, install->dir, base, NULL);
+        }
+    }
+}
+
+/* -- Switching -- */
+
+static enum pyr_err dir_sync(struct io *io, const char *dir, struct pyr_error *reterr)
+{
+    int number = io_sync_dir(io, dir);
+    return number == 0 ? PYR_OK : err_set_errno(reterr, number, "cannot sync directory '%s'", dir);
+}
+
+enum pyr_err segment_install_commit(struct segment_install *install)
+{
+    const struct segment_manifest *manifest = &install->manifest;
+    ASSERT(install->sealed_count == manifest->segment_count); /* SEG-17 */
+
+    put_le64(install->encoded + 24, (uint64_t)manifest->cleaned_to);
+    put_le64(install->encoded + 32, (uint64_t)manifest->purged_to);
+    put_le64(install->encoded + 40, manifest->entry_number);
+    checksum_put(install->encoded, manifest->data.count);
+    enum pyr_err err = dir_sync(install->io, install->dir, NULL);
+    return err == PYR_OK ? segment_file_replace(install->io, install->dir,
+                                                SEGMENT_INSTALL_FILE_NAME, manifest->data, NULL)
+                         : err;
+}
+
+/* Rename the staged files of @manifest into place, except those that are there already. */
+static enum pyr_err files_rename(struct io *io,
+                                 const char *dir,
+                                 const struct segment_manifest *manifest,
+                                 struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    for (uint32_t index = 0; err == PYR_OK && index < manifest->segment_count; index++) {
+        err = segment_cleaned_adopt(io, dir, boundary_get(manifest, index).offset, reterr);
+    }
+    return err;
+}
+
+enum pyr_err segment_install_apply(struct segment_install *install,
+                                   struct segment_log *log,
+                                   struct pyr_error *reterr)
+{
+    const struct segment_manifest *manifest = &install->manifest;
+    int64_t end = manifest->end.offset;
+    if (!segment_log_is_idle(log) || log->is_compacting) {
+        return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
+    }
+    bool replaces_all = segment_log_end(log).offset < end;
+    uint32_t epochs_more = replaces_all && manifest->epoch_count > log->epoch_count
+                               ? manifest->epoch_count - (uint32_t)log->epoch_count
+                               : 0;
+    if (segment_log_reserve(log, manifest->segment_count) != PYR_OK ||
+        (epochs_more > 0 && segment_log_reserve_epochs(log, epochs_more) != PYR_OK)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the segments of '%s'", log->dir);
+    }
+    enum pyr_err err = files_rename(log->io, log->dir, manifest, reterr);
+    if (err != PYR_OK) {
+        log->has_failed = true; /* SEG-6: only recovery can finish the install. */
+        return err_recode(reterr, PYR_ERR_IO);
+    }
+    segment_log_drop(log, 0, segment_log_index_of(log, end));
+    ASSERT(log->count == 0 || log->rows[0]->info.identity.offset_base == end); /* SEG-7 */
+    memmove(log->rows + manifest->segment_count, log->rows, log->count * sizeof(struct segment *));
+    log->count += manifest->segment_count;
+    for (uint32_t index = 0; index < manifest->segment_count; index++) {
+        log->rows[index] = install->segments[index];
+        log->rows[index]->serial = ++log->serial_last;
+        install->segments[index] = NULL;
+    }
+    for (uint32_t index = 0; replaces_all && index < manifest->epoch_count; index++) {
+        log->epochs[index] = epoch_get(manifest, index);
+    }
+    log->epoch_count = replaces_all ? manifest->epoch_count : log->epoch_count;
+    log->epochs_dirty = true;
+    log->cleaned_end = end;
+    log->pre_reset_count = 0; /* segment_install_finish deletes those files too. */
+    if (log->synced.offset <= end) {
+        log->synced = segment_end_of(&log->rows[manifest->segment_count - 1]->info);
+    }
+    return PYR_OK;
+}
+
+/* Delete the files of the segments below the end of @manifest that it does not list. */
+static enum pyr_err old_segments_remove(struct io *io,
+                                        const char *dir,
+                                        const struct segment_manifest *manifest,
+                                        struct pyr_error *reterr)
+{
+    struct io_entries entries = {0};
+    int number = io_list(io, dir, &entries);
+    enum pyr_err err = number == 0 ? PYR_OK : err_set_errno(reterr, number, "list '%s'", dir);
+    uint32_t next = 0; /* The entries are sorted, so one pass over the manifest is enough. */
+    for (size_t index = 0; err == PYR_OK && index < entries.count; index++) {
+        int64_t base = 0;
+        enum segment_kind kind;
+        enum segment_suffix suffix;
+        if (!segment_name_parse(entries.rows[index].name, &base, &kind, &suffix) ||
+            base >= manifest->end.offset) {
+            continue;
+        }
+        while (boundary_get(manifest, next).offset < base) {
+            next++;
+        }
+        if (boundary_get(manifest, next).offset != base) {
+            err = segment_files_remove(io, dir, base, reterr);
+        }
+    }
+    io_entries_free(io, &entries);
+    return err;
+}
+
+/* Read the file at @path into *@ret_data, which the caller must free. Returns 0 or an errno. */
+static int state_read(struct io *io, const char *path, struct bytes_mut *ret_data)
+{
+    struct io_file *file = NULL;
+    int64_t bytes = 0;
+    int number = io_open(io, path, IO_OPEN_READ, &file);
+    number = number == 0 ? io_bytes(io, file, &bytes) : number;
+    if (number == 0 && bytes > 0) {
+        *ret_data = (struct bytes_mut){io_alloc(io, (size_t)bytes, 1), (size_t)bytes};
+        number = ret_data->data ? io_read_whole(io, file, *ret_data, 0, &ret_data->count) : ENOMEM;
+    }
+    io_close(io, file);
+    return number;
+}
+
+enum pyr_err segment_install_finish(struct io *io,
+                                    const char *dir,
+                                    struct segment_manifest *ret_manifest,
+                                    struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+    struct bytes_mut data = {0};
+    int number = segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME)
+                     ? state_read(io, path, &data)
+                     : ENOENT;
+    if (number == ENOENT) {
+        return PYR_ERR_NOT_FOUND;
+    }
+    enum pyr_err err = number == 0 ? PYR_OK : err_set_errno(reterr, number, "read '%s'", path);
+    if (err == PYR_OK &&
+        !segment_manifest_decode((struct bytes){data.data, data.count}, ret_manifest)) {
+        err = err_set(reterr, PYR_ERR_CORRUPT,
+                      "'%s' is damaged; cannot finish installing segments from another replica",
+                      path);
+    }
+    err = err == PYR_OK ? files_rename(io, dir, ret_manifest, reterr) : err;
+    err = err == PYR_OK ? old_segments_remove(io, dir, ret_manifest, reterr) : err;
+    io_free(io, data.data);
+    ret_manifest->data = (struct bytes){0};
+    return err == PYR_OK ? dir_sync(io, dir, reterr) : err;
+}
+
+enum pyr_err segment_install_forget(struct io *io, const char *dir, struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+    int number =
+        segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME) ? io_remove(io, path) : ENOENT;
+    return number == 0 || number == ENOENT ? dir_sync(io, dir, reterr)
+                                           : err_set_errno(reterr, number, "remove '%s'", path);
+}

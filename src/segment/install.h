@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Replaces all segments below an offset with compacted segments whose batches come from other
+ * replicas.
+ *
+ * A manifest describes the new segments: their boundaries, the original digest at each boundary,
+ * and the leader epochs. These cannot be derived from compacted batches. The steps are:
+ *
+ *   write    stage the segments as *.cleaned files, and sync them     recovery discards them
+ *   commit   store the manifest as install.state                      from here, recovery finishes
+ *   apply    rename the files into place, and update the open log
+ *   finish   delete the old segments and sync the directory
+ *
+ * The caller removes install.state once a checkpoint describes the new segments. Compaction must
+ * not run from the first step until then. The manifest's format is in
+ * docs/reference/formats/segment.md.
+ *
+ * Invariants:
+ *   SEG-17  After a crash during an install, a log has either all of its old segments or all of the
+ *           new ones.
+ */
+#ifndef SEGMENT_INSTALL_H
+#define SEGMENT_INSTALL_H
+
+#include "segment/log.h"
+#include "segment/writer.h"
+
+/* A decoded manifest. It points into the encoded data. */
+struct segment_manifest {
+    struct bytes data;
+    uint32_t segment_count;
+    uint32_t epoch_count;
+    int64_t offset_start;    /* The log start offset, which lies in the first segment. */
+    int64_t record_start;    /* The log start as a record offset. */
+    struct digest_entry end; /* The position after the last segment. */
+
+    /* The remaining fields are set by the replica that installs, before it commits. */
+    int64_t cleaned_to;    /* The new segments are compacted below this offset. */
+    int64_t purged_to;     /* They may lack tombstones below this offset. */
+    uint64_t entry_number; /* The log's last WAL entry before the commit. */
+};
+
+/** Encode a manifest of the segments of @log from the one that holds @offset_start up to
+ * @offset_end, where a segment must end, followed by @suffix. The caller must free the result with
+ * io_free. Its data is NULL if memory is short. */
+struct bytes_mut segment_manifest_encode(const struct segment_log *log,
+                                         int64_t offset_start,
+                                         int64_t record_start,
+                                         int64_t offset_end,
+                                         struct bytes suffix);
+
+/** Decode the manifest at the start of the untrusted @data. Returns false if there is no valid
+ * one. */
+MUST_CHECK bool segment_manifest_decode(struct bytes data, struct segment_manifest *ret_manifest);
+
+/** Return the epoch of the batch that was written at @offset. */
+int32_t segment_manifest_epoch(const struct segment_manifest *manifest, int64_t offset);
+
+/* An install in progress. Callers may access only `manifest`. */
+struct segment_install {
+    struct io *io;
+    const char *dir; /* Owned by the log. */
+    struct log_id log;
+    uint8_t *encoded;
+    struct segment_manifest manifest;
+    struct segment **segments;
+    uint32_t sealed_count; /* Segments that are completely staged. */
+    struct segment_writer writer;
+};
+
+/** Start to install a copy of @manifest in @log. Returns false if out of memory. Either way, the
+ * caller must call segment_install_deinit. */
+MUST_CHECK bool segment_install_init(struct segment_install *install,
+                                     const struct segment_log *log,
+                                     const struct segment_manifest *manifest);
+
+/** Free the memory of @install, which may be zeroed. */
+void segment_install_deinit(struct segment_install *install);
+
+/** Stage the untrusted @batches, which follow @internal_count internal entries and are the last
+ * ones below @offset_next. After an error the install can only be discarded. Blocks; any thread. */
+MUST_CHECK enum pyr_err segment_install_write(struct segment_install *install,
+                                              struct bytes batches,
+                                              int64_t internal_count,
+                                              int64_t offset_next);
+
+/** Delete the staged files. Recovery deletes any that remain. Blocks; any thread. */
+void segment_install_discard(struct segment_install *install);
+
+/** Commit the completely staged @install. May be repeated after an error. Blocks; any thread. */
+MUST_CHECK enum pyr_err segment_install_commit(struct segment_install *install);
+
+/** Switch @log to the committed segments. Returns PYR_ERR_BUSY while a job or a reader uses the
+ * old files by name, or PYR_ERR_NO_MEMORY. Other errors are permanent (SEG-6). */
+MUST_CHECK enum pyr_err segment_install_apply(struct segment_install *install,
+                                              struct segment_log *log,
+                                              struct pyr_error *reterr);
+
+/** Complete the committed install in @dir, from any interrupted step. *@ret_manifest receives its
+ * manifest, of which only the numbers remain valid. Returns PYR_ERR_NOT_FOUND if there is no such
+ * install. Blocks; any thread. */
+MUST_CHECK enum pyr_err segment_install_finish(struct io *io,
+                                               const char *dir,
+                                               struct segment_manifest *ret_manifest,
+                                               struct pyr_error *reterr);
+
+/** Durably remove install.state from @dir. This ends a finished install, or revokes the commit of
+ * one that was not applied. Blocks; any thread. */
+MUST_CHECK enum pyr_err segment_install_forget(struct io *io,
+                                               const char *dir,
+                                               struct pyr_error *reterr);
+
+#endif /* SEGMENT_INSTALL_H */
