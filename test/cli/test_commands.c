@@ -279,23 +279,23 @@ TEST(records, are_deleted_by_trim)
     const char *server = test_node.server;
     check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=2", "orders", server), "2");
     set_stdin("a\nb\nc\n");
-    check_prints(PROGRAM("pyralog", "produce", "-p1", "orders", server), "offsets 1 to 3;");
+    check_prints(PROGRAM("pyralog", "produce", "-p1", "orders", server), "offsets 0 to 2;");
 
     check_failed(PROGRAM("pyralog", "topic", "trim", "--before=2", "orders", server), 2,
                  "pyralog: topic trim: --before: a numeric offset requires a single partition, "
                  "such as orders-0\n");
     check_failed(PROGRAM("pyralog", "topic", "trim", "--before=9", "orders-1", server), 1,
-                 "pyralog: topic trim: log 'orders-1': offset 9 is past the committed end 4\n");
-    check_out(PROGRAM("pyralog", "topic", "trim", "--before=3", "orders-1", server),
-              "orders-1: now starts at offset 3\n");
+                 "pyralog: topic trim: log 'orders-1': offset 9 is past the committed end 3\n");
+    check_out(PROGRAM("pyralog", "topic", "trim", "--before=2", "orders-1", server),
+              "orders-1: now starts at offset 2\n");
     check_out(PROGRAM("pyralog", "topic", "trim", "--before=24h", "--json", "orders", server),
-              "{\"log\":\"orders-0\",\"start\":0}\n{\"log\":\"orders-1\",\"start\":3}\n");
+              "{\"log\":\"orders-0\",\"start\":0}\n{\"log\":\"orders-1\",\"start\":2}\n");
 
-    struct program *consume = PROGRAM("pyralog", "consume", "--from=1", "-p1", "orders", server);
+    struct program *consume = PROGRAM("pyralog", "consume", "--from=0", "-p1", "orders", server);
     CHECK_TEXT(consume->out, "c\n");
     CHECK_TEXT(
         consume->err,
-        "pyralog: consume: orders-1: offsets 1 to 2 were deleted before they could be read\n");
+        "pyralog: consume: orders-1: offsets 0 to 1 were deleted before they could be read\n");
     free(consume);
     kill_node(&test_node);
 }
@@ -314,7 +314,7 @@ TEST(records, support_kcat_options)
 
     check_prints(PROGRAM("pyralog", "produce", "-K:", "-H", "from=here", "-H", "x=", "-p2",
                          "--rate=1000000", "more", "pairs", "-", server),
-                 "more-2: 3 records, offsets 1 to 3;");
+                 "more-2: 3 records, offsets 0 to 2;");
     check_failed(PROGRAM("pyralog", "produce", "more", "pairs", "nowhere", server), 1,
                  "pyralog: produce: open 'nowhere': No such file or directory\n");
     check_failed(PROGRAM("pyralog", "produce", "-H", "x", "more", server), 2,
@@ -322,8 +322,8 @@ TEST(records, support_kcat_options)
 
     check_out(PROGRAM("pyralog", "consume", "-p", "0,2", "-f", "%t-%p:%o %K %k=%S %s\\t{%h}\\x0a%%",
                       "more", server),
-              "more-2:1 1 a=1 1\t{from=here,x=}\n%more-2:2 -1 =1 b\t{from=here,x=}\n%"
-              "more-2:3 1 c=0 \t{from=here,x=}\n%");
+              "more-2:0 1 a=1 1\t{from=here,x=}\n%more-2:1 -1 =1 b\t{from=here,x=}\n%"
+              "more-2:2 1 c=0 \t{from=here,x=}\n%");
     check_out(PROGRAM("pyralog", "consume", "--last=2", "-c1", "more", server), "b\n");
     check_out(PROGRAM("pyralog", "consume", "--from=2100-01-01T00:00:00Z", "more", server), "");
     check_out(PROGRAM("pyralog", "consume", "--from=2020-01-01", "-K=", "more", server),
@@ -353,10 +353,10 @@ TEST(records, are_read_once_by_a_group)
     check_out(PROGRAM("pyralog", "consume", "--group=billing", "orders", server), "");
     check_prints(PROGRAM("pyralog", "group", "list", server), "\nbilling ");
     check_prints(PROGRAM("pyralog", "group", "describe", "--json", "billing", server),
-                 "\"partitions\":[{\"log\":\"orders-0\",\"offset\":3,\"end\":3,\"lag\":0,"
+                 "\"partitions\":[{\"log\":\"orders-0\",\"offset\":2,\"end\":2,\"lag\":0,"
                  "\"member\":\"\"}]}\n");
-    check_out(PROGRAM("pyralog", "group", "reset", "--to=2", "billing", "orders", server),
-              "orders-0: reset to offset 2\n");
+    check_out(PROGRAM("pyralog", "group", "reset", "--to=1", "billing", "orders", server),
+              "orders-0: reset to offset 1\n");
     check_out(PROGRAM("pyralog", "consume", "--group=billing", "orders", server), "two\n");
     check_out(PROGRAM("pyralog", "group", "delete", "billing", server),
               "deleted group 'billing'\n");

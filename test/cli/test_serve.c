@@ -212,7 +212,10 @@ TEST(serve, survives_malformed_frames)
             uint8_t response = 0;
             int connection = socket_open((int)strtol(port + strlen(ports[which]), NULL, 10), false);
             CHECK_INT(write(connection, frame, 4 + bytes), 4 + bytes);
-            CHECK(read(connection, &response, 1) <= 0);
+            CHECK_INT(shutdown(connection, SHUT_WR), 0);
+            while (read(connection, &response, 1) > 0) {
+                /* Skip the error frame. The node must then close the connection. */
+            }
             (void)close(connection);
         }
     }

@@ -70,7 +70,7 @@ class Connect(unittest.TestCase):
         self.assertEqual(cluster.type("produce", "orders", lines="a\nb\n").returncode, 0)
         with cluster.connect(1) as client:
             log = client.call("METADATA", topics=[{"name": "orders"}])[0]["topics"][0]["partitions"][0]["log"]
-            harness.wait_for("a commit on node 1", lambda: client.ask("FIND_OFFSET", log=log, at=1)[0]["offset"] >= 3)
+            harness.wait_for("a commit on node 1", lambda: client.ask("FIND_OFFSET", log=log, at=1)[0]["offset"] >= 2)
         cluster.kill(2, 3)
         harness.wait_for("no leader", lambda: run(address, "consume", "orders", timeout="2s").returncode == 1)
 

@@ -277,11 +277,7 @@ TEST(groups, reload_with_backoff_after_read_errors)
         commit_post(&readers, "orders-app", number);
         cluster_sim_run(cluster, 2 * MS);
     }
-    /* After a clean stop the data is only in segments, and no checkpoint is due. */
-    cluster_sim_stop(cluster, 0);
-    cluster_sim_run(cluster, 10 * S);
-    cluster_sim_start(cluster, 0);
-    cluster_sim_run(cluster, 10 * S);
+    cluster_sim_run(cluster, 60 * S); /* Now most of the data is only in segments. */
 
     start_unreadable(cluster, "__offsets", 20 * MS); /* Replicas open, groups not loaded. */
     CHECK(errors > 0);
@@ -294,6 +290,11 @@ TEST(groups, reload_with_backoff_after_read_errors)
     cluster_sim_run(cluster, 5 * S);
     CHECK_INT(call(&readers, WIRE_GROUP_DESCRIBE).as.group_describe_response.verdict,
               WIRE_VERDICT_DONE);
+    /* Take a checkpoint now, because a read error during one would rightly stop the node. */
+    cluster_sim_stop(cluster, 0);
+    cluster_sim_run(cluster, 10 * S);
+    cluster_sim_start(cluster, 0);
+    cluster_sim_run(cluster, 10 * S);
     start_unreadable(cluster, "__offsets", 0); /* The replicas cannot open either. */
     cluster_sim_run(cluster, 10 * S);
     CHECK_INT(call(&readers, WIRE_GROUP_DESCRIBE).as.group_describe_response.verdict,

@@ -25,14 +25,12 @@ static void on_response(void *ctx, const struct wire_message *response)
     counters->refused += response->as.outcome.error == PYR_ERR_BUSY;
 }
 
-/* Return a fetch at offset 1 of the group's log. That is the log end, since it holds only the
- * leader's first batch. */
+/* Return a fetch at offset 0 of a log that has no records, so that it waits. */
 static struct wire_message fetch(const struct readers *readers, uint8_t level, uint32_t wait_ms)
 {
     return (struct wire_message){.kind = WIRE_FETCH,
                                  .shard = readers->shard,
                                  .as.fetch = {.log = readers->log,
-                                              .offset = 1,
                                               .bytes_max = 1,
                                               .bytes_min = 1,
                                               .wait_ms = wait_ms,

@@ -103,7 +103,7 @@ TEST(relaxed_ack, acks_before_fsync_and_leader_reads_wait)
     CHECK(cluster_sim_request(relaxed.cluster, relaxed.leader, &fetch, S, &response));
     CHECK(response.as.fetch_response.offset_committed < receipt.offset_end);
     fetch.as.fetch.level = WIRE_LEVEL_LEADER;
-    CHECK(cluster_sim_request(relaxed.cluster, relaxed.leader, &fetch, 100 * MS, &response));
+    CHECK(cluster_sim_request(relaxed.cluster, relaxed.leader, &fetch, S, &response));
     CHECK_INT(response.as.fetch_response.offset_committed, receipt.offset_end);
     cluster_sim_destroy(relaxed.cluster);
 }

@@ -75,60 +75,60 @@ static struct metadata_record sample(enum metadata_record_kind kind)
     return decoded;
 }
 
+static const struct {
+    enum metadata_record_kind kind;
+    const char *key;
+    const char *value;
+} cases[] = {
+    {METADATA_RECORD_CLUSTER, "01",
+     "01"
+     "07080000000000000000000000000000"
+     "0400686f6d65"},
+    {METADATA_RECORD_NODE, "020102",
+     "01"
+     "09000000000000000000000000000000"
+     "04000000"
+     "0300613a31"
+     "0300623a32"
+     "010072"},
+    {METADATA_RECORD_TOPIC,
+     "03"
+     "0102030405060708090a0b0c00000000",
+     "01"
+     "06006f7264657273"
+     "03000000"
+     "03020201"
+     "01"
+     "05000000"
+     "0103"
+     "0600000000000000070000000000000008000000000000000900000000000000"
+     "0b000000000000000c000000000000000d00000000000000"
+     "0e000000"
+     "02"
+     "0a00000000000000"},
+    {METADATA_RECORD_PARTITION,
+     "04"
+     "0102030405060708090a0b0c00000000"
+     "00000005",
+     "01"
+     "01"
+     "02"
+     "01000000"
+     "01000000000000000000000000000000"
+     "02000000"
+     "02000000000000000000000000000000"},
+    {METADATA_RECORD_REQUEST,
+     "05"
+     "03010000000000000000000000000000",
+     "01"
+     "03"
+     "0102030405060708090a0b0c00000000"
+     "0b00000000000000"},
+};
+
 /* FCT-1: the encoding must stay the same across versions. */
 TEST(metadata_records, match_the_documented_format)
 {
-    static const struct {
-        enum metadata_record_kind kind;
-        const char *key;
-        const char *value;
-    } cases[] = {
-        {METADATA_RECORD_CLUSTER, "01",
-         "01"
-         "07080000000000000000000000000000"
-         "0400686f6d65"},
-        {METADATA_RECORD_NODE, "020102",
-         "01"
-         "09000000000000000000000000000000"
-         "04000000"
-         "0300613a31"
-         "0300623a32"
-         "010072"},
-        {METADATA_RECORD_TOPIC,
-         "03"
-         "0102030405060708090a0b0c00000000",
-         "01"
-         "06006f7264657273"
-         "03000000"
-         "03020201"
-         "01"
-         "05000000"
-         "0103"
-         "0600000000000000070000000000000008000000000000000900000000000000"
-         "0b000000000000000c000000000000000d00000000000000"
-         "0e000000"
-         "02"
-         "0a00000000000000"},
-        {METADATA_RECORD_PARTITION,
-         "04"
-         "0102030405060708090a0b0c00000000"
-         "00000005",
-         "01"
-         "01"
-         "02"
-         "01000000"
-         "01000000000000000000000000000000"
-         "02000000"
-         "02000000000000000000000000000000"},
-        {METADATA_RECORD_REQUEST,
-         "05"
-         "03010000000000000000000000000000",
-         "01"
-         "03"
-         "0102030405060708090a0b0c00000000"
-         "0b00000000000000"},
-    };
-
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
         struct metadata_record decoded = sample(cases[index].kind);
         struct metadata_encoded_record record;
