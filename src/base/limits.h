@@ -355,10 +355,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CLOCK_RECORD_INTERVAL_MS INT64_C(1000)
 #define CLOCK_STEP_MS_MAX        INT64_C(3600000)
 
-/* Minimum and maximum memory for compaction's key map, and the input bytes processed per step. */
-#define COMPACT_MAP_BYTES_MIN ((uint64_t)(4 * KIB))
-#define COMPACT_MAP_BYTES     ((uint64_t)(32 * MIB))
-#define COMPACT_STEP_BYTES    ((uint64_t)(8 * MIB))
+/* Maximum memory for compaction's key map, and the bytes processed per step. */
+#define COMPACT_MAP_BYTES  ((uint64_t)(32 * MIB))
+#define COMPACT_STEP_BYTES ((uint64_t)(8 * MIB))
 
 /* Logs that a shard compacts at the same time. Each has its own key map. */
 #define COMPACTIONS_MAX 2

@@ -88,11 +88,13 @@ static bool records_are_valid(const struct batch_header *header, struct bytes re
     return record_iter_end(&walk, NULL) == PYR_OK;
 }
 
-enum pyr_err segment_rewrite_decode(struct segment_rewrite *rewrite,
-                                    struct bytes data,
-                                    struct batch_header *ret_header,
-                                    struct bytes *ret_records,
-                                    bool *ret_must_keep)
+/* Decode the verified batch @data. *@ret_records holds the decompressed records until the next
+ * call, unless *@ret_must_keep says that the batch must be kept unchanged. */
+static enum pyr_err decode_batch(struct segment_rewrite *rewrite,
+                                 struct bytes data,
+                                 struct batch_header *ret_header,
+                                 struct bytes *ret_records,
+                                 bool *ret_must_keep)
 {
     ASSERT(data.count >= BATCH_HEADER_BYTES);
     bool is_readable = false;
@@ -136,7 +138,7 @@ enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
     bool must_keep = false;
     uint8_t memory[sizeof(uint64_t)];
     uint64_t undecodable = rewrite->batches_undecodable;
-    enum pyr_err err = segment_rewrite_decode(rewrite, data, &header, &records, &must_keep);
+    enum pyr_err err = decode_batch(rewrite, data, &header, &records, &must_keep);
     if (err != PYR_OK) {
         return err;
     }
@@ -293,7 +295,7 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
     struct bytes records = {0};
     struct builder builder;
     bool must_keep = false;
-    enum pyr_err err = segment_rewrite_decode(rewrite, data, &header, &records, &must_keep);
+    enum pyr_err err = decode_batch(rewrite, data, &header, &records, &must_keep);
     if (err != PYR_OK || must_keep) {
         rewrite->has_unfiltered_batch = rewrite->has_unfiltered_batch || !batch_is_control(&header);
         *ret_data = data;

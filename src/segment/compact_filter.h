@@ -42,15 +42,6 @@ struct segment_rewrite {
     uint64_t batches_undecodable;
 };
 
-/** Decode the verified batch @data. *@ret_records holds the decompressed records until the next
- * call, unless *@ret_must_keep says that the batch must be kept unchanged. Fails only with
- * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err segment_rewrite_decode(struct segment_rewrite *rewrite,
-                                               struct bytes data,
-                                               struct batch_header *ret_header,
-                                               struct bytes *ret_records,
-                                               bool *ret_must_keep);
-
 /** Add the keys of the verified batch @data, from *@offset on, to the offset map, which must not be
  * full. Advances *@offset to the first record that does not fit, or to the end of the batch. Fails
  * only with PYR_ERR_NO_MEMORY. */

@@ -278,12 +278,26 @@ def delays_sync(cluster):
     return is_late
 
 
-@key("topics.defaults.cleanup_policy", "compact", beside=SEGMENTS)
 @key("topics.defaults.retention_ms", 100, beside=SEGMENTS)
 @key("topics.defaults.retention_bytes", 32 * KIB, beside=SEGMENTS)
 def deletes_old_records(cluster):
     begin(cluster, 10, 8)
     return lambda: append(cluster, 10) and partition(cluster)["start"] > 0
+
+
+@key("topics.defaults.cleanup_policy", "compact", beside=SEGMENTS)
+@key("storage.compaction.bytes_per_s", 0,
+     beside={**SEGMENTS, "topics.defaults.cleanup_policy": "compact", "storage.compaction.bytes_per_s": KIB})
+def compacts(cluster):
+    def log_bytes():
+        total = 0
+        for path in directory.glob("*.log"):
+            with contextlib.suppress(FileNotFoundError):  # Compaction replaces files.
+                total += path.stat().st_size
+        return total
+    directory = begin(cluster, 10, 12).data / "t-0"
+    # Segments are named after their first offset, so the last one shows that the records were flushed.
+    return lambda: any(int(path.stem) > 100 for path in directory.glob("*.log")) and log_bytes() < 60 * KIB
 
 
 def reaches_topic(setting, value):
