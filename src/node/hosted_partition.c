@@ -158,6 +158,13 @@ static void report_repairs(struct hosted_partition *hosted)
                    "replace the disk if this happens again",
                    name);
     }
+    if (counts->installs > hosted->installs) {
+        hosted->installs = counts->installs;
+        broker_log(hosted->broker, "segments_installed",
+                   "log '%s': copied compacted segments from other replicas, because the records "
+                   "that this replica lacked no longer exist in their original form",
+                   name);
+    }
     if (counts->repairs_failed > hosted->failed_repairs) {
         hosted->failed_repairs = counts->repairs_failed;
         broker_log(hosted->broker, "log_damaged",

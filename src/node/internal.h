@@ -126,6 +126,7 @@ struct hosted_partition {
     bool has_failed;  /* The replica's failure has been logged. */
     uint64_t repairs; /* Repairs logged so far. */
     uint64_t failed_repairs;
+    uint64_t installs; /* Installs of compacted segments logged so far. */
     /* Whether the replica was in crash recovery when its status was last logged. */
     bool is_recovering;
     uint64_t leader_ns; /* When the leader last changed. */
