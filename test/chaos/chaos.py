@@ -20,6 +20,7 @@ import collections
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -42,11 +43,14 @@ MIB = 1 << 20
 # Scrub fast enough to find corruption in unread data before the round ends.
 SCRUB = {"storage.scrub.bytes_per_s": 64 * MIB, "storage.scrub.interval_ms": 2000}
 KEEP_MS = 8000
+TOMBSTONE_MS = 1000  # Short enough for tombstones to be purged while a node is away.
+COMPACTION_COUNTS = re.compile(r"(\d+) (records compacted|tombstones purged|readers restarted)")  # In the checker's report.
 FORCE_AFTER_SECONDS = 8  # Wait this long for a partition before running `pyralog why`.
 # Topics that may lose records: (producer class, topic settings, properties for the checker).
 LOSSY_TOPICS = {
     "news": (clients.Producer, {"retention_ms": KEEP_MS, "segment_bytes": 32 << 10}, {"keep_ms": KEEP_MS}),
-    "states": (clients.KeyedProducer, {"cleanup_policy": 2, "segment_bytes": 32 << 10}, {"is_compacted": True}),
+    "states": (clients.KeyedProducer, {"cleanup_policy": 2, "segment_bytes": 32 << 10, "tombstone_retention_ms": TOMBSTONE_MS},
+               {"is_compacted": True, "tombstone_ms": TOMBSTONE_MS}),
     reassigner.RELAXED_TOPIC: (clients.RelaxedProducer, {"sync": 1, "sync_interval_ms": 20, "segment_bytes": 32 << 10}, {}),
 }
 
@@ -96,6 +100,8 @@ class Round:
             self.client(kind, "steady", topic, number, window=1),
             self.client(kind, "busy", topic, number, window=self.rng.randrange(2, 9), bytes_max=3000)]
         self.consumers += [self.client(clients.Consumer, level, topic, number, level=level) for level in ("leader", "local")]
+        if kind is clients.KeyedProducer:
+            self.consumers.append(self.client(clients.Rescanner, "rescan", topic, number, level="local"))
 
     def client(self, kind, name, topic, number, **options):
         return kind(self.cluster, f"{name}-{topic}-{number}", topic, number, self.directory, self.seed, **options)
@@ -218,6 +224,20 @@ class Round:
         self.note(done.stdout.strip())
         if done.returncode != 0:
             raise harness.ClusterError(done.stdout.strip())
+        for count, what in COMPACTION_COUNTS.findall(done.stdout):
+            self.counts[what] += int(count)
+        self.counts["installs"] = sum(node.log.read_text(errors="replace").count("segments_installed")
+                                      for node in self.cluster.nodes.values())
+        self.compare_directories()
+
+    def compare_directories(self):
+        """Check that the offline tools accept the data directories, which the checker has found correct."""
+        directories = [node.data for node in self.cluster.nodes.values()]
+        for pair in zip(directories, directories[1:]):
+            done = subprocess.run([harness.program(), "log", "verify", *pair], capture_output=True, text=True,
+                                  timeout=CHECK_SECONDS_MAX, check=False)
+            if done.returncode != 0:
+                raise harness.ClusterError(done.stdout + done.stderr)
 
     def run(self, is_over):
         """Inject faults until @is_over returns true. Return the round's results, including any failure."""
@@ -274,6 +294,8 @@ class Results:
         count, failed = self.count(), self.failed()
         text = (f"{len(self.rounds)} rounds, {self.seconds():.0f} s, {count['kill cycles']} kill cycles, "
                 f"{count['acknowledged']} acknowledged: ")
+        if count["records compacted"]:
+            text = text[:-2] + "".join(f", {count[what]} {what}" for what in ("records compacted", "tombstones purged", "installs")) + ": "
         return text + (f"seeds {failed} failed" if failed else "no violation")
 
 

@@ -12,6 +12,9 @@ Acknowledgements and reads are merged into one table per log that maps offsets t
 violation is an offset with two values. An append that got no response may or may not be in the log, but only as a
 whole and, if it has a producer id, only once. The same applies to an append acknowledged before fsync, if a
 quorum of nodes crashed before a reader saw it committed.
+
+In a compacted log, a record keeps its offset. It may be missing from a read or a replica only if its key was written
+again, or if it is a tombstone that has been kept long enough.
 """
 import argparse
 import gc
@@ -62,14 +65,17 @@ class Append:
 class Read:
     """One fetch response."""
 
-    __slots__ = ("name", "by", "begun", "ended", "is_strict", "is_gone", "first", "next", "visible", "count")
+    __slots__ = ("name", "by", "begun", "ended", "is_strict", "is_gone", "first", "next", "visible", "count", "scan", "offsets")
 
     def __init__(self, name, begin, row):
         self.name, self.by = name, begin["by"]
         self.begun, self.ended, self.is_gone = begin["at"], row["at"], row["end"] == "gone"
         self.is_strict = begin.get("level") in STRICT
         self.first, self.next, self.visible = begin["from"], row.get("next", row.get("start")), row["visible"]
-        self.count = len(row.get("records", ()))
+        self.count, self.scan = len(row.get("records", ())), begin.get("scan", begin["by"])
+        self.offsets = range(self.first, self.next)
+        if self.count != len(self.offsets):
+            self.offsets = {offset for offset, _ in row.get("records", ())}
 
 
 class Log:
@@ -83,13 +89,17 @@ class Log:
         self.finals = {}   # Maps a reader to the (read, offsets) pairs of its final reads.
         self.gone = []     # (time, log start offset, operation) for each read below the log start.
         self.start = 0     # The highest log start offset reported.
-        self.keep_ms, self.is_compacted = None, False
+        self.keep_ms, self.is_compacted, self.tombstone_ms = None, False, 0
+        self.copies = []   # The data files of each replica of a compacted log, as one Read that never ends.
+        self.restarts = 0  # Number of times that a reader was told to start over.
         self.crashes = None  # (time, node) of each crash, if the log acknowledges before fsync.
         self.exposed = 0   # Number of unsynced acknowledgements that a crash of a quorum may have lost.
         self.conflicts = []
         self.differences = []
         self.epochs = {}   # Maps an offset to its epoch in the data files.
         self.places = self.owners = self.order = None
+        self.keys = {}  # Maps a value hash to its key.
+        self.removable_at = {}  # Maps a value hash to the earliest time at which compaction may remove it.
 
     def value(self, offset, found, who):
         """Record that, according to @who, @offset holds the value @found."""
@@ -124,20 +134,22 @@ class Log:
         read = Read(name, begin, row)
         self.reads.append(read)
         if begin.get("final"):
-            self.finals.setdefault(begin["by"], []).append((read, {row[0] for row in row["records"]}))
+            self.finals.setdefault(read.scan, []).append((read, {row[0] for row in row["records"]}))
 
     def gone_end(self, begin, row, name):
         """Record that a read was below the log start offset, and that the reader skipped ahead."""
         self.gone.append((row["at"], row["start"], name))
         self.start = max(self.start, row["start"])
         if begin.get("final"):
-            self.finals.setdefault(begin["by"], []).append((Read(name, begin, row), set()))
+            self.finals.setdefault(begin.get("scan", begin["by"]), []).append((Read(name, begin, row), set()))
 
     def files(self, replicas):
         """Record the contents of the replicas' data files, given as {node: batches}."""
         self.differences += segments.disagreements(replicas)
         known = set()
         for node, batches in replicas.items():
+            if self.is_compacted and batches:
+                self.copies.append(read_of_files(f"the files of {node}", batches))
             for batch in batches:
                 if batch.data in known or batch.is_control:
                     continue
@@ -154,6 +166,34 @@ class Log:
         self.places = {}
         for offset in self.order:
             self.places.setdefault(self.values[offset], offset)
+        newest = {}
+        for append in sorted(self.appends, key=lambda append: append.begun):
+            for key, found in zip(append.keys, append.records):
+                self.keys[found] = key
+                if append.outcome != "fail" and self.is_compacted:
+                    self.removable_at[newest.get(key)], newest[key] = append.begun, found
+                if self.is_compacted and self.is_tombstone(found):
+                    self.removable_at[found] = append.begun + self.tombstone_ms * NS_PER_MS - CLOCKS_NS
+
+    def is_tombstone(self, found):
+        return found in self.keys and found == history.name_of(self.keys[found].encode(), None)
+
+    def may_be_compacted(self, offset, at):
+        """Return whether compaction may have removed the record at @offset by the time @at."""
+        return self.removable_at.get(self.values[offset], math.inf) < at
+
+    def known_in(self, read):
+        """Return the known offsets in the range of @read."""
+        return self.order[bisect_left(self.order, read.first):bisect_left(self.order, read.next)]
+
+
+def read_of_files(name, batches):
+    """Return the contents of a replica's files as a Read from offset 0."""
+    records = [(offset - batch.internal_count, None) for batch in batches if not batch.is_control
+               for offset, _, _ in segments.records_of(batch.data)]
+    end = (batches[-1].base if batches[-1].is_control else batches[-1].end) - batches[-1].internal_count
+    return Read(name, {"by": name, "at": math.inf, "from": 0},
+                {"at": math.inf, "end": "ok", "records": records, "next": end, "visible": end})
 
 
 def load(paths):
@@ -179,10 +219,13 @@ def load(paths):
                     log.read_end(begin, row, name)
                 elif row["end"] == "gone":
                     log.gone_end(begin, row, name)
+                elif row["end"] == "purged":
+                    log.restarts += 1
+                    log.finals.pop(begin.get("scan"), None)
             elif "about" in row:
                 log = logs.get(row["about"]) or logs.setdefault(row["about"], Log(row["about"]))
                 log.keep_ms, log.is_compacted = row.get("keep_ms"), row.get("is_compacted", False)
-                log.crashes = row.get("crashes")
+                log.crashes, log.tombstone_ms = row.get("crashes"), row.get("tombstone_ms", 0)
     for log in logs.values():
         log.appends_end()
     return logs
@@ -197,7 +240,7 @@ def two_values(log):
 
 
 def replicas_differ(log):
-    """The files of two replicas hold the same bytes at the same offset."""
+    """The files of two replicas hold the same bytes at the same offset, apart from compacted records."""
     for text in log.differences:
         yield None, text
 
@@ -226,22 +269,24 @@ def refused_but_there(log):
 
 
 def duplicate(log):
-    """A record with a producer id appears only once, unless compaction copied it forward."""
-    for offset in () if log.is_compacted else log.order:
+    """A record with a producer id appears only once."""
+    for offset in log.order:
         found = log.values[offset]
         if log.places[found] != offset and found in log.owners and log.owners[found].producer:
             yield offset, f"{log.owners[found].name} is at offset {log.places[found]} already"
 
 
 def torn(log):
-    """A batch is in the log completely and contiguously, unless the log is compacted."""
-    for append in () if log.is_compacted else log.appends:
+    """A batch is in the log completely and contiguously, apart from records that compaction may have removed."""
+    for append in log.appends:
         if len(append.records) == 1:
             continue
         places = [log.places.get(found) for found in append.records]
         if places[0] is None and not any(places):
             continue
-        if places[0] is None or places != list(range(places[0], places[0] + len(places))):
+        bases = {place - delta if place is not None else None for delta, place in enumerate(places)
+                 if place is not None or append.records[delta] not in log.removable_at}
+        if len(bases) > 1:
             yield places[0], f"the records of {append.name} are at {places}"
 
 
@@ -267,16 +312,16 @@ def begin_of(parts):
 def may_be_gone(log, append):
     """Return whether retention or compaction may have removed @append before any reader saw it."""
     if log.is_compacted:
-        return True  # See newest_of_key.
+        return append.records[0] in log.removable_at
     last = max((at for at, _, _ in log.gone), default=0)
     return log.keep_ms is not None and append.begun <= last - log.keep_ms * NS_PER_MS + CLOCKS_NS
 
 
 def gone_too_early(log):
-    """Records are removed only after their retention time, or by compaction."""
-    at, known = 0, log.order if not log.is_compacted else ()
+    """The log start passes a record only after its retention time. Compaction does not move the log start."""
+    at, known = 0, log.order
     for told, start, name in sorted(log.gone):
-        if log.keep_ms is None and not log.is_compacted:
+        if log.keep_ms is None:
             yield start, f"{name} was told that the log begins here, and it keeps everything"
         while log.keep_ms is not None and at < len(known) and known[at] < start:
             owner = log.owners.get(log.values[known[at]])
@@ -310,6 +355,22 @@ def newest_of_key(log):
                 yield None, f"the newest record of key {key} is that of {rows[certain][1].name}, {by} {what}"
 
 
+def resurrected(log):
+    """A reader or a replica that has a record of a deleted key also has its tombstone, once it is past it."""
+    scans = {}
+    for read in log.reads + log.copies if log.is_compacted else ():
+        scans.setdefault(read.scan, []).append(read)
+    for reads in scans.values():
+        held = set()
+        for read in sorted(reads, key=lambda read: read.first):
+            for offset in log.known_in(read):
+                found = log.values[offset]
+                if offset in read.offsets:
+                    held.add(log.keys.get(found))
+                elif found in log.keys and log.keys[found] in held and log.is_tombstone(found):
+                    yield offset, f"{read.name} lacks the tombstone of key {log.keys[found]}, but had an older record"
+
+
 def lost(log):
     """Every final reader gets every record that was acknowledged, read or found in a segment."""
     for append in log.appends:
@@ -318,7 +379,7 @@ def lost(log):
     for by, parts in log.finals.items():
         there = set().union(*(offsets for _, offsets in parts))
         for offset in log.order[bisect_left(log.order, begin_of(parts)):]:
-            if offset not in there:
+            if offset not in there and not log.may_be_compacted(offset, max(read.ended for read, _ in parts)):
                 owner = log.owners.get(log.values[offset])
                 who = f"{owner.name} ({owner.outcome})" if owner else "an unknown producer"
                 yield offset, f"a record of {who} is missing for {by}"
@@ -327,7 +388,7 @@ def lost(log):
 def producer_order(log):
     """A producer's batches appear in sequence order, without gaps."""
     producers = {}
-    for append in () if log.is_compacted else log.appends:
+    for append in log.appends:
         if append.producer and append.sequence is not None:
             producers.setdefault(append.producer, []).append(append)
     for producer, appends in producers.items():
@@ -336,7 +397,7 @@ def producer_order(log):
         for append in appends:
             place = log.places.get(append.records[0])
             if place is None:
-                missing = append if append.outcome != "fail" else missing
+                missing = append if append.outcome != "fail" and append.records[0] not in log.removable_at else missing
                 continue
             if before and place < before[0]:
                 yield place, f"{append.name}, sequence {append.sequence}, precedes {before[1].name}"
@@ -391,10 +452,11 @@ def session_went_back(log):
 
 
 def skipped(log):
-    """A read returns every record between the requested offset and the next offset."""
-    for read in log.reads:
+    """A read returns every record between the requested offset and the next offset that is not compacted."""
+    for read in log.reads + log.copies:
         count = bisect_left(log.order, read.next) - bisect_left(log.order, read.first)
-        if count != read.count:
+        if count != read.count and not (log.is_compacted and all(
+                offset in read.offsets or log.may_be_compacted(offset, read.ended) for offset in log.known_in(read))):
             yield read.first, f"{read.name} got {read.count} of {count} records up to {read.next}"
 
 
@@ -413,8 +475,8 @@ def other_epoch(log):
             yield append.offset, f"{append.name} was told epoch {append.epoch}, the files have {found}"
 
 
-CHECKS = (two_values, replicas_differ, lost, gone_too_early, newest_of_key, unfinished, duplicate, phantom, refused_but_there, torn,
-          producer_order, real_time, stale_read, session_went_back, skipped, from_the_future,
+CHECKS = (two_values, replicas_differ, lost, gone_too_early, newest_of_key, resurrected, unfinished, duplicate, phantom,
+          refused_but_there, torn, producer_order, real_time, stale_read, session_went_back, skipped, from_the_future,
           too_few_replicas, other_epoch)
 
 
@@ -441,6 +503,12 @@ def report(logs, found):
     lines += [f"{log.name} begins at {log.start}, and ends at {log.order[-1] + 1 if log.order else 0}"
               for log in logs.values() if log.start]
     lines += [f"{log.name}: {log.exposed} unsynced acknowledgements were at risk in crashes" for log in logs.values() if log.exposed]
+    for log in logs.values():
+        removed = {offset for read in log.copies for offset in log.known_in(read) if offset not in read.offsets}
+        if removed:
+            lines.append(f"{log.name}: {len(removed)} records compacted, "
+                         f"{sum(log.is_tombstone(log.values[offset]) for offset in removed)} tombstones purged, "
+                         f"{log.restarts} readers restarted")
     appends = [append for log in logs.values() for append in log.appends]
     outcomes = [append.outcome for append in appends]
     lines.append(f"{len(logs)} logs, {len(appends)} appends ({outcomes.count('ok')} acknowledged, "

@@ -48,7 +48,7 @@ class Damage:
     def __init__(self, directory, first, end, path):
         self.directory, self.first, self.end = directory, first, end
         found = segments.batches_of(path, {}, is_last=True)
-        self.filled = found[-1].end if found else first
+        self.filled = segments.cleaned_end(path) or (found[-1].end if found else first)
 
     def overlaps(self, first, end):
         return self.first < end and first < self.end
@@ -61,7 +61,10 @@ class Damage:
             for first, end, path in rows:
                 if end > position and first < self.filled:
                     batches = segments.batches_of(path, {}, end == float("inf"))
-                    position = batches[-1].end if batches and batches[0].base <= position else position
+                    if cleaned_end := segments.cleaned_end(path):  # A compacted segment may have gaps.
+                        position = cleaned_end if first <= position else position
+                    else:
+                        position = batches[-1].end if batches and batches[0].base <= position else position
             return position >= self.filled
         except (OSError, segments.Damaged):  # A running node creates and deletes files concurrently.
             return False
@@ -110,6 +113,8 @@ class Disks:
     def damage(self, rng, number, log, kinds=None):
         """Corrupt a segment of @log on stopped node @number. Return a description, or [] (DSK-2)."""
         directory = self.cluster.nodes[number].data / log
+        if any(path.suffix == ".swap" or path.name == "install.state" for path in directory.glob("*")):
+            return []  # Recovery is about to replace some of these files.
         rows = [row for row in files_of(directory) if segments.batches_of(row[2], {}, is_last=True)
                 and not any(damage.overlaps(*row[:2]) for damage in self.damages if damage.directory.name == log)]
         if not rows:

@@ -208,40 +208,62 @@ class RetentionAndCompaction(HistoryCase):
         self.final(" c", first=1)
         self.assertEqual(self.found(), ["lost", "skipped"])
 
-    def test_carried(self):
-        """checker: a compacted log has the newest record of each key at any offset, and no deleted key"""
-        self.recorder.about(LOG, is_compacted=True)
-        for offset, (name, key) in enumerate(("ax", "by", "cx", "dz", " y")):
+    def write_keys(self, *records, tombstone_ms=0):
+        """Write a compacted log. Each record is a value and a key, one character each."""
+        self.recorder.about(LOG, is_compacted=True, tombstone_ms=tombstone_ms)
+        for offset, (name, key) in enumerate(records):
             self.write(name, key, offset)
-        self.gone(5, visible=7, final=True)
-        self.final("cd", first=5)
+
+    def test_compacted(self):
+        """checker: a compacted log has the newest record of each key at its offset, and no deleted key"""
+        self.write_keys("ax", "by", "cx", "dz", " y")
+        self.final("  cd ")
         self.assertEqual(self.found(), [])
 
     def test_missing_key(self):
         """checker: detects a key lost by compaction"""
-        self.recorder.about(LOG, is_compacted=True)
-        self.write("a", "x", 0)
-        self.write("b", "y", 1)
-        self.gone(2, visible=3, final=True)
-        self.final("a", first=2)
-        self.assertEqual(self.found(), ["newest_of_key"])
+        self.write_keys("ax", "by")
+        self.final("a ")
+        self.assertEqual(self.found(), ["lost", "newest_of_key", "skipped"])
 
-    def test_older_value(self):
-        """checker: detects an old value that compaction copied past a newer one"""
-        self.recorder.about(LOG, is_compacted=True)
-        self.write("a", "x", 0)
-        self.write("b", "x", 1)
-        self.final("aba")
-        self.assertEqual(self.found(), ["newest_of_key"])
+    def test_removed_early(self):
+        """checker: detects a record that was compacted before its key was written again"""
+        self.write_keys("ax", "by")
+        self.read(" b")
+        self.write("c", "x", 2)
+        self.final(" bc")
+        self.assertEqual(self.found(), ["skipped"])
+
+    def test_appended_again(self):
+        """checker: detects a record that compaction gave a new offset"""
+        self.write_keys("ax", "by")
+        self.final(" ba")
+        self.assertIn("lost", self.found())
+
+    def test_start_moved(self):
+        """checker: detects that compaction moved the log start"""
+        self.write_keys("ax", "bx")
+        self.gone(1, visible=2, final=True)
+        self.final("b", first=1)
+        self.assertEqual(self.found(), ["gone_too_early"])
+
+    def test_purged_early(self):
+        """checker: detects a tombstone that was purged before its retention time"""
+        self.write_keys("ax", " x", "by", tombstone_ms=5000)
+        self.read("  b")
+        self.wait_ms(6000)
+        self.final("  b")
+        self.assertEqual(self.found(), ["skipped"])
 
     def test_back_from_the_dead(self):
-        """checker: detects a deleted key that reappears"""
-        self.recorder.about(LOG, is_compacted=True)
-        self.write("a", "x", 0)
-        self.write(" ", "x", 1)
-        self.gone(2, visible=3, final=True)
-        self.final("a", first=2)
-        self.assertEqual(self.found(), ["newest_of_key"])
+        """checker: detects a reader that keeps a deleted key, unless it was told to start over"""
+        self.write_keys("ax", " x", "by")
+        self.read("a", visible=3, scan="c/0")
+        self.read("  b", scan="c/1")
+        self.final("  b")
+        self.assertEqual(self.found(), [])
+        self.read(" b", first=1, scan="c/0")
+        self.assertEqual(self.found(), ["resurrected"])
 
 
 class BadHistories(HistoryCase):
@@ -530,6 +552,21 @@ class Files(HistoryCase):
         self.assertEqual(self.differences(), [])
         self.write("1", {0: [self.batches[0], self.batches[1][:-1]]})
         self.assert_damaged("position")
+
+    def mark_cleaned(self, node, first, end):
+        """Mark a segment of @node as rewritten by compaction."""
+        path = self.directory / node / f"{first:020}.log"
+        path.with_suffix(".digest").write_bytes(segments.DIGEST_FLAGS.pack(segments.CLEANED)
+                                                + segments.DIGEST_ENTRY.pack(end, path.stat().st_size, segments.END))
+
+    def test_cleaned(self):
+        """segments: a compacted segment may lack batches and records, but not change them or lose its end"""
+        for batches, count in (([], 0), (self.batches[1:2], 0), ([batch_of(0, [b"a", b"x"])], 1)):
+            self.write("2", {0: batches})
+            self.mark_cleaned("2", 0, 3)
+            self.assertEqual(len(self.differences()), count)
+        self.write("2", {0: []})
+        self.assert_damaged("its size")
 
     def test_files_against_clients(self):
         """checker: detects data files that differ from the acknowledged records"""

@@ -28,6 +28,8 @@ SESSION_READS = 50
 QUORUM = 2
 KEYS = 30  # Number of live keys per KeyedProducer.
 DELETED_SHARE = 0.02
+RETIRED_SHARE = 0.01  # Of the writes that are a key's last, so that old records survive compaction.
+RESCAN_PAUSE_S = 0.5
 # Errors after which a retry may succeed, on this node or another.
 RETRIABLE = {"PYR_ERR_NOT_LEADER", "PYR_ERR_BUSY", "PYR_ERR_TIMEOUT", "PYR_ERR_CLOSED", "PYR_ERR_NOT_FOUND",
            "PYR_ERR_DISK_FULL", "PYR_ERR_FAILED", "PYR_ERR_NO_MEMORY", "PYR_ERR_IO", "PYR_ERR_LOCKED"}
@@ -216,6 +218,8 @@ class KeyedProducer(Producer):
         key, value = self.keys[place], super().record()[1]
         if self.rng.random() < DELETED_SHARE:
             self.keys[place], value = self.new_key(), None
+        elif self.rng.random() < RETIRED_SHARE:
+            self.keys[place] = self.new_key()
         return key, value
 
 
@@ -225,6 +229,7 @@ class Consumer(Client):
     def __init__(self, *arguments, level="leader", node=None):
         super().__init__(*arguments)
         self.level, self.node, self.position, self.sessions = level, node, 0, itertools.count(1)
+        self.scan, self.cleaned_to = 0, 0
 
     def work(self):
         while not self.stopping.is_set():
@@ -248,13 +253,19 @@ class Consumer(Client):
 
     def read(self, **marks):
         """Fetch once from the current position and return the high watermark."""
-        number = self.recorder.begin("read", self.log_name, level=self.level, **{"from": self.position}, **marks)
+        number = self.recorder.begin("read", self.log_name, level=self.level, scan=f"{self.name}/{self.scan}",
+                                     **{"from": self.position}, **marks)
         fields, payload = self.connection.ask("FETCH", log=self.log, offset=self.position, bytes_max=FETCH_BYTES,
-                                              bytes_min=1, wait_ms=FETCH_WAIT_MS, level=LEVELS[self.level])
+                                              bytes_min=1, wait_ms=FETCH_WAIT_MS, level=LEVELS[self.level],
+                                              cleaned_to=self.cleaned_to)
         error = error_of(fields)
         if error == "PYR_ERR_OUT_OF_RANGE" and fields["offset_start"] > self.position:
             self.position = fields["offset_start"]  # The records were deleted; skip to the log start.
             self.recorder.end(number, "gone", start=self.position, visible=fields["offset_committed"])
+            return fields["offset_committed"]
+        if error == "PYR_ERR_OUT_OF_RANGE" and 0 <= fields["offset_start"] < self.position <= fields["offset_committed"]:
+            self.recorder.end(number, "purged")  # The reader may have missed tombstones.
+            self.start_over()
             return fields["offset_committed"]
         if error:
             self.recorder.end(number, "fail", error=error)
@@ -266,8 +277,21 @@ class Consumer(Client):
                         segments.records_of(batch.data) if offset >= self.position]
             position = max(position, batch.end)
         self.recorder.end(number, "ok", records=records, next=position, visible=fields["offset_committed"])
-        self.position = position
+        self.position, self.cleaned_to = position, fields["cleaned_to"]
         return fields["offset_committed"]
+
+    def start_over(self):
+        """Forget all records, and read the log from its start."""
+        self.scan, self.position, self.cleaned_to = self.scan + 1, 0, 0
+
+
+class Rescanner(Consumer):
+    """Reads a compacted log from its start again and again, as an application does that rebuilds a table."""
+
+    def read(self, **marks):
+        if super().read(**marks) <= self.position:
+            self.start_over()
+            time.sleep(RESCAN_PAUSE_S)
 
 
 class FinalReader(Consumer):

@@ -12,15 +12,18 @@ with the same `op`; if the second is missing, its outcome is unknown.
     {"at":3,"op":8,"do":"read","by":"c1","log":"orders-0","level":"leader","from":90}
     {"at":4,"op":8,"end":"ok","records":[[100,"<hash>"],..],"next":101,"visible":140}
     {"at":4,"op":9,"end":"gone","start":80,"visible":140}     the log start offset is 80
+    {"at":4,"op":9,"end":"purged"}                            the reader may have missed tombstones
     {"at":5,"note":"kill -9 of node 2"}
-    {"at":0,"about":"news-0","keep_ms":9000}          retention time; also "is_compacted"
+    {"at":0,"about":"news-0","keep_ms":9000}          retention time
+    {"at":0,"about":"states-0","is_compacted":true,"tombstone_ms":2000}
     {"at":9,"about":"clicks-0","crashes":[[5,2],..]}  acknowledges before fsync; [time, node] of crashes
 
 `records` holds hashes of the record values, which are all unique. An offset of -1 means that an earlier attempt
 succeeded at an unknown offset. `next` is the reader's next offset and `visible` is the responding node's high
 watermark. Reads with `"final":true` belong to a full scan after all faults, which must see every record.
 
-Keyed records list their keys in `keys`. Each key has one writer, and is never written after its deletion.
+Keyed records list their keys in `keys`. Each key has one writer, and is never written after its deletion. The reads of
+one pass over the log have the same `scan`.
 
     history.py DIR orders-0 4711      print all operations on offset 4711, and the faults
 """

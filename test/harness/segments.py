@@ -3,7 +3,8 @@
 
 It follows docs/reference/formats/batch.md and segment.md and shares no code with the server. The batch at an
 offset must be byte-identical on every replica that has it, and no log may have a gap. Segments hold only
-committed data, so this is true at all times, even right after a kill.
+committed data, so this is true at all times, even right after a kill. The exception is a segment that compaction has
+rewritten: it may have gaps, and the records that remain in it must be those that the other replicas have.
 
     segments.py DIR...      compare the replicas of one log, such as data1/orders-0 data2/orders-0
 """
@@ -19,6 +20,9 @@ BATCH_BYTES_MAX = 16 << 20
 CRC_FROM = 21
 CONTROL = 1 << 5
 CODECS = 7
+DIGEST_FLAGS = struct.Struct("<10xH")  # From the start of a `.digest` file.
+DIGEST_ENTRY = struct.Struct("<q24xI12xH18x")  # The offset, position and flags of one entry.
+CLEANED, END = 1, 16
 
 CRC_TABLE = []
 for _number in range(256):
@@ -108,13 +112,13 @@ class Batch:
     """One batch: its offsets, epoch and bytes. In a segment file these are raw offsets; subtract `internal_count`,
     the number of internal entries before the batch, to get the offsets that clients see."""
 
-    __slots__ = ("base", "end", "epoch", "is_control", "data", "internal_count")
+    __slots__ = ("base", "end", "epoch", "is_control", "data", "internal_count", "is_cleaned")
 
     def __init__(self, data, fields):
         self.base, self.end, self.epoch = fields[0], fields[0] + fields[6] + 1, fields[2]
         self.is_control = bool(fields[5] & CONTROL)
         self.data = data
-        self.internal_count = 0
+        self.internal_count, self.is_cleaned = 0, False
 
 
 def batch_at(data, at, checked):
@@ -166,10 +170,28 @@ def batches_of(path, checked, is_last):
 
 def internal_count_at(path):
     """Return the number of internal entries before the segment @path, from the first entry of its `.digest` file."""
-    if int(path.stem) == 0:
-        return 0
     with open(path.with_suffix(".digest"), "rb") as file:
         return struct.unpack_from("<q", file.read(132), 64 + 56)[0]
+
+
+def cleaned_end(path):
+    """If compaction has rewritten the segment @path, return the offset at which it ends. Otherwise return None."""
+    digest = path.with_suffix(".digest")
+    data = digest.read_bytes() if digest.exists() else b""
+    if len(data) < DIGEST_ENTRY.size or not DIGEST_FLAGS.unpack_from(data)[0] & CLEANED:
+        return None
+    offset, position, flags = DIGEST_ENTRY.unpack(data[-DIGEST_ENTRY.size:])
+    if not flags & END or position != path.stat().st_size:
+        raise Damaged(f"{path}: its size is not the one in its digest file")
+    return offset
+
+
+class Replica(list):
+    """The batches of one replica. `cleaned` holds the [first, end) range of each compacted segment."""
+
+    def __init__(self):
+        super().__init__()
+        self.cleaned = []
 
 
 def read_log(directory, checked=None):
@@ -177,38 +199,62 @@ def read_log(directory, checked=None):
     checked = {} if checked is None else checked
     paths = sorted(path for path in Path(directory).glob("*.log")
                    if re.fullmatch(r"\d{20}\.log", path.name))
-    batches, expected, epoch, internal_count = [], None, -1, None
+    batches, expected, epoch, internal_count = Replica(), None, -1, None
     for path in paths:
-        found = batches_of(path, checked, path == paths[-1])
-        if found and found[0].base != int(path.name[:20]):
+        first, end = int(path.stem), cleaned_end(path)
+        found = batches_of(path, checked, path == paths[-1] and end is None)
+        if end is not None:
+            if expected not in (None, first):
+                raise Damaged(f"{path}: offset {first} where {expected} is next")
+            batches.cleaned.append((first, end))
+            expected = first
+        elif found and found[0].base != first:
             raise Damaged(f"{path}: begins at {found[0].base}")
+        internal_count = 0 if first == 0 else internal_count
         for batch in found:
-            if expected is not None and batch.base != expected:
+            batch.is_cleaned = end is not None
+            if expected is not None and (batch.base < expected if batch.is_cleaned else batch.base != expected):
                 raise Damaged(f"{path}: offset {batch.base} where {expected} is next")
             if batch.epoch < epoch:
                 raise Damaged(f"{path}: offset {batch.base}: epoch {batch.epoch} behind {epoch}")
             expected, epoch = batch.end, batch.epoch
             batch.internal_count = internal_count_at(path) if internal_count is None else internal_count
             internal_count = batch.internal_count + (batch.end - batch.base if batch.is_control else 0)
+        if end is not None and expected > end:
+            raise Damaged(f"{path}: has offsets up to {expected}, but ends at {end}")
+        expected = expected if end is None else end
         batches += found
     return batches
 
 
+def is_same(one, two):
+    """Return whether two batches are copies of one original, apart from records that compaction removed."""
+    if one.data == two.data or not (one.is_cleaned or two.is_cleaned):
+        return one.data == two.data
+    if (one.end, one.epoch, one.is_control) != (two.end, two.epoch, two.is_control):
+        return False
+    ones, twos = ({offset: record for offset, *record in records_of(batch.data)} for batch in (one, two))
+    return all(ones[offset] == twos[offset] for offset in ones.keys() & twos.keys())
+
+
 def disagreements(replicas):
-    """Compare replicas given as {name: batches}. Yield a message for the first difference of each pair."""
+    """Compare replicas given as {name: Replica}. Yield a message for the first difference of each pair."""
     seen = {}
     for name, batches in replicas.items():
         for batch in batches:
             other = seen.setdefault(batch.base, (name, batch))
-            if other[1].data != batch.data:
+            if not is_same(other[1], batch):
                 yield (f"offset {batch.base}: {other[0]} has epoch {other[1].epoch}, end {other[1].end}; "
                        f"{name} has epoch {batch.epoch}, end {batch.end}, and other bytes")
                 break
+            if other[1].is_cleaned:  # Prefer the original, which can be compared with more.
+                seen[batch.base] = (name, batch)
     bounds = {name: {batch.base for batch in batches} for name, batches in replicas.items() if batches}
     for name, bases in bounds.items():
         first, last = min(bases), max(bases)
         for other, others in bounds.items():
-            missing = sorted(base for base in others - bases if first <= base <= last)
+            missing = sorted(base for base in others - bases if first <= base <= last
+                             and not any(low <= base < end for low, end in replicas[name].cleaned))
             if missing:
                 yield f"offset {missing[0]}: {other} has a batch there, {name} has none"
 
