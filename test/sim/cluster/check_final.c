@@ -274,15 +274,13 @@ bool checker_read_log(struct fuzz *fuzz,
                       int32_t number,
                       const struct log_id *log,
                       uint32_t key,
-                      int64_t offset,
                       struct bytes_mut *ret_batches)
 {
     struct bytes_mut batches = {malloc(READ_BYTES), 0};
-    const struct metadata_manager *manager = cluster_sim_broker(fuzz->cluster, number, 0)->manager;
-    bool is_metadata = log_id_equal(log, &manager->log->partition->id);
     size_t capacity = READ_BYTES;
-    int64_t committed = offset + 1;
-    int64_t cleaned_to = 0;
+    int64_t offset = 0;
+    int64_t committed = 1;
+    int64_t cleaned_to = INT64_MAX;
     uint64_t end_ns = cluster_sim_now_ns(fuzz->cluster) + REPAIR_NS;
     while (offset < committed) {
         struct wire_message request = {.kind = WIRE_FETCH,
@@ -295,9 +293,12 @@ bool checker_read_log(struct fuzz *fuzz,
         bool is_answered =
             cluster_sim_request(fuzz->cluster, number, &request, 10 * NS_PER_S, &response);
         const struct wire_fetch_response *fetch = &response.as.fetch_response;
-        if (is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE && is_metadata && offset > 0) {
-            free(batches.data);
-            return false;
+        if (is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE && offset > 0 &&
+            cluster_sim_now_ns(fuzz->cluster) < end_ns) {
+            offset = 0; /* A tombstone was purged during the read, so start over. */
+            cleaned_to = INT64_MAX;
+            batches.count = 0;
+            continue;
         }
         if (is_answered && fetch->error == PYR_ERR_CORRUPT && fuzz->disks.is_damaged[number] &&
             cluster_sim_now_ns(fuzz->cluster) < end_ns) {
@@ -347,8 +348,7 @@ void checker_verify_readable(struct fuzz *fuzz, int32_t number)
             const struct hosted_partition *hosted = hosted_nth(broker, place);
             const struct log_id log = hosted->id;
             struct bytes_mut batches = {0};
-            (void)checker_read_log(fuzz, number, &log, hosted->key, hosted->partition->record_start,
-                                   &batches);
+            (void)checker_read_log(fuzz, number, &log, hosted->key, &batches);
             free(batches.data);
         }
     }
@@ -372,8 +372,8 @@ static void check_stream(struct fuzz *fuzz, const struct fuzz_stream *stream)
     for (int32_t replica = 0; replica < partition.replica_count; replica++) {
         int32_t number = partition.replicas[replica].node.value - 1;
         struct bytes_mut batches = {0};
-        scan_begin(fuzz, stream, &scan);
-        bool is_read = checker_read_log(fuzz, number, &stream->log, stream->key, 0, &batches);
+        scan = scan_of(stream);
+        bool is_read = checker_read_log(fuzz, number, &stream->log, stream->key, &batches);
         scan_batches(fuzz, &scan, (struct bytes){batches.data, batches.count});
         scan_end(fuzz, &scan, true);
         size_t count = batches.count < first.count ? batches.count : first.count;

@@ -70,11 +70,9 @@ void records_check_offset(struct fuzz *fuzz,
 
 /* -- Scans -- */
 
-void scan_begin(const struct fuzz *fuzz,
-                const struct fuzz_stream *stream,
-                struct fuzz_scan *ret_scan)
+struct fuzz_scan scan_of(const struct fuzz_stream *stream)
 {
-    *ret_scan = (struct fuzz_scan){.stream = stream, .since_ns = cluster_sim_now_ns(fuzz->cluster)};
+    return (struct fuzz_scan){.stream = stream, .cleaned_to = INT64_MAX};
 }
 
 /* Return the stream that wrote the batch with @header to the log of @scan, or NULL. */
@@ -154,10 +152,6 @@ static void check_keys(struct fuzz *fuzz,
                        const struct fuzz_stream *stream,
                        uint32_t count)
 {
-    /* A reader that takes longer than the tombstone retention may see a key and miss its
-     * deletion. */
-    bool is_slow = cluster_sim_now_ns(fuzz->cluster) - scan->since_ns >=
-                   fuzz->options->tombstone_ms * NS_PER_MS;
     uint32_t due[STREAM_KEYS] = {0};
     uint32_t deleted[STREAM_KEYS] = {0};
     for (uint32_t sequence = 0; sequence < stream->sent; sequence++) {
@@ -167,7 +161,7 @@ static void check_keys(struct fuzz *fuzz,
     }
     for (uint32_t key = 0; key < STREAM_KEYS; key++) {
         uint32_t seen = scan->key_ends[stream->number][key];
-        bool is_absent = seen == 0 || is_tombstone(stream, seen - 1) || is_slow;
+        bool is_absent = seen == 0 || is_tombstone(stream, seen - 1);
         if (seen < due[key] && !(is_absent && deleted[key] >= due[key])) {
             fuzz_violate(fuzz, "'%s-%d': key %u:%u ends with record %d, but record %u %s it",
                          stream->name, stream->partition, stream->number, key, (int)seen - 1,

@@ -81,8 +81,9 @@ enum fuzz_fault {
     X(disks_replaced)  /* Damaged disks that the operator replaced. */                         \
     X(quorum_losses)                                                                           \
     X(forced_reconfigs)                                                                        \
-    X(read)  /* Leader or quorum fetches. */                                                   \
-    X(scans) /* Logs that a client read to the end during the run. */                          \
+    X(read)          /* Leader or quorum fetches. */                                           \
+    X(scans)         /* Logs that a client read to the end during the run. */                  \
+    X(scans_refused) /* Scans that a node ended with PYR_ERR_OUT_OF_RANGE. */                  \
     X(offset_commits)                                                                          \
     X(leader_transfers)                                                                        \
     X(reassignments)                                                                           \

@@ -135,8 +135,8 @@ struct fuzz_record_text {
 /* The progress of a reader through one log. */
 struct fuzz_scan {
     const struct fuzz_stream *stream; /* Any stream of that log. */
-    uint64_t since_ns;
-    int64_t offset; /* Of the next fetch. */
+    int64_t offset;                   /* This and the next: for the next fetch. */
+    int64_t cleaned_to;
     int64_t record_count;
     uint32_t next[STREAMS_MAX];                  /* Each stream's last sequence number plus one. */
     uint32_t key_ends[STREAMS_MAX][STREAM_KEYS]; /* The same for each key. */
@@ -318,10 +318,8 @@ void records_check_offset(struct fuzz *fuzz,
                           uint32_t sequence,
                           int64_t offset);
 
-/** Start a scan of the log of @stream at offset 0. */
-void scan_begin(const struct fuzz *fuzz,
-                const struct fuzz_stream *stream,
-                struct fuzz_scan *ret_scan);
+/** Return a scan of the log of @stream that starts at offset 0. */
+struct fuzz_scan scan_of(const struct fuzz_stream *stream);
 
 /** Check @batches, which were fetched at the offset of @scan, and advance it. */
 void scan_batches(struct fuzz *fuzz, struct fuzz_scan *scan, struct bytes batches);
@@ -419,14 +417,12 @@ void checker_verify_metadata(struct fuzz *fuzz);
 /** Print the state of every replica to the history. */
 void checker_trace_replicas(struct fuzz *fuzz);
 
-/** Read the committed batches of @log (shard key @key) on node @number from @offset on. The caller
- * must free *@ret_batches. Returns false after reporting a read error, or if the metadata log's
- * start has moved past @offset. */
+/** Read the committed batches of @log (shard key @key) on node @number. The caller must free
+ * *@ret_batches. Returns false after reporting a read error. */
 bool checker_read_log(struct fuzz *fuzz,
                       int32_t number,
                       const struct log_id *log,
                       uint32_t key,
-                      int64_t offset,
                       struct bytes_mut *ret_batches);
 
 #endif /* SIM_CLUSTER_FUZZ_INTERNAL_H */

@@ -302,7 +302,7 @@ static struct bytes_mut log_read(struct fuzz *fuzz)
     const struct log_id log = cluster_metadata_log_id(&identity->cluster);
     for (int32_t number = 0; number < fuzz->options->nodes; number++) {
         struct bytes_mut batches = {0};
-        bool is_read = checker_read_log(fuzz, number, &log, 0, 0, &batches);
+        bool is_read = checker_read_log(fuzz, number, &log, 0, &batches);
         size_t count = batches.count < first.count ? batches.count : first.count;
         bool is_alike = count == 0 || memcmp(first.data, batches.data, count) == 0;
         if (is_read && !is_alike && cleaned_end(fuzz) == 0) {

@@ -13,7 +13,7 @@
 #include "record/builder.h"
 #include "sim/cluster/fuzz_internal.h"
 
-enum { TIMEOUT_MS = 2000, ACKS_ALL = 2, FETCH_BYTES = 16384 };
+enum { TIMEOUT_MS = 2000, ACKS_ALL = 2, FETCH_BYTES = 16384, PAUSE_ONE_IN = 6 };
 
 #define ATTEMPT_TIMEOUT_NS (3 * NS_PER_S)
 
@@ -86,7 +86,7 @@ static void writer_begin(struct fuzz *fuzz, struct fuzz_writer *writer)
         writer->offset_least =
             writer->level == WIRE_LEVEL_LOCAL ? 0 : acknowledged_end(fuzz, &stream->log);
         writer->scan_end = 0;
-        scan_begin(fuzz, stream, &writer->scan);
+        writer->scan = scan_of(stream);
         writer->exposed = fuzz->result->counts[FUZZ_COUNT_exposed];
     } else {
         writer->task = WRITER_MOVES;
@@ -155,6 +155,7 @@ static void writer_send(struct fuzz *fuzz, struct fuzz_writer *writer)
         request.kind = WIRE_FETCH;
         request.as.fetch = (struct wire_fetch){.log = stream->log,
                                                .offset = writer->scan.offset,
+                                               .cleaned_to = writer->scan.cleaned_to,
                                                .bytes_max = FETCH_BYTES,
                                                .level = writer->level};
         break;
@@ -286,9 +287,12 @@ static bool on_fetch_response(struct fuzz *fuzz,
     if (call_is_retriable(fuzz, response->error)) {
         return false;
     }
-    if (response->error == PYR_ERR_OUT_OF_RANGE && writer->level == WIRE_LEVEL_LOCAL &&
-        response->offset_start == 0) {
-        return true; /* This replica is behind the one that the scan read before. */
+    /* This replica may be behind the one that the scan read before, or may have purged a tombstone
+     * that the scan needs. */
+    bool may_fail = writer->level == WIRE_LEVEL_LOCAL || writer->stream->is_compacted;
+    if (response->error == PYR_ERR_OUT_OF_RANGE && may_fail && writer->scan.offset > 0) {
+        fuzz_count(fuzz, FUZZ_COUNT_scans_refused);
+        return true;
     }
     fuzz_count(fuzz, FUZZ_COUNT_read);
     bool is_short = response->offset_committed < writer->offset_least &&
@@ -310,6 +314,9 @@ static bool on_fetch_response(struct fuzz *fuzz,
                      writer->stream->name, writer->stream->partition,
                      (long long)writer->scan.offset, (long long)response->offset_next,
                      (long long)response->offset_committed);
+    }
+    if (response->offset_next > writer->scan.offset || message->payload.count > 0) {
+        writer->scan.cleaned_to = response->cleaned_to;
     }
     writer->scan.offset = response->offset_next;
     if (response->offset_committed > writer->scan_end) {
@@ -370,6 +377,13 @@ void writer_on_response(struct fuzz *fuzz, uint32_t index, const struct wire_mes
     }
     struct node_id leader = writer->stream ? writer->stream->leader : (struct node_id){0};
     call_retry(fuzz, &writer->call, leader);
+    if (writer->task == WRITER_READS && writer->call.sent == 0 && writer->stream &&
+        writer->stream->is_compacted && !fuzz->is_draining &&
+        prng_chance(&fuzz->prng, 1, PAUSE_ONE_IN)) {
+        /* Pause in the middle of a scan, while tombstones are purged. */
+        writer->call.retry_ns +=
+            prng_below(&fuzz->prng, 2 * fuzz->options->tombstone_ms * NS_PER_MS);
+    }
     if (now_ns - writer->call.since_ns > GIVE_UP_NS && writer->task != WRITER_BEGINS) {
         writer->call.is_open = false; /* Keep its batch in case the topic is restored. */
         writer->stream = NULL;
