@@ -24,6 +24,7 @@
 #include "partition/cleanup/internal.h"
 #include "partition/cleanup/trash.h"
 #include "partition/lifecycle.h"
+#include "partition/log/internal.h"
 #include "partition/recovery/load.h"
 #include "partition/recovery/recovery.h"
 
@@ -242,6 +243,7 @@ static enum pyr_err restore_now(struct shard *shard,
         return back == PYR_OK ? err : back;
     }
     partition->has_state_file = true;
+    lost_tail_finish(partition); /* A deleted log has no WAL entries to replay. */
     return PYR_OK;
 }
 

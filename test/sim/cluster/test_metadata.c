@@ -386,3 +386,34 @@ TEST(cluster_sim, repairs_corrupt_metadata)
     CHECK(ask_partition(cluster, 0, ASK_TOPIC, &log, &leader));
     cluster_sim_destroy(cluster);
 }
+
+/* A restore opens the log as a startup does, but no WAL replay follows it. */
+TEST(cluster_sim, restores_a_topic_with_a_corrupt_last_segment)
+{
+    const int64_t count = 100; /* More than the last block, of which there is a second copy. */
+    struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 42);
+    struct sim_disk *disk = cluster_sim_disk(cluster, 0);
+    struct log_id log;
+    int32_t leader = 0;
+    char text[PATH_BYTES_MAX] = "";
+    CHECK_INT(ask_create(cluster, NODES, ASK_TOPIC, 1), PYR_OK);
+    cluster_sim_run(cluster, 5 * S);
+    CHECK(ask_partition(cluster, 0, ASK_TOPIC, &log, &leader));
+    for (int64_t offset = 0; offset < count; offset++) {
+        CHECK_INT(ask_append(cluster, NODES, &log, "a"), offset);
+    }
+    cluster_sim_run(cluster, S);
+    CHECK_INT(ask_delete_or_restore(cluster, NODES, WIRE_TOPIC_DELETE, ASK_TOPIC, 2), PYR_OK);
+    cluster_sim_run(cluster, 5 * S);
+    for (size_t file = 0; !strstr(text, "-deleted/") || !strstr(text, ".log"); file++) {
+        (void)sim_disk_file(disk, file, (struct bytes_mut){(uint8_t *)text, sizeof text});
+    }
+    CHECK(sim_disk_truncate(disk, text, 1));
+
+    CHECK_INT(ask_delete_or_restore(cluster, NODES, WIRE_TOPIC_RESTORE, ASK_TOPIC, 3), PYR_OK);
+    cluster_sim_run(cluster, 20 * S);
+
+    ask_read(cluster, 0, &log, text);
+    CHECK_INT(strlen(text), count);
+    cluster_sim_destroy(cluster);
+}
