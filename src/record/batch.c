@@ -273,9 +273,11 @@ int64_t batch_internal_count(const uint8_t *header)
 {
     unsigned kind = get_be16(header + BATCH_ATTRIBUTES_POSITION) &
                     (BATCH_ATTRIBUTE_CONTROL | BATCH_ATTRIBUTE_TRANSACTIONAL);
-    return kind == BATCH_ATTRIBUTE_CONTROL
-               ? (int64_t)get_be32(header + BATCH_LAST_OFFSET_DELTA_POSITION) + 1
-               : 0;
+    if (kind != BATCH_ATTRIBUTE_CONTROL) {
+        return 0;
+    }
+    bool is_placeholder = get_be32(header + BATCH_RECORD_COUNT_POSITION) == 0;
+    return is_placeholder ? (uint32_t)get_be64(header + BATCH_BASE_TIMESTAMP_POSITION) : 1;
 }
 
 size_t batches_export(struct bytes batches, int64_t internal_count, uint8_t *to)

@@ -199,8 +199,9 @@ MUST_CHECK enum pyr_err batch_check_produced(const struct batch_header *header,
 struct bytes batch_records(struct bytes data, const struct batch_header *header);
 
 /** Return the number of internal entries (record/control.h) that the batch with the encoded @header
- * stands for: 0 for a batch of records, and more than 1 only after compaction has merged some. A
- * transaction marker is a control batch too, but it has a record offset, as in Kafka. */
+ * stands for: 0 for a batch of records, and more than 1 only in a compacted segment
+ * (segment_writer_pad). A transaction marker is a control batch too, but it has a record offset, as
+ * in Kafka. */
 int64_t batch_internal_count(const uint8_t *header);
 
 /** Copy the valid @batches, as a log stores them, to @to in the form that consumers get: without

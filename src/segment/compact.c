@@ -354,11 +354,19 @@ static enum pyr_err write_run(struct segment_compact *compact, struct segment_ru
         const char *why = NULL;
         struct bytes one = next_batch(&run->data, &batch);
         group->offset = batch.offset_end;
+        if (batch_internal_count(one.data) > 0) {
+            run->internal_count += batch_internal_count(one.data);
+            continue;
+        }
         err = segment_rewrite_batch(&compact->rewrite, one, &kept);
         if (err != PYR_OK) {
             return err_set(&compact->error, err, "no memory to compact '%s'", compact->dir);
         }
         if (kept.count > 0) {
+            err = segment_writer_pad(&group->writer, batch.offset_base, run->internal_count,
+                                     &compact->error);
+        }
+        if (kept.count > 0 && err == PYR_OK) {
             int64_t clock_ms = group->views[group->input].info.end.clock_ms;
             err = segment_writer_add(&group->writer, kept, clock_ms, &batch, &why, &compact->error);
             ASSERT(!why); /* The input batches were verified, so the writer cannot reject them. */
@@ -388,11 +396,13 @@ static enum pyr_err finish_output(struct segment_compact *compact)
         group->is_writing = false;
         return segment_cleaned_remove(compact->io, compact->dir, offset_base, &compact->error);
     }
+    enum pyr_err err = segment_writer_pad(&group->writer, last->end.offset,
+                                          last->end.internal_count, &compact->error);
     ASSERT(group->shape.end.offset <= last->end.offset);
     group->shape.end.offset = last->end.offset;
     group->shape.end.epoch = last->end.epoch;
     group->shape.end.clock_ms = last->end.clock_ms;
-    enum pyr_err err = segment_writer_seal(&group->writer, &compact->error);
+    err = err == PYR_OK ? segment_writer_seal(&group->writer, &compact->error) : err;
     if (err == PYR_OK) {
         err = segment_writer_sync(&group->writer, &compact->error);
     }

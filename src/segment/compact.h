@@ -14,6 +14,8 @@
  * (see remove.h). A single segment with nothing to drop is left alone. Readers keep using the files
  * that they have open.
  *
+ * Internal entries are removed too; see segment_writer_pad().
+ *
  * A compacted segment has its own hash chain, and also keeps its digests from before compaction for
  * replicas to compare.
  */

@@ -271,38 +271,6 @@ static enum pyr_err segment_begin(struct segment_install *install)
     return err == PYR_OK ? history_write(install, epoch_first, end) : err;
 }
 
-/* Make the number of internal entries that precede the next batch, at @offset, equal @count.
- *
- * Peers may have deleted the batches below the log start, so a copy skips them. Record offsets
- * depend on how many of them were internal, so one empty control batch stands in for those. */
-static enum pyr_err internal_pad(struct segment_install *install, int64_t count, int64_t offset)
-{
-    const struct digest_entry end = install->writer.info->end;
-    if (count == end.internal_count) {
-        return PYR_OK;
-    }
-    if (count < end.internal_count || count - end.internal_count > offset - end.offset ||
-        count - end.internal_count > INT32_MAX) {
-        return PYR_ERR_CORRUPT;
-    }
-    uint8_t data[BATCH_HEADER_BYTES];
-    const struct batch_header header = {.attributes = BATCH_ATTRIBUTE_CONTROL,
-                                        .last_offset_delta =
-                                            (int32_t)(count - end.internal_count - 1),
-                                        .base_timestamp = -1};
-    struct batch_identity identity = BATCH_IDENTITY_NONE;
-    struct builder builder;
-    struct segment_batch batch;
-    const char *why = NULL;
-
-    identity.base_offset = end.offset;
-    identity.epoch = segment_manifest_epoch(&install->manifest, end.offset);
-    builder_init_from(&builder, (struct bytes_mut){data, sizeof data}, &header);
-    const struct bytes pad = {data, builder_seal(&builder, &identity).count};
-    enum pyr_err err = segment_writer_add(&install->writer, pad, end.clock_ms, &batch, &why, NULL);
-    return err == PYR_OK ? segment_writer_flush(&install->writer, NULL) : err;
-}
-
 /* Seal and sync the segments that end at or below @offset. */
 static enum pyr_err seal_below(struct segment_install *install, int64_t offset)
 {
@@ -312,7 +280,9 @@ static enum pyr_err seal_below(struct segment_install *install, int64_t offset)
             break;
         }
         enum pyr_err err = segment_begin(install);
-        err = err == PYR_OK ? internal_pad(install, end.internal_count, end.offset) : err;
+        err = err == PYR_OK
+                  ? segment_writer_pad(&install->writer, end.offset, end.internal_count, NULL)
+                  : err;
         if (err == PYR_OK) {
             struct segment_info *info = install->writer.info;
             info->end.offset = end.offset;
@@ -345,13 +315,23 @@ static enum pyr_err batch_write(struct segment_install *install,
     const char *why = segment_batch_peek(batches->data, (int64_t)batches->count, &batch);
     if (why || batch_header_read(*batches, &header, NULL) != PYR_OK ||
         batch_verify(*batches, &header, NULL) != PYR_OK ||
-        batch.offset_end > manifest->end.offset ||
-        batch.epoch != segment_manifest_epoch(manifest, batch.offset_base)) {
+        batch.offset_end > manifest->end.offset) {
+        return PYR_ERR_CORRUPT;
+    }
+    const struct bytes data = {batches->data, header.bytes};
+    *batches = (struct bytes){batches->data + header.bytes, batches->count - header.bytes};
+    if (batch_internal_count(data.data) > 0) {
+        *internal_count += batch_internal_count(data.data);
+        return PYR_OK;
+    }
+    if (batch.epoch != segment_manifest_epoch(manifest, batch.offset_base)) {
         return PYR_ERR_CORRUPT;
     }
     enum pyr_err err = seal_below(install, batch.offset_base);
     err = err == PYR_OK ? segment_begin(install) : err;
-    err = err == PYR_OK ? internal_pad(install, *internal_count, batch.offset_base) : err;
+    err = err == PYR_OK
+              ? segment_writer_pad(&install->writer, batch.offset_base, *internal_count, NULL)
+              : err;
     if (err != PYR_OK) {
         return err;
     }
@@ -359,10 +339,7 @@ static enum pyr_err batch_write(struct segment_install *install,
     if (batch.offset_end > end.offset) {
         return PYR_ERR_CORRUPT;
     }
-    err = segment_writer_add(&install->writer, *batches, end.clock_ms, &batch, &why, NULL);
-    *internal_count = install->writer.info->end.internal_count;
-    *batches = (struct bytes){batches->data + header.bytes, batches->count - header.bytes};
-    return err;
+    return segment_writer_add(&install->writer, data, end.clock_ms, &batch, &why, NULL);
 }
 
 enum pyr_err segment_install_write(struct segment_install *install,

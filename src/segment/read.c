@@ -257,6 +257,18 @@ static enum pyr_err choose_start(struct reader *reader)
     return PYR_OK;
 }
 
+/* Return whether a read can start with the batch between the boundaries @before and @after. */
+static bool can_start(const struct segment_read *want,
+                      const struct digest_entry *before,
+                      const struct digest_entry *after)
+{
+    if (!want->is_record_offset) {
+        return after->offset > want->offset;
+    }
+    return after->internal_count == before->internal_count &&
+           digest_entry_record_offset(after) > want->offset;
+}
+
 /* Advance to the batch that holds the requested offset, or to the end. */
 static enum pyr_err seek_offset(struct reader *reader)
 {
@@ -273,9 +285,7 @@ static enum pyr_err seek_offset(struct reader *reader)
         struct digest_entry before = reader->point;
         struct segment_batch batch;
         err = step_over(reader, header, &batch);
-        int64_t end = reader->want->is_record_offset ? digest_entry_record_offset(&reader->point)
-                                                     : reader->point.offset;
-        if (err == PYR_OK && end > reader->want->offset) {
+        if (err == PYR_OK && can_start(reader->want, &before, &reader->point)) {
             reader->point = before;
             return PYR_OK;
         }

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "segment/writer.h"
 
+#include <inttypes.h>
+
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "io/full_io.h"
-#include "record/batch.h"
+#include "record/builder.h"
 
 enum {
     POINTS_BYTES = SEGMENT_ENTRIES_BUFFERED * DIGEST_ENTRY_BYTES,
@@ -340,6 +342,36 @@ enum pyr_err segment_writer_add(struct segment_writer *writer,
     }
     *ret_batch = batch;
     return buffer_batch(writer, (struct bytes){.data = data.data, .count = batch.bytes}, reterr);
+}
+
+enum pyr_err segment_writer_pad(struct segment_writer *writer,
+                                int64_t offset,
+                                int64_t internal_count,
+                                struct pyr_error *reterr)
+{
+    const struct digest_entry end = writer->info->end;
+    int64_t count = internal_count - end.internal_count;
+    if (count == 0) {
+        return PYR_OK;
+    }
+    if (count < 0 || count > offset - end.offset) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "%" PRId64 " internal entries do not fit before offset %" PRId64, count,
+                       offset);
+    }
+    uint8_t data[BATCH_HEADER_BYTES];
+    const struct batch_header header = {.attributes = BATCH_ATTRIBUTE_CONTROL,
+                                        .base_timestamp = count};
+    struct batch_identity identity = BATCH_IDENTITY_NONE;
+    struct builder builder;
+    struct segment_batch batch;
+    const char *why = NULL;
+
+    identity.base_offset = offset - 1;
+    identity.epoch = end.epoch > 0 ? end.epoch : 0;
+    builder_init_from(&builder, (struct bytes_mut){data, sizeof data}, &header);
+    const struct bytes placeholder = {data, builder_seal(&builder, &identity).count};
+    return segment_writer_add(writer, placeholder, end.clock_ms, &batch, &why, reterr);
 }
 
 enum pyr_err segment_writer_flush(struct segment_writer *writer, struct pyr_error *reterr)

@@ -76,6 +76,20 @@ MUST_CHECK enum pyr_err segment_writer_add(struct segment_writer *writer,
                                            const char **ret_why,
                                            struct pyr_error *reterr);
 
+/**
+ * Prepare a compacted segment for a batch, or for its end, at @offset, which @internal_count
+ * internal entries precede in the log.
+ *
+ * A compacted segment holds no internal entries, but record offsets depend on their number. So one
+ * placeholder stands for all that were removed since the previous batch: a control batch without
+ * records, at the offset before @offset, whose base timestamp is that number. Returns
+ * PYR_ERR_CORRUPT if there is no space for that many.
+ */
+MUST_CHECK enum pyr_err segment_writer_pad(struct segment_writer *writer,
+                                           int64_t offset,
+                                           int64_t internal_count,
+                                           struct pyr_error *reterr);
+
 /** Write all buffered data. */
 MUST_CHECK enum pyr_err segment_writer_flush(struct segment_writer *writer,
                                              struct pyr_error *reterr);

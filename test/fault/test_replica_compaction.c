@@ -162,6 +162,49 @@ static int leave_follower_behind(struct written *keys, int leader)
     return away;
 }
 
+/* Return the number of batches that replica @number stores below @offset. */
+static int64_t batches_below(int number, int64_t offset)
+{
+    size_t count = 0;
+    int64_t batches = 0;
+    uint8_t *data = trio_read(number, &count);
+    struct batch_header header;
+    for (size_t at = 0; at < count; at += header.bytes) {
+        assert_int_equal(batch_header_read((struct bytes){data + at, count - at}, &header, NULL),
+                         PYR_OK);
+        batches += header.base_offset < offset;
+    }
+    free(data);
+    return batches;
+}
+
+/* Otherwise a compacted log would grow for as long as it is written to. */
+TEST(replica_compaction, removes_internal_entries_and_keeps_record_offsets)
+{
+    struct written keys;
+    struct replica_response response;
+    int leader = begin(&keys);
+    struct partition *log = node_of(leader)->log;
+    for (int64_t token = 0; token < 500; token++) {
+        TICK_UNTIL(replica_raise_token(node_of(leader)->replica, token, &response, NULL) == PYR_OK);
+        put(&keys, leader, (uint8_t)(token % KEYS_HOT), false);
+        tick();
+    }
+    int64_t end = log->offset_end;
+    int64_t internal_count = log->cached.internal_count;
+
+    write_until_past(&keys, leader, &log->cleaned_to);
+
+    trio_stop(leader, true);
+    trio_start(leader);
+    log = node_of(leader)->log;
+    CHECK(internal_count > 500 && log->cached.internal_count >= internal_count);
+    CHECK(batches_below(leader, end) <= 3 * KEYS_HOT);
+    (void)trio_await_leader();
+    check_replicas(&keys);
+    trio_deinit();
+}
+
 /* CMP-4: the log shrinks on every replica, and their state survives a restart. */
 TEST(replica_compaction, keeps_offsets_and_state)
 {

@@ -219,11 +219,13 @@ def read_log(directory, checked=None):
                 raise Damaged(f"{path}: offset {batch.base}: epoch {batch.epoch} behind {epoch}")
             expected, epoch = batch.end, batch.epoch
             batch.internal_count = internal_count_at(path) if internal_count is None else internal_count
-            internal_count = batch.internal_count + (batch.end - batch.base if batch.is_control else 0)
+            # In a compacted segment, a control batch stands for as many internal entries as its base timestamp says.
+            skipped = HEADER.unpack_from(batch.data)[7] if batch.is_cleaned else 1
+            internal_count = batch.internal_count + (skipped if batch.is_control else 0)
         if end is not None and expected > end:
             raise Damaged(f"{path}: has offsets up to {expected}, but ends at {end}")
         expected = expected if end is None else end
-        batches += found
+        batches += [batch for batch in found if not (batch.is_control and batch.is_cleaned)]
     return batches
 
 

@@ -294,7 +294,11 @@ bool cursor_next(struct cursor *cursor, struct cursor_batch *ret_batch)
     bool is_read = false;
     while (!cursor->is_past_segments && !is_read && cursor->fault[0] == '\0') {
         is_read = segment_next(cursor, ret_batch);
-        if (!is_read && !segment_advance(cursor) && cursor->fault[0] == '\0') {
+        if (is_read && cursor->is_cleaned && !ret_batch->is_damaged &&
+            batch_internal_count(ret_batch->data.data) > 0) {
+            cursor->offset = ret_batch->end; /* Skip a placeholder; replicas put them anywhere. */
+            is_read = false;
+        } else if (!is_read && !segment_advance(cursor) && cursor->fault[0] == '\0') {
             cursor->is_past_segments = true;
             recovery_point_check(cursor);
         }

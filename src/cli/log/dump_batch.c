@@ -208,9 +208,12 @@ enum pyr_err dump_batch(struct dump *dump,
     }
     bool shows_records = dump->options->shows_records;
     int64_t internal_count = batch_internal_count(data.data);
-    header.base_offset -= dump->internal_count;
-    header.last_offset_delta -= (int32_t)internal_count; /* It has no record offsets. */
     dump->internal_count += internal_count;
+    header.base_offset -= dump->internal_count;
+    if (internal_count > 0) { /* Show an empty range at the offset of the next record. */
+        header.base_offset++;
+        header.last_offset_delta = -1;
+    }
     if (batch_offset_last(&header) + (internal_count > 0) < dump->options->from ||
         dump_is_full(dump) || (shows_records && internal_count > 0)) {
         return PYR_OK;

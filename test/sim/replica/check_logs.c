@@ -151,6 +151,9 @@ struct scan {
 static bool visit_compacted(struct scan *scan, const struct batch_header *header, struct bytes data)
 {
     struct world_replica *replica = scan->replica;
+    if (batch_is_control(header) && header->record_count == 0) {
+        return true; /* A placeholder for internal entries; check_offsets.c checks their number. */
+    }
     const struct world_batch *known =
         history_find(&scan->world->logs[replica->log], header->base_offset);
     if (!known || known->offset != header->base_offset || known->offset < scan->offset_next ||
