@@ -237,9 +237,20 @@ static void count_unreadable(void *ctx, int32_t number, const char *event, const
     *errors += strstr(event, "_unreadable") != NULL;
 }
 
-/* Restart the only node, and after @after_ns fail all reads of paths containing @name for ten
- * seconds. */
-static void start_unreadable(struct cluster_sim *cluster, const char *name, uint64_t after_ns)
+/* Return the groups' log on node @number. */
+static struct partition *groups_log(struct readers *readers, int32_t number)
+{
+    struct partition *log = NULL;
+    for (uint32_t index = 0; !log; index++) {
+        struct broker_shard *broker = cluster_sim_broker(readers->cluster, number, index);
+        log = logs_find(broker_storage_shard(broker), &readers->log);
+    }
+    return log;
+}
+
+/* Restart the only node, and fail all reads of paths containing @name for ten seconds. If
+ * @readers is set, first let the replica of their log open. */
+static void start_unreadable(struct cluster_sim *cluster, const char *name, struct readers *readers)
 {
     const struct sim_fault fault = {.kind = SIM_READ,
                                     .name = name,
@@ -247,7 +258,9 @@ static void start_unreadable(struct cluster_sim *cluster, const char *name, uint
                                     .effect = SIM_FAIL};
     cluster_sim_crash(cluster, 0);
     cluster_sim_start(cluster, 0);
-    cluster_sim_run(cluster, after_ns);
+    while (readers && !groups_log(readers, 0)->replica) {
+        cluster_sim_run(cluster, MS / 10);
+    }
     struct sim *sim = sim_of(cluster_sim_broker(cluster, 0, 0)->io);
     sim_fault_add(sim, &fault);
     cluster_sim_run(cluster, 10 * S);
@@ -279,11 +292,13 @@ TEST(groups, reload_with_backoff_after_read_errors)
     }
     cluster_sim_run(cluster, 60 * S); /* Now most of the data is only in segments. */
 
-    start_unreadable(cluster, "__offsets", 20 * MS); /* Replicas open, groups not loaded. */
+    char dir[LOG_NAME_BYTES_MAX + 1];
+    (void)snprintf(dir, sizeof dir, "%s/", groups_log(&readers, 0)->name);
+    start_unreadable(cluster, dir, &readers);
     CHECK(errors > 0);
     CHECK(errors <= 12);
     errors = 0;
-    start_unreadable(cluster, "__meta", 0);
+    start_unreadable(cluster, "__meta", NULL);
     CHECK(errors > 0);
     CHECK(errors <= 12);
 
@@ -295,22 +310,11 @@ TEST(groups, reload_with_backoff_after_read_errors)
     cluster_sim_run(cluster, 10 * S);
     cluster_sim_start(cluster, 0);
     cluster_sim_run(cluster, 10 * S);
-    start_unreadable(cluster, "__offsets", 0); /* The replicas cannot open either. */
+    start_unreadable(cluster, "__offsets", NULL); /* The replicas cannot open either. */
     cluster_sim_run(cluster, 10 * S);
     CHECK_INT(call(&readers, WIRE_GROUP_DESCRIBE).as.group_describe_response.verdict,
               WIRE_VERDICT_DONE);
     cluster_sim_destroy(cluster);
-}
-
-/* Return the groups' log on node @number. */
-static struct partition *groups_log(struct readers *readers, int32_t number)
-{
-    struct partition *log = NULL;
-    for (uint32_t index = 0; !log; index++) {
-        struct broker_shard *broker = cluster_sim_broker(readers->cluster, number, index);
-        log = logs_find(broker_storage_shard(broker), &readers->log);
-    }
-    return log;
 }
 
 /* Compaction bounds the groups' log however often they commit, and a node that replays the
