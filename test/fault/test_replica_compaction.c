@@ -10,6 +10,7 @@
 #include "base/prng.h"
 #include "fault/replica_case.h"
 #include "lib/case.h"
+#include "partition/log/offsets.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 #include "record/iterator.h"
@@ -275,6 +276,48 @@ TEST(replica_compaction, install_survives_crashes)
         write_until_past(&keys, leader, &node_of(leader)->log->cleaned_to);
     }
     CHECK(finished > 0 && finished < CRASH_POINTS);
+    trio_deinit();
+}
+
+/* Return the number of internal entries before the first record that a reader of @log gets. */
+static int64_t first_internal_count(struct partition *log)
+{
+    static uint8_t buffer[4 * SEGMENT_BYTES];
+    struct partition_view view;
+    struct segment_run run;
+    CHECK_INT(
+        partition_view_acquire(log, log->offset_start, &(struct cache_cursor){0}, &view, NULL),
+        PYR_OK);
+    const struct segment_read want = {.offset = log->offset_start,
+                                      .offset_end = view.offset_end,
+                                      .buffer = {buffer, sizeof buffer}};
+    CHECK_INT(segment_view_read(&view.segment, &want, &run, NULL), PYR_OK);
+    int64_t count = run.internal_count;
+    count += run.data.count > 0 ? batch_internal_count(run.data.data) : 0;
+    segment_handle_release(run.handle);
+    partition_view_release(log, &view);
+    return count;
+}
+
+/* OFS-1: a copy skips the batches below the log start, among them the start of the first epoch. */
+TEST(replica_compaction, install_keeps_record_offsets)
+{
+    struct written keys;
+    struct replica_proposal proposal;
+    int leader = begin(&keys);
+    int away = leave_follower_behind(&keys, leader);
+    struct partition *log = node_of(leader)->log;
+    TICK_UNTIL(replica_delete_before(node_of(leader)->replica, 3, &proposal, NULL) == PYR_OK);
+    TICK_UNTIL(log->offset_start == 3);
+
+    trio_start(away);
+    TICK_UNTIL(replica_counts(node_of(away)->replica)->installs > 0);
+    trio_await_sync();
+
+    struct record_bounds bounds = partition_record_bounds(node_of(away)->log);
+    CHECK_INT(bounds.start, partition_record_bounds(log).start);
+    CHECK_INT(bounds.end, partition_record_bounds(log).end);
+    CHECK_INT(first_internal_count(node_of(away)->log), first_internal_count(log));
     trio_deinit();
 }
 

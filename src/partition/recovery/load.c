@@ -4,7 +4,6 @@
 #include <errno.h>
 
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "io/full_io.h"
 #include "partition/cleanup/internal.h"
 #include "partition/log/internal.h"
@@ -275,7 +274,7 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     const struct digest_entry *end = &manifest.end;
     if (state->offset_end < end->offset) {
         /* The install has replaced the whole log, so its earlier WAL entries are obsolete. */
-        if (manifest.entry_number > state->entry_number && !MUTANT(install_replays_old_wal)) {
+        if (manifest.entry_number > state->entry_number) {
             state->entry_number = manifest.entry_number;
         }
         state->cached = (struct bytes){0};
