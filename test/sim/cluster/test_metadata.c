@@ -409,6 +409,8 @@ TEST(cluster_sim, restores_a_topic_with_a_corrupt_last_segment)
         (void)sim_disk_file(disk, file, (struct bytes_mut){(uint8_t *)text, sizeof text});
     }
     CHECK(sim_disk_truncate(disk, text, 1));
+    memcpy(strstr(text, ".log"), ".digest", sizeof ".digest");
+    CHECK(sim_disk_truncate(disk, text, 1));
 
     CHECK_INT(ask_delete_or_restore(cluster, NODES, WIRE_TOPIC_RESTORE, ASK_TOPIC, 3), PYR_OK);
     cluster_sim_run(cluster, 20 * S);
