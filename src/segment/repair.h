@@ -7,8 +7,8 @@
  * the digest.
  *
  * Compacted segments differ between replicas, so they are replaced instead (install.h). The last
- * block of the active segment is verified but not rewritten. All calls block and may run on any
- * thread.
+ * block of the active segment is verified but not rewritten, so the caller closes that segment if
+ * the damage lies there. All calls block and may run on any thread.
  *
  * Invariants:
  *   SEG-15  Bytes in a segment are overwritten only with an exact copy of what was first written

@@ -124,6 +124,28 @@ TEST(replica_repair, repairs_up_to_the_last_block)
 
     await_repair(one);
     CHECK_INT(damage_find(one), -1);
+    CHECK_INT(replica_counts(log->replica)->repairs_failed, 0);
+    trio_check_equal();
+    trio_deinit();
+}
+
+/* The last block of an active segment cannot be rewritten, and an idle log never moves past it. */
+TEST(replica_repair, closes_the_segment_to_repair_its_last_block)
+{
+    int one = (begin_with(UINT64_C(64) * SEGMENT_BYTES) + 1) % REPLICAS;
+    trio_stop(one, false);
+    trio_start(one);
+    trio_await_sync();
+    struct partition *log = trio.nodes[one].log;
+    CHECK(segment_log_end(log->segments).bytes % BLOCK_BYTES > 0);
+    corrupt_segment(one, (int64_t)segment_log_end(log->segments).bytes - 1, false);
+    int64_t offset = damage_find(one);
+    CHECK(offset > 0);
+
+    partition_report_damage(log, offset);
+
+    await_repair(one);
+    CHECK_INT(damage_find(one), -1);
     trio_check_equal();
     trio_deinit();
 }

@@ -234,6 +234,10 @@ static void repair_give_up(struct replica *replica)
     const struct replica_repair *repair = replica->repair;
     ASSERT(replica->damage >= 0);
 
+    if (repair->is_written && !replica->partition->works[WORK_APPEND]) {
+        /* The damage may be in the last block, which can be rewritten only in a closed segment. */
+        (void)segment_log_close_at(replica->partition->segments, repair->offset);
+    }
     bool is_replaced =
         repair->is_compacted && !replica->is_config_unknown && install_start_repair(replica);
     replica->damage = is_replaced ? repair->offset : replica->damage;
@@ -331,8 +335,10 @@ static void repair_on_seek_done(struct replica *replica)
         return;
     }
     repair->is_compacted = repair->view.info.is_cleaned;
+    bool is_open =
+        repair->view.segment->state == SEGMENT_STATE_OPEN || replica->partition->works[WORK_APPEND];
     repair->is_written =
-        repair->view.info.identity.offset_base == segment_log_synced(segments).segment &&
+        is_open && repair->view.info.identity.offset_base == segment_log_synced(segments).segment &&
         !is_quiescent(replica);
     repair_start_job(repair, REPAIR_FINDING);
 }
