@@ -35,7 +35,7 @@ struct run {
     struct client *client;
     struct client_topic *topic;
     struct client_partition *partition;
-    int64_t offset_end; /* Log end offset, which includes a few control records. */
+    int64_t offset_end; /* Log end offset. */
     uint64_t bytes;     /* Bytes read as whole batches. */
 };
 
