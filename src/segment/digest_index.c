@@ -5,7 +5,7 @@
 #include "io/full_io.h"
 
 enum {
-    BLOCK_ENTRIES = 60, /* Entries per read; under 4 KiB. */
+    BLOCK_ENTRIES = 64, /* Entries per read; about 4 KiB. */
     BAD_ENTRIES_MAX = 16,
     PROBE_ENTRIES = 4, /* Entries read per probe, in case the first is corrupt. */
     /* How far, in index entries, a caller's guess of the search position may overshoot. */

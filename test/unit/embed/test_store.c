@@ -265,7 +265,7 @@ TEST(store, runs_retention_and_compaction_while_idle)
     struct pyr_kv *kv = put_many(store, 4000);
 
     struct pyr_log_stat stat;
-    /* The size limits below allow for one active segment. */
+    /* The table's size limit allows for one active segment. */
     bool was_written = false;
     bool is_done = false;
     for (int64_t waited_ms = 0; !is_done; waited_ms += 10) {
@@ -274,11 +274,11 @@ TEST(store, runs_retention_and_compaction_while_idle)
         int64_t old_bytes = bytes_of_files(dir, "old-0/*.log");
         int64_t keys_bytes = bytes_of_files(dir, "keys-0/*.log");
         was_written |= old_bytes > 100000 && keys_bytes > 100000;
-        is_done = was_written && old_bytes < 40000 && keys_bytes < 70000;
+        is_done = was_written && old_bytes == 0 && keys_bytes < 70000;
     }
 
     pyr_log_stat(old, &stat);
-    CHECK(stat.offset_first >= 4000);
+    CHECK_INT(stat.offset_first, 4000);
     pyr_log_stat(pyr_kv_log(kv), &stat);
     CHECK_INT(stat.offset_end, 4000);
     check_as_of(kv, 4000, false);
