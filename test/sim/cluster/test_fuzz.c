@@ -78,6 +78,7 @@ TEST(fuzz, controller_uses_complete_metadata)
         options.admins = 3;
         options.writers = 0;
         options.has_group = false;
+        options.metadata_segment_bytes = 0; /* An uncompacted log takes longer to replay. */
         options.think_ns = 20 * MS;
         options.grace_ns = 3600 * S;
         options.fault_phase_ns = 20 * S;

@@ -25,7 +25,7 @@ enum {
 /* A request with the short timeout is never applied later than this after it was sent. */
 #define DUPLICATE_LIFE_NS (2 * NS_PER_S)
 
-/* An admin that cannot start a request tries again after this time. */
+/* After the faults have ended, an idle admin sends late duplicates only this often. */
 #define IDLE_NS (100 * NS_PER_MS)
 
 /* The grace period is measured by the log's clock, which may run slightly ahead. */
@@ -233,7 +233,7 @@ void admins_step(struct fuzz *fuzz)
         if (!admin->call.is_open && admin->next_ns <= cluster_sim_now_ns(fuzz->cluster)) {
             send_late_duplicate(fuzz, admin);
             admin_begin(fuzz, admin);
-            admin->next_ns = cluster_sim_now_ns(fuzz->cluster) + IDLE_NS;
+            admin->next_ns = cluster_sim_now_ns(fuzz->cluster) + (fuzz->is_draining ? IDLE_NS : 0);
         }
         if (admin->call.is_open) {
             struct wire_message message = message_of(fuzz, &admin->question);
