@@ -10,6 +10,7 @@
 #include "base/mutant.h"
 #include "base/prng.h"
 #include "group/coordinator.h"
+#include "kv/time_search.h"
 #include "node/broker_shard.h"
 #include "partition/log/reader.h"
 #include "partition/replica/replica.h"
@@ -117,7 +118,7 @@ struct hosted_partition {
     /* Committed LOG_TRIMs waiting for the log start offset to advance. */
     struct request_queue awaiting_trim;
     struct request_queue fetching; /* Fetches waiting for records. */
-    uint32_t pending_reads;        /* Segment reads and validation jobs in progress. */
+    uint32_t pending_reads;        /* Reads, searches and validation jobs in progress. */
     struct groups *groups;         /* NULL unless this is a partition of `__offsets`. */
 
     /* The epoch and leader last reported to shard 0. */
@@ -183,6 +184,15 @@ struct validator {
     struct pyr_error error;
 };
 
+/* A shard's offset lookups by timestamp; see service/list_offsets.c. */
+struct time_lookups {
+    struct request_queue waiting;
+    struct hosted_partition *hosted; /* The partition being searched; NULL if no search runs. */
+    struct request *request;
+    struct io_job job;
+    struct time_search search;
+};
+
 /* Reads that wait for the shard's next time slice; see service/backlog.h. */
 struct backlog {
     struct request_queue queues[BACKLOG_QUEUES];
@@ -223,6 +233,7 @@ struct broker_shard {
     struct request *free_requests;
     struct validator validator;
     struct backlog backlog;
+    struct time_lookups lookups;
     uint32_t read_job_count;         /* Segment reads on the job pool. */
     struct hosted_read *reads_first; /* Segment reads that wait for one of those to finish. */
     struct hosted_read *reads_last;

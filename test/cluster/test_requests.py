@@ -57,6 +57,18 @@ class Requests(unittest.TestCase):
         offsets = [responses[number]["offset"] for number in sent if not responses[number]["error"]]
         self.assertEqual(offsets, sorted(set(offsets)))
 
+    def test_time_lookups(self):
+        """requests: lookups by timestamp run one at a time, so that a flood of them cannot fill the job pool"""
+        slow, fast = self.create("slow"), self.create("fast")
+        self.client.call("PRODUCE", gzip_batch([bytes(16 << 20)]), log=slow, **PRODUCE)
+        self.client.call("LOG_TRIM", log=slow, offset=1, timeout_ms=60000)
+        logs = [slow, fast, slow, fast]
+        self.client.socket.sendall(b"".join(
+            wire.encode("FIND_OFFSET", {"log": log, "at": 2}, correlation=number) for number, log in enumerate(logs)))
+        responses = [self.client.response() for _ in logs]
+        self.assertEqual([(response.correlation, response.fields["offset"]) for response in responses],
+                         [(0, 1), (1, 0), (2, 1), (3, 0)])
+
     def test_repeated_topic(self):
         """requests: a METADATA request that names a topic 22,000 times gets an error"""
         self.create("six", 6)

@@ -3,7 +3,7 @@
 
 #include "base/checksum.h"
 
-static void refuse(struct broker_shard *broker, struct request *request)
+void backlog_refuse(struct broker_shard *broker, struct request *request)
 {
     const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                     .message = "too many read requests are waiting on this node; "
@@ -38,7 +38,7 @@ void backlog_admit(struct broker_shard *broker,
     const struct bytes connection = {(const uint8_t *)&request->connection, sizeof(uint64_t)};
     uint32_t index = checksum_crc32c(0, connection) % BACKLOG_QUEUES;
     if (backlog->counts[index] == BACKLOG_QUEUE_REQUESTS_MAX || broker_is_overloaded(broker)) {
-        refuse(broker, request);
+        backlog_refuse(broker, request);
         return;
     }
     queue_push(&backlog->queues[index], request);
@@ -67,7 +67,7 @@ void backlog_step(struct broker_shard *broker)
         struct request *request = backlog_pop(&broker->backlog);
         struct wire_message message;
         if (broker->now_ns - request->since_ns > BACKLOG_WAIT_NS_MAX) {
-            refuse(broker, request);
+            backlog_refuse(broker, request);
         } else {
             bool is_decoded = broker_decode(broker, &request->frame, &message);
             ASSERT(is_decoded); /* The frame was decoded successfully when it arrived. */
@@ -80,6 +80,9 @@ void backlog_step(struct broker_shard *broker)
 void backlog_close(struct broker_shard *broker)
 {
     while (broker->backlog.count > 0) {
-        refuse(broker, backlog_pop(&broker->backlog));
+        backlog_refuse(broker, backlog_pop(&broker->backlog));
+    }
+    while (broker->lookups.waiting.first) {
+        backlog_refuse(broker, queue_pop(&broker->lookups.waiting));
     }
 }

@@ -27,7 +27,10 @@ void backlog_step(struct broker_shard *broker);
  * progress, a loop over waiting requests calls this only after it has served one. */
 bool backlog_slice_is_over(struct broker_shard *broker);
 
-/** Fail all requests in the backlog, because the shard is closing. */
+/** Fail the read @request with PYR_ERR_BUSY, because too many reads are waiting. */
+void backlog_refuse(struct broker_shard *broker, struct request *request);
+
+/** Fail the requests in the backlog and the waiting timestamp lookups, because the shard closes. */
 void backlog_close(struct broker_shard *broker);
 
 #endif /* SERVICE_BACKLOG_H */

@@ -4,21 +4,14 @@
  * timestamp.
  *
  * Any replica reports its own start offset and high watermark. Only the leader looks up a
- * timestamp, because a follower may not have the record yet. The search reads and decompresses
- * batches on the job pool.
+ * timestamp, because a follower may not have the record yet.
+ *
+ * The search for a timestamp reads and decompresses batches on the job pool, and can take far more
+ * time and memory than the request's size suggests. A shard therefore runs one search at a time.
  */
-#include "kv/time_search.h"
-#include "node/internal.h"
+#include "node/service/backlog.h"
 
 enum { FIND_START = 0, FIND_END = 1, FIND_TIME = 2 };
-
-/* A lookup by timestamp in progress. */
-struct time_lookup {
-    struct io_job job;
-    struct hosted_partition *hosted;
-    struct request *request;
-    struct time_search search;
-};
 
 static void respond_with_offset(struct hosted_partition *hosted,
                                 struct request *request,
@@ -31,62 +24,98 @@ static void respond_with_offset(struct hosted_partition *hosted,
     request_respond(hosted->broker, request, &response);
 }
 
-static void lookup_scan(struct io_job *job)
+/* Return PYR_OK if @hosted, which is NULL if the replica was closed, can look up a timestamp. */
+static enum pyr_err check_can_search(struct hosted_partition *hosted, struct pyr_error *reterr)
 {
-    struct time_lookup *lookup = job->ctx;
-
-    time_search_scan(&lookup->search);
-}
-
-/* Start the next scan, or respond if the search is over. */
-static void lookup_continue(struct io_job *job)
-{
-    struct time_lookup *lookup = job->ctx;
-    struct hosted_partition *hosted = lookup->hosted;
-    struct time_search *search = &lookup->search;
-
-    if (time_search_next(search)) {
-        *job = (struct io_job){.run = lookup_scan, .done = lookup_continue, .ctx = lookup};
-        io_job_start(hosted->broker->loop, job);
-        return;
-    }
-    if (search->error.code == PYR_OK) {
-        respond_with_offset(hosted, lookup->request, search->offset, search->found_ms);
-    } else {
-        request_fail(hosted->broker, lookup->request, &search->error, hosted_leader(hosted));
-    }
-    hosted->pending_reads--;
-    io_free(hosted->broker->io, lookup);
-}
-
-static enum pyr_err lookup_start(struct hosted_partition *hosted,
-                                 struct request *request,
-                                 struct pyr_error *reterr)
-{
-    struct io *io = hosted->broker->io;
-    const struct consensus *consensus = replica_consensus(hosted->replica);
     int32_t epoch = 0;
 
-    if (!replica_leads(hosted->replica, &epoch) || hosted_is_unconfirmed(hosted)) {
-        return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
-                       hosted->partition->name);
+    if (!hosted || !replica_leads(hosted->replica, &epoch) || hosted_is_unconfirmed(hosted)) {
+        return err_set(reterr, PYR_ERR_NOT_LEADER,
+                       "only the leader of a log can look up a timestamp");
     }
-    /* Until then, the high watermark may be below records that the previous leader committed. */
-    if (hosted->partition->offset_committed <= consensus->epoch_start_offset) {
+    /* A new leader's high watermark may be below records that its predecessor committed. */
+    if (hosted->partition->offset_committed <=
+        replica_consensus(hosted->replica)->epoch_start_offset) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "log '%s': the new leader has not committed its first batch yet; retry",
                        hosted->partition->name);
     }
-    struct time_lookup *lookup = io_alloc(io, sizeof *lookup, _Alignof(struct time_lookup));
-    if (!lookup) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory searching log '%s'",
-                       hosted->partition->name);
-    }
-    *lookup = (struct time_lookup){.job.ctx = lookup, .hosted = hosted, .request = request};
-    time_search_begin(&lookup->search, io, hosted->partition, request->as.find.timestamp_ms);
-    hosted->pending_reads++;
-    lookup_continue(&lookup->job);
     return PYR_OK;
+}
+
+/* Begin the search for @request, or fail the request. */
+static void lookup_begin(struct broker_shard *broker, struct request *request)
+{
+    struct time_lookups *lookups = &broker->lookups;
+    struct hosted_partition *hosted = hosted_find(broker, &request->as.find.log);
+    struct pyr_error error;
+
+    if (broker->now_ns - request->since_ns > BACKLOG_WAIT_NS_MAX) {
+        backlog_refuse(broker, request);
+    } else if (check_can_search(hosted, &error) != PYR_OK) {
+        request_fail(broker, request, &error, hosted ? hosted_leader(hosted) : (struct node_id){0});
+    } else {
+        lookups->hosted = hosted;
+        lookups->request = request;
+        hosted->pending_reads++;
+        time_search_begin(&lookups->search, broker->io, hosted->partition,
+                          request->as.find.timestamp_ms);
+    }
+}
+
+static void lookup_finish(struct time_lookups *lookups)
+{
+    struct hosted_partition *hosted = lookups->hosted;
+    const struct time_search *search = &lookups->search;
+
+    if (search->error.code == PYR_OK) {
+        respond_with_offset(hosted, lookups->request, search->offset, search->found_ms);
+    } else {
+        request_fail(hosted->broker, lookups->request, &search->error, hosted_leader(hosted));
+    }
+    hosted->pending_reads--;
+    lookups->hosted = NULL;
+}
+
+static void lookup_scan(struct io_job *job)
+{
+    struct broker_shard *broker = job->ctx;
+
+    time_search_scan(&broker->lookups.search);
+}
+
+/* Work through the lookups until one needs a scan, whose completion calls this function again. */
+static void lookups_continue(struct io_job *job)
+{
+    struct broker_shard *broker = job->ctx;
+    struct time_lookups *lookups = &broker->lookups;
+
+    while (lookups->hosted || lookups->waiting.first) {
+        if (!lookups->hosted) {
+            lookup_begin(broker, queue_pop(&lookups->waiting));
+        } else if (time_search_next(&lookups->search)) {
+            *job = (struct io_job){.run = lookup_scan, .done = lookups_continue, .ctx = broker};
+            io_job_start(broker->loop, job);
+            return;
+        } else {
+            lookup_finish(lookups);
+        }
+    }
+}
+
+static void lookup_enqueue(struct broker_shard *broker, struct request *request)
+{
+    struct time_lookups *lookups = &broker->lookups;
+
+    if (lookups->hosted && broker_is_overloaded(broker)) {
+        backlog_refuse(broker, request);
+        return;
+    }
+    queue_push(&lookups->waiting, request);
+    if (!lookups->hosted) {
+        lookups->job.ctx = broker;
+        lookups_continue(&lookups->job);
+    }
 }
 
 void list_offsets_start(struct hosted_partition *hosted, struct request *request)
@@ -103,9 +132,7 @@ void list_offsets_start(struct hosted_partition *hosted, struct request *request
                             -1);
         return;
     case FIND_TIME:
-        if (lookup_start(hosted, request, &error) != PYR_OK) {
-            request_fail(hosted->broker, request, &error, hosted_leader(hosted));
-        }
+        lookup_enqueue(hosted->broker, request);
         return;
     default:
         (void)err_set(&error, PYR_ERR_INVALID,
