@@ -479,6 +479,10 @@ bool hosted_poll(struct hosted_partition *hosted)
 
 /* -- Segment reads -- */
 
+/* A shard refuses a fetch from a segment while this many reads are unfinished. The limit keeps the
+ * wait of a read, and of a replica that is closing, to seconds. */
+enum { SEGMENT_READS_MAX = 1024 };
+
 struct hosted_read {
     /* Must be first: the completion callback casts it to the enclosing struct. */
     struct log_read log;
@@ -540,6 +544,7 @@ static void read_job_done(struct log_read *log)
 {
     struct broker_shard *broker = ((struct hosted_read *)log)->hosted->broker;
 
+    broker->read_count--;
     broker->read_job_count--;
     start_read_jobs(broker);
     hosted_read_done(log);
@@ -550,13 +555,17 @@ enum pyr_err hosted_read(struct hosted_partition *hosted,
                          hosted_read_fn done,
                          struct pyr_error *reterr)
 {
+    struct broker_shard *broker = hosted->broker;
+    bool is_busy = wanted->want.is_record_offset && broker->read_count >= SEGMENT_READS_MAX;
     struct hosted_read *read =
-        io_alloc(hosted->broker->io, sizeof *read, _Alignof(struct hosted_read));
+        is_busy ? NULL : io_alloc(broker->io, sizeof *read, _Alignof(struct hosted_read));
     if (!read) {
         struct segment_view view = wanted->view;
         segment_log_view_release(hosted->partition->segments, &view);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'",
-                       hosted->partition->name);
+        return is_busy ? err_set(reterr, PYR_ERR_BUSY,
+                                 "too many fetches are waiting for this node's disk; retry")
+                       : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'",
+                                 hosted->partition->name);
     }
     *read = (struct hosted_read){.log = *wanted, .hosted = hosted, .done = done};
     read->log.reader.buffer_bytes_min = wanted->want.bytes_max + BLOCK_BYTES;
@@ -566,7 +575,7 @@ enum pyr_err hosted_read(struct hosted_partition *hosted,
         hosted_read_done(&read->log);
         return PYR_OK;
     }
-    struct broker_shard *broker = hosted->broker;
+    broker->read_count++;
     *(broker->reads_first ? &broker->reads_last->next : &broker->reads_first) = read;
     broker->reads_last = read;
     start_read_jobs(broker);

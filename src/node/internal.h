@@ -234,8 +234,9 @@ struct broker_shard {
     struct validator validator;
     struct backlog backlog;
     struct time_lookups lookups;
+    uint32_t read_count;             /* Segment reads on the job pool or waiting for it. */
     uint32_t read_job_count;         /* Segment reads on the job pool. */
-    struct hosted_read *reads_first; /* Segment reads that wait for one of those to finish. */
+    struct hosted_read *reads_first; /* The queue of reads that wait for the job pool. */
     struct hosted_read *reads_last;
 
     uint64_t heartbeat_ns;       /* When the next heartbeat is due. */
