@@ -118,9 +118,11 @@ void handle_force_reconfigure(struct hosted_partition *hosted,
         request_fail(hosted->broker, request, &error, (struct node_id){0});
         return;
     }
-    char text[96];
+    /* The replica cannot tell how many of the entries that it lacks are internal entries. */
+    char text[128];
     (void)snprintf(text, sizeof text,
-                   missing > 0 ? "%" PRId64 " records are known to be missing"
+                   missing > 0 ? "%" PRId64 " log entries (records and internal entries) are known "
+                                 "to be missing"
                                : "no records are known to be missing, but some may have been lost",
                    missing);
     hosted_wake(hosted);

@@ -93,8 +93,12 @@ class Loss(unittest.TestCase):
     def test_two_disks(self):
         """loss: after two of three disks are lost, a forced election rebuilds the cluster from the third"""
         self.succeed("topic", "create", "orders")
+        self.succeed("topic", "create", "unused")
         self.empty(1, 2)  # The client contacts these empty nodes first.
         self.wait_why("only node 3 is available", "Node 1 is up but has lost its replica", "cluster elect")
+        harness.wait_for("why says the same of a topic without records", lambda: any(
+            "unused-0" in str(finding) and "has lost its replica" in str(finding)
+            for finding in json.loads(self.cluster.type("why", "--json", "unused").stdout or "{}").get("findings", [])), SECONDS_MAX)
         refused = self.cluster.type("cluster", "elect", "--without=2,3", "--accept-loss")
         self.assertEqual(refused.returncode, 1)
         self.assertIn("node 3 is not lost", refused.stderr)

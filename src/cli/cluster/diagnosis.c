@@ -144,12 +144,11 @@ struct group {
 static bool has_lost_replica(const struct view_replica *replica)
 {
     const struct view_partition *partition = replica->partition;
-    /* Whether any replica has records. If none has, a missing replica is probably still being
-     * created. */
+    /* If no leader has written to any replica, a missing one is probably still being created. */
     bool has_begun = false;
     ASSERT(partition->row != NULL);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        has_begun |= partition->replicas[index].end > 0;
+        has_begun |= partition->replicas[index].is_written;
     }
     bool is_missing = has_begun && replica->is_up && !replica->has_response;
     return (replica->is_joining || is_missing) && partition->leader.value == 0 &&

@@ -137,7 +137,7 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
             replica->has_response && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
         /* In a large cluster, learners of the metadata log do not report is_joining. Treat an empty
          * replica of that log as a non-voter. */
-        votes = votes && (partition != view->meta || replica->end > 0);
+        votes = votes && (partition != view->meta || replica->is_written);
         if (votes && is_named(options, replica->node) &&
             !(replica->is_changing && is_heard_by_all(options, view, replica->node))) {
             return err_set(reterr, PYR_ERR_CONDITION,

@@ -145,6 +145,7 @@ static void parse_replica(const cJSON *row, struct view_replica *replica)
     replica->awaited.value = (int32_t)number_of(row, "awaits");
     replica->is_changing = number_of(row, "changes") > 0;
     replica->is_unconfirmed = number_of(row, "unconfirmed") > 0;
+    replica->is_written = number_of(row, "written") > 0;
     replica->role = role_of(row);
     replica->leader.value = (int32_t)number_of(row, "leader");
     replica->epoch = (int32_t)number_of(row, "epoch");

@@ -74,6 +74,7 @@ struct view_replica {
     bool has_response;  /* The response listed this replica; false while it is being created. */
     bool is_joining;    /* Catching up as a learner; not yet a voter. */
     bool is_recovering; /* May have lost unsynced acknowledged writes; cannot vote yet. */
+    bool is_written;    /* A leader has written to its log, if only internal entries. */
     bool is_changing;   /* In a joint configuration. */
     /* This replica is the only voter, and waits for the cluster metadata to confirm that it is
      * still assigned to its node. */
