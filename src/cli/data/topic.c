@@ -35,10 +35,9 @@ struct topic_options {
     int64_t segment_bytes;
     int64_t retention_ns;
     int64_t retention_bytes;
-    int64_t
-        cleanup; /* An index into topic_cleanup_names. This and both lags are -1 if not given. */
-    int64_t min_lag_ns;
-    int64_t max_lag_ns;
+    int64_t cleanup;    /* An index into topic_cleanup_names, or -1. */
+    int64_t min_lag_ns; /* -1 if the option is not given. */
+    int64_t max_lag_ns; /* Likewise. */
     int64_t tombstone_retention_ns;
     int64_t dirty_percent;
     bool keeps_all;
@@ -142,14 +141,18 @@ static struct bytes change_name(const struct change *change)
                                               : (struct bytes){name.data, TOPIC_NAME_BYTES_MAX + 1};
 }
 
-/* Apply the cleanup policy and the compaction options to @settings, whose retention is final. */
+static bool is_limit(uint64_t retention)
+{
+    return retention != 0 && retention != PYR_FOREVER;
+}
+
+/* Apply the cleanup policy and the compaction options to @settings. Set its retention first. */
 static void cleanup_apply(const struct topic_options *options, struct wire_settings *settings)
 {
     if (options->cleanup >= 0) {
         settings->cleanup_policy = (uint8_t)(PYR_CLEANUP_DELETE + options->cleanup);
     } else if (options->is_compacted) {
-        bool has_limit =
-            settings->retention_ms % PYR_FOREVER > 0 || settings->retention_bytes % PYR_FOREVER > 0;
+        bool has_limit = is_limit(settings->retention_ms) || is_limit(settings->retention_bytes);
         settings->cleanup_policy = has_limit ? PYR_CLEANUP_COMPACT_DELETE : PYR_CLEANUP_COMPACT;
     } else if (options->keeps_all) {
         settings->cleanup_policy = PYR_CLEANUP_DELETE;

@@ -21,7 +21,8 @@ enum { REPAIR_RETRIES = 20 };
 
 /* -- Responses -- */
 
-/* Respond with the batches of @run, which are as the log stores them. */
+/* Respond with the batches of @run. They still have raw offsets and may include internal entries;
+ * request_respond_batches() converts them. */
 static void fetch_respond(struct hosted_partition *hosted,
                           struct request *request,
                           const struct segment_run *run)
@@ -211,10 +212,12 @@ static size_t fetch_bytes_max(const struct request *request)
     return wanted < most ? wanted : most;
 }
 
-/* Respond from the cached @view. Return false to wait for bytes_min. */
+/* Respond from the cached @view, taken at the raw offset @raw. Return false to wait for
+ * bytes_min. */
 static bool fetch_cached(struct hosted_partition *hosted,
                          struct request *request,
                          const struct partition_view *view,
+                         int64_t raw,
                          bool is_late)
 {
     bool is_all = view->offset_next == view->offset_end;
@@ -223,11 +226,9 @@ static bool fetch_cached(struct hosted_partition *hosted,
     if (is_little && !is_late) {
         return false;
     }
-    int64_t offset = request->as.fetch.args.offset;
     struct segment_run run = {.data = view->data,
                               .offset_next = view->offset_next,
-                              .internal_count =
-                                  partition_raw_floor(hosted->partition, offset) - offset};
+                              .internal_count = raw - request->as.fetch.args.offset};
     if (run.data.count > fetch_bytes_max(request)) {
         run.offset_next = batches_limit(&run.data, fetch_bytes_max(request));
     }
@@ -253,11 +254,12 @@ static void fetch_segment(struct hosted_partition *hosted,
     }
 }
 
-/* Locate the data at the requested offset, in the cache or a segment. Returns PYR_ERR_BUSY until
- * the request's consistency level is satisfied. */
+/* Locate the data at the requested offset, in the cache or a segment. *@ret_raw is the raw offset
+ * of the view. Returns PYR_ERR_BUSY until the request's consistency level is satisfied. */
 static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct request *request,
                                struct partition_view *ret_view,
+                               int64_t *ret_raw,
                                struct pyr_error *reterr)
 {
     struct partition *partition = hosted->partition;
@@ -285,13 +287,13 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     }
     /* A consumer past the high watermark may have read from a replica that is ahead of this one. It
      * waits as at the end of the log, because an error would make it reset its position. */
-    int64_t raw = offset < bounds.committed ? partition_raw_floor(partition, offset)
-                                            : partition->offset_committed;
+    *ret_raw = offset < bounds.committed ? partition_raw_floor(partition, offset)
+                                         : partition->offset_committed;
     int64_t *cleaned_to = &request->as.fetch.args.cleaned_to;
     if (*cleaned_to <= 0 && offset == bounds.start) {
-        *cleaned_to = INT64_MAX; /* The consumer begins at the log start. */
+        *cleaned_to = INT64_MAX; /* A consumer at the log start cannot miss a tombstone. */
     }
-    return partition_view_continue(partition, raw, cleaned_to, ret_view, reterr);
+    return partition_view_continue(partition, *ret_raw, cleaned_to, ret_view, reterr);
 }
 
 /* Return when @request stops waiting. A local read does not depend on a leader. */
@@ -307,8 +309,9 @@ static bool fetch_try(struct hosted_partition *hosted, struct request *request)
 {
     struct pyr_error error = {0};
     struct partition_view view = {0};
+    int64_t raw = 0;
 
-    enum pyr_err err = fetch_view(hosted, request, &view, &error);
+    enum pyr_err err = fetch_view(hosted, request, &view, &raw, &error);
     bool is_late = fetch_deadline_ns(hosted, request) <= hosted->broker->now_ns;
     if (err == PYR_ERR_BUSY && !is_late) {
         return false;
@@ -332,7 +335,7 @@ static bool fetch_try(struct hosted_partition *hosted, struct request *request)
         }
         break;
     case PARTITION_VIEW_CACHE:
-        is_done = fetch_cached(hosted, request, &view, is_late);
+        is_done = fetch_cached(hosted, request, &view, raw, is_late);
         partition_view_release(hosted->partition, &view);
         break;
     case PARTITION_VIEW_SEGMENT:

@@ -39,8 +39,8 @@ static enum pyr_err verdict_error(const struct replica_response *response, struc
         return err_set(reterr, PYR_ERR_CONDITION, "fenced by a newer producer with the same id");
     case REPLICA_UNKNOWN:
         return err_set(reterr, PYR_ERR_CONDITION,
-                       "the log no longer knows this producer, so it cannot tell whether the batch "
-                       "is a duplicate or out of order");
+                       "the log has no state for this producer, so it cannot tell whether the "
+                       "batch is a duplicate or out of order");
     case REPLICA_FULL:
         return err_set(reterr, PYR_ERR_BUSY, "too many concurrent producers on this log");
     }
@@ -48,18 +48,22 @@ static enum pyr_err verdict_error(const struct replica_response *response, struc
     return PYR_ERR_INVALID;
 }
 
-/* Reject a strict batch, and tell its producer how to resume (partition/state/producers.h). */
-static void respond_unknown_producer(struct hosted_partition *hosted,
-                                     struct request *request,
-                                     const struct pyr_error *error)
+/* Reject a batch with @error, and tell its producer how to continue. After a failed condition, that
+ * is the log's end. For an unknown producer, it is the resume position (see producers.h). */
+static void respond_rejected(struct hosted_partition *hosted,
+                             struct request *request,
+                             const struct pyr_error *error)
 {
+    const struct partition *partition = hosted->partition;
+    bool is_unknown = request->as.produce.response.result == REPLICA_UNKNOWN;
     struct wire_message response = {
         .kind = WIRE_PRODUCE_RESPONSE,
         .as.produce_response = {.error = error->code,
                                 .message = bytes_of_text(error->message),
                                 .offset = -1,
-                                .offset_end = -1,
-                                .resume_position = hosted->partition->offset_committed}};
+                                .offset_end =
+                                    is_unknown ? -1 : partition_record_bounds(partition).committed,
+                                .resume_position = is_unknown ? partition->offset_committed : 0}};
     request_respond(hosted->broker, request, &response);
 }
 
@@ -74,22 +78,12 @@ static void produce_respond(struct hosted_partition *hosted, struct request *req
         request_drop(broker, request);
         return;
     }
-    bool is_rejected = request->kind == WIRE_PRODUCE && response->result == REPLICA_REFUSED;
-    /* A conditional append was refused. Unlike an out-of-order batch, it still used up its producer
-     * sequence numbers. */
-    if (is_rejected && err == PYR_ERR_CONDITION) {
-        struct wire_message refusal = {
-            .kind = WIRE_PRODUCE_RESPONSE,
-            .as.produce_response = {.error = err,
-                                    .message = bytes_of_text(error.message),
-                                    .offset = -1,
-                                    .offset_end =
-                                        partition_record_bounds(hosted->partition).committed}};
-        request_respond(broker, request, &refusal);
-        return;
-    }
-    if (response->result == REPLICA_UNKNOWN) {
-        respond_unknown_producer(hosted, request, &error);
+    /* Unlike an out-of-order batch, a batch whose condition failed has used up its sequence
+     * numbers. The producer tells the two apart by the end offset in the response. */
+    bool has_failed_condition = request->kind == WIRE_PRODUCE &&
+                                response->result == REPLICA_REFUSED && err == PYR_ERR_CONDITION;
+    if (has_failed_condition || response->result == REPLICA_UNKNOWN) {
+        respond_rejected(hosted, request, &error);
         return;
     }
     if (err != PYR_OK) {
@@ -213,8 +207,8 @@ static size_t batch_copy(const struct hosted_partition *hosted,
     return batch.count;
 }
 
-/* Convert the record offset at which a client expects the log to end into a raw offset for which
- * the condition has the same outcome. */
+/* Translate the condition "the log ends at @record_offset" to raw offsets: return the raw log end
+ * if the condition holds, and otherwise an offset that never matches. -1 means no condition. */
 static int64_t raw_expected_end(const struct partition *partition, int64_t record_offset)
 {
     if (record_offset < 0) {
