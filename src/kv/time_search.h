@@ -21,7 +21,8 @@
 
 struct time_search {
     /* The result, once time_search_next() has returned false. `offset` is then a record offset
-     * (partition/log/offsets.h): that of the record, or the high watermark if none was found. */
+     * (partition/log/offsets.h): that of the record, or the high watermark if none was found.
+     * During the search, and after an error, it is the raw offset that the search has reached. */
     struct pyr_error error;
     bool is_found;
     int64_t offset;

@@ -73,6 +73,10 @@ static void lookup_finish(struct time_lookups *lookups)
     } else {
         request_fail(hosted->broker, lookups->request, &search->error, hosted_leader(hosted));
     }
+    if (search->error.code == PYR_ERR_CORRUPT &&
+        search->offset < hosted->partition->offset_committed) {
+        partition_report_damage(hosted->partition, search->offset);
+    }
     hosted->pending_reads--;
     lookups->hosted = NULL;
 }
