@@ -6,13 +6,13 @@
  * The search alternates between the shard's thread, which chooses the next part of the log, and a
  * thread that may block, which scans that part:
  *
- *     time_search_begin(&search, partition, timestamp_ms);
+ *     time_search_begin(&search, io, partition, timestamp_ms);
  *     while (time_search_next(&search)) {
  *         time_search_scan(&search);
  *     }
  *
- * The segment indexes and the batch headers lead to the first batch that claims to have such a
- * record. If that record was trimmed or compacted away, the search continues with later batches.
+ * The segment indexes and the batch headers lead to the first batch whose max timestamp is high
+ * enough. If its record was trimmed or compacted away, the search continues with later batches.
  */
 #ifndef KV_TIME_SEARCH_H
 #define KV_TIME_SEARCH_H

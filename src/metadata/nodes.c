@@ -163,7 +163,8 @@ enum pyr_err cluster_allocate_producer_ids(const struct controller_ctx *ctx,
     int64_t first = metadata_image_producer_ids_end(ctx->meta);
 
     /* The metadata log forgets blocks if it is restored from a backup or loses a forced election,
-     * while their producers may still be running. Keeping up with the clock skips those blocks. */
+     * while their producers may still be running. A block therefore starts no lower than a number
+     * derived from the wall clock, which is above the forgotten blocks. */
     if (wall_ms * PRODUCER_BLOCK_IDS > first && !MUTANT(producers_from_zero)) {
         first = wall_ms * PRODUCER_BLOCK_IDS;
     }

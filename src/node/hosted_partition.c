@@ -426,7 +426,7 @@ uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct 
     if (hosted_leader(hosted).value != 0) {
         return request->deadline_ns;
     }
-    /* Half an election timeout covers a leadership transfer, after which the outcome is known. */
+    /* Wait half an election timeout, which is long enough for a leadership transfer to finish. */
     uint64_t lost_ns = hosted->reported_leader == 0 ? hosted->leader_ns : hosted->broker->now_ns;
     uint64_t since_ns = lost_ns > request->since_ns ? lost_ns : request->since_ns;
     uint64_t end_ns = since_ns + hosted->broker->node->timeout_ns / 2;

@@ -198,16 +198,16 @@ MUST_CHECK enum pyr_err batch_check_produced(const struct batch_header *header,
  * @data. */
 struct bytes batch_records(struct bytes data, const struct batch_header *header);
 
-/** Return the number of internal entries (record/control.h) that the batch with the encoded @header
- * stands for: 0 for a batch of records, and more than 1 only in a compacted segment
- * (segment_writer_pad). A transaction marker is a control batch too, but it has a record offset, as
- * in Kafka. */
+/** Return how many internal entries (record/control.h) the batch with the encoded @header counts
+ * as. That is 0 for a batch of records and 1 for a control batch. Compaction replaces a run of
+ * internal entries with one placeholder (segment_writer_pad), which counts as all of them. A
+ * transaction marker counts as 0, because it has a record offset, as in Kafka. */
 int64_t batch_internal_count(const uint8_t *header);
 
-/** Copy the valid @batches, as a log stores them, to @to in the form that consumers get: without
- * internal entries, and with record offsets (partition/log/offsets.h). @internal_count internal
- * entries precede them in the log. Returns the size of the copy; if @to is NULL, only computes
- * it. */
+/** Copy the stored @batches to @to for a consumer: leave out internal entries, and change raw
+ * offsets to record offsets (partition/log/offsets.h). @internal_count is the number of internal
+ * entries before @batches in the log. Returns the size of the copy; if @to is NULL, copies
+ * nothing. */
 size_t batches_export(struct bytes batches, int64_t internal_count, uint8_t *to);
 
 /** Set the base offset and leader epoch of the batch @data in place. The CRC stays valid. */

@@ -97,7 +97,8 @@ MUST_CHECK enum pyr_err record_iter_end(const struct record_iter *record_iter,
                                         struct pyr_error *reterr);
 
 /** Decode all the uncompressed @records of a producer's batch. Check that their offsets have no
- * gaps, that the max timestamp in @header is true, and, if @require_keys, that each has a key. */
+ * gaps, that the max timestamp in @header is correct, and, if @require_keys, that each has a
+ * key. */
 MUST_CHECK enum pyr_err records_check_produced(const struct batch_header *header,
                                                struct bytes records,
                                                bool require_keys,

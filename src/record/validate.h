@@ -24,8 +24,8 @@ struct batch_validation {
     struct batch_header header;
     struct bytes records; /* Possibly compressed. */
     size_t scratch_bytes; /* The memory needed for decompression; 0 if there is none. */
-    /* An upper bound of the time that decompression takes, in the time that one byte of output
-     * takes; 0 if the batch is not compressed. */
+    /* An upper bound on the work of decompression: the decompressed size in bytes, plus a charge
+     * for each input byte. 0 if the batch is not compressed. */
     size_t cost;
     bool require_keys; /* The caller sets this to reject records without a key. */
 };

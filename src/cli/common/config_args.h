@@ -19,7 +19,7 @@ MUST_CHECK int config_args_load(const struct args_command *command,
                                 const struct args_list *assignments,
                                 struct settings **ret_settings);
 
-/** Print what an acknowledgement means with the valid @config, and its warnings to stderr. */
+/** Print what an acknowledgement guarantees under @config. Warnings about @config go to stderr. */
 void config_args_describe(const struct config *config);
 
 #endif /* COMMON_CONFIG_ARGS_H */

@@ -62,8 +62,8 @@ MUST_CHECK enum pyr_err consume_resolve_offset(struct cli_session *reach,
                                                struct pyr_error *reterr);
 
 /** Start reading @partition at the committed offset of @share. If @share is NULL or has none, start
- * at the position in the options. Fails like client_find_offset.
- * The caller must close @source->reader. */
+ * at the position in the options. Fails like client_find_offset. The caller must close
+ * @source->reader. */
 MUST_CHECK enum pyr_err source_open(struct consume_state *consume_state,
                                     struct client_partition *partition,
                                     uint32_t number,

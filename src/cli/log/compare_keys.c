@@ -15,7 +15,7 @@
 #include "kv/replay.h"
 #include "kv/skiplist.h"
 
-/* What one replica has of a key. */
+/* The newest record of a key in one replica. */
 struct newest {
     int64_t offset_end; /* One past its newest record; 0 if it has none. */
     bool is_tombstone;
@@ -71,8 +71,8 @@ static enum pyr_err keys_collect(struct cursor *cursor,
     return err;
 }
 
-/* Return whether @other may lack @newest, the newest record of a key in @replica, and have @had
- * instead. */
+/* The newest record of a key is @newest in @replica, but only @had in @other. Return whether lag,
+ * retention or compaction explains the difference. */
 static bool may_lack(const struct replica_keys *replica,
                      struct newest newest,
                      const struct replica_keys *other,
@@ -82,7 +82,8 @@ static bool may_lack(const struct replica_keys *replica,
         newest.offset_end <= other->log->offset_start) {
         return true;
     }
-    /* A key disappears with its tombstone, which @replica may be too far behind to have. */
+    /* @other may have purged the key together with its tombstone. That tombstone is either @newest,
+     * or one that @replica has not received yet. */
     return had.offset_end == 0 && (newest.is_tombstone || other->removed_end > replica->committed);
 }
 

@@ -296,7 +296,8 @@ bool cursor_next(struct cursor *cursor, struct cursor_batch *ret_batch)
         is_read = segment_next(cursor, ret_batch);
         if (is_read && cursor->is_cleaned && !ret_batch->is_damaged &&
             batch_internal_count(ret_batch->data.data) > 0) {
-            cursor->offset = ret_batch->end; /* Skip a placeholder; replicas put them anywhere. */
+            /* Skip the placeholders for removed internal entries, which differ between replicas. */
+            cursor->offset = ret_batch->end;
             is_read = false;
         } else if (!is_read && !segment_advance(cursor) && cursor->fault[0] == '\0') {
             cursor->is_past_segments = true;

@@ -23,8 +23,8 @@ void backlog_admit(struct broker_shard *broker,
 /** Dispatch requests from the backlog until the time slice is over, but at least one. */
 void backlog_step(struct broker_shard *broker);
 
-/** Return whether the time slice is over. If so, the next step starts without a wait. To guarantee
- * progress, a loop over waiting requests calls this only after it has served one. */
+/** Return whether the time slice is over. If it is, the event loop starts its next iteration
+ * without sleeping. A caller must serve one request before it asks, so that it makes progress. */
 bool backlog_slice_is_over(struct broker_shard *broker);
 
 /** Fail the read @request with PYR_ERR_BUSY, because too many reads are waiting. */

@@ -282,7 +282,8 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     }
     if (offset < bounds.start || offset > bounds.end) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "offset %" PRId64 " of log '%s' is outside of %" PRId64 " to %" PRId64,
+                       "offset %" PRId64 " is out of range: log '%s' starts at %" PRId64
+                       ", and its high watermark is %" PRId64,
                        offset, partition->name, bounds.start, bounds.committed);
     }
     /* A consumer past the high watermark may have read from a replica that is ahead of this one. It

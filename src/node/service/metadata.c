@@ -192,8 +192,8 @@ static void nodes_add(const struct metadata_manager *manager, struct rows *rows)
 }
 
 /* Return the controller. This node names itself only after applying all earlier records, because
- * clients trust the controller when it says that a topic does not exist. If @rows say that, the
- * node also needs its lease, or a successor could have created the topic. */
+ * clients trust the controller when it says that a topic does not exist. If @rows report a missing
+ * topic, this node must also hold the leader lease, or a newer controller may have created it. */
 static struct node_id controller_of(const struct metadata_manager *manager, const struct rows *rows)
 {
     if (!manager->log) {

@@ -224,7 +224,8 @@ void request_respond_batches(struct broker_shard *broker,
 {
     ASSERT((int)response->kind == (int)request->kind + 1);
 
-    /* The size of the other responses depends on the request or on stored data. */
+    /* PRODUCE and FETCH responses always fit the protocol's limits. The others grow with the
+     * request or with stored data, so they must be checked. */
     bool is_bounded = request->kind == WIRE_PRODUCE || request->kind == WIRE_FETCH;
     struct pyr_error error;
     response->version = request->version;

@@ -3,9 +3,9 @@
  * Decides when, and on which thread, the records of a PRODUCE request are validated.
  *
  * An uncompressed batch is validated at once, in less time than it took to receive it. A compressed
- * batch can be a thousand times more work than its size suggests, so a shard spends at most
- * VALIDATE_STEP_BYTES_MAX on decompression in each step. The oldest batch that does not fit is
- * validated on the job pool. A shard runs one such job at a time, which bounds the memory.
+ * batch can be a thousand times more work than its size suggests, so a shard decompresses at most
+ * VALIDATE_STEP_BYTES_MAX in each step of its event loop. The oldest batch that exceeds this budget
+ * is validated on the job pool. A shard runs one such job at a time, which bounds the memory.
  *
  * Only the first request in a partition's queue is validated, so appends keep their order.
  */

@@ -331,7 +331,8 @@ struct producer_response producers_check(const struct producers *producers,
         return check_unknown(producers, batch);
     }
     const struct producer_row *row = &producers->rows[index];
-    /* An expired producer counts as unknown, but its row can still vouch for a strict batch. */
+    /* An expired producer may start at any sequence number, like an unknown one. A strict batch is
+     * still checked against the producer's row. */
     if (is_expired(producers, row) && !batch->is_strict) {
         return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }

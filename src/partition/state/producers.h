@@ -250,7 +250,8 @@ static inline bool producers_is_settled(const struct producers *producers,
  *   40        8      end offset of the newest batch of any evicted producer
  *   48        8      zero
  *   56        ...    rows: id 8, time 8, epoch 2, entry count 2, zero 4; then each entry, oldest
- *                    first: offset 8, end 8, sequence 4, count 4, refusal reason 1, zero 7
+ *                    first: offset 8, end 8, sequence 4, count 4, refusal reason 1, zero 7,
+ *                    record offset 8
  *
  * The enclosing snapshot provides the checksum.
  */
