@@ -131,17 +131,20 @@ static uint64_t unresponsive_poll(struct client *client, struct client_call *cal
     struct client_partition *partition = call->target == CLIENT_LEADER ? call->partition : NULL;
     const struct client_link *leader =
         partition ? links_find(client, partition->leader, call->lane) : NULL;
-    /* Wait longer after each attempt, or a distant client could give up on every node in turn. */
-    uint64_t patience_ns =
-        leader ? CLIENT_PATIENCE_NS : CLIENT_UNRESPONSIVE_NS << (call->tries < 4 ? call->tries : 4);
+    bool has_other_replicas = partition && partition->replica_count > 1;
+    /* Give up early only if another node might be the right one. Wait longer after each attempt,
+     * or a distant client could give up on every node in turn. */
+    uint64_t patience_ns = leader || (partition && !has_other_replicas)
+                               ? CLIENT_PATIENCE_NS
+                               : CLIENT_UNRESPONSIVE_NS << (call->tries < 4 ? call->tries : 4);
     uint64_t lost_ns = later_of(call->link->ping_ns, call->sent_ns) + patience_ns;
 
     if ((leader && leader != call->link) || (call->is_idempotent && lost_ns <= now_ns)) {
         return 0;
     }
     uint64_t interval_ns = (now_ns - call->link->ping_ns) / SILENCE_PARTS;
-    if (partition && partition->replica_count > 1 && client->refresh_node == 0 &&
-        !client->is_refreshing && client->last_refresh_ns + interval_ns <= now_ns) {
+    if (has_other_replicas && client->refresh_node == 0 && !client->is_refreshing &&
+        client->last_refresh_ns + interval_ns <= now_ns) {
         client->refresh_node = replica_next(client, call, now_ns);
         client->is_stale = true;
     }
@@ -157,7 +160,10 @@ uint64_t call_watch(struct client *client, struct client_call *call, uint64_t no
     if (resend_ns <= now_ns) {
         return 0;
     }
-    if (client->node_count > 1 && call->target != CLIENT_NODE) {
+    /* If a send has found the connection closed, calls_on_closed is about to retry the call. A
+     * ping would leave the link marked as unresponsive, and nothing would ever reconnect it. */
+    bool is_connected = call->link->connection == call->connection;
+    if (is_connected && client->node_count > 1 && call->target != CLIENT_NODE) {
         next_ns = ping_poll(client, call, now_ns);
         next_ns = next_ns > 0 ? next_ns : unresponsive_poll(client, call, now_ns);
     }

@@ -38,6 +38,7 @@ static void metadata_response(struct fake *fake,
     const struct wire_replica_node replicas[FAKE_NODES] = {{{1}}, {{2}}};
     struct wire_partition partitions[FAKE_PARTITIONS_MAX];
     struct wire_topic topics[4] = {{0}};
+    uint32_t replica_count = cluster->has_one_replica ? 1 : FAKE_NODES;
     bool is_stale = cluster->stale_metadata_count > 0;
     cluster->stale_metadata_count -= is_stale;
     struct wire_message response = {.kind = WIRE_METADATA_RESPONSE,
@@ -55,7 +56,7 @@ static void metadata_response(struct fake *fake,
                                                     .log = {{cluster->topic_id}},
                                                     .leader = {cluster->leader},
                                                     .replicas = replicas,
-                                                    .replica_count = FAKE_NODES};
+                                                    .replica_count = replica_count};
         partitions[index].log.value[LOG_ID_BYTES - 1] = (uint8_t)index;
     }
     for (uint32_t index = 0; index < request->as.metadata.topic_count && index < 4; index++) {
@@ -248,7 +249,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
         send_response(&cluster->nodes[0], cluster->held_to, &cluster->held);
     }
     if (fake->is_frozen) {
-        /* The request is lost. */
+        cluster->ignored_append_count += request.kind == WIRE_PRODUCE;
     } else if (request.kind == WIRE_PING) {
         send_response(fake, from->connection, &(struct wire_message){.kind = WIRE_PONG});
     } else if (request.kind == WIRE_CLIENT_HELLO) {

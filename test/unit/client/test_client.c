@@ -205,6 +205,35 @@ TEST(client, waits_for_slow_leader)
     fixture_close(&fixture);
 }
 
+/* A lost connection makes the client forget the leader. If the partition has only one replica, that
+ * is no reason to resend batches to it quickly when it is slow. */
+TEST(client, waits_for_the_only_replica)
+{
+    static const enum fake_outcome outcomes[] = {FAKE_LOST_BEFORE, FAKE_STALLED};
+    struct fixture fixture = fixture_open();
+    struct fake_cluster *cluster = fixture.cluster;
+    const struct client_producer_options options = {.partition = fixture.partition,
+                                                    .timeout_ms = 900};
+    struct client_producer *producer = NULL;
+    struct client_topic *none = NULL;
+    (void)pthread_mutex_lock(&cluster->lock);
+    cluster->has_one_replica = true;
+    (void)pthread_mutex_unlock(&cluster->lock);
+    /* Opening an unknown topic refreshes all open topics. */
+    CHECK_INT(client_topic_open(fixture.client, "nothing", 0, &none, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(client_producer_open(fixture.client, &options, &producer, NULL), PYR_OK);
+    fake_set_outcomes(cluster, outcomes, sizeof outcomes / sizeof *outcomes);
+
+    CHECK(produce(&fixture, producer, 0) != PYR_OK);
+
+    (void)pthread_mutex_lock(&cluster->lock);
+    uint32_t resent = cluster->ignored_append_count;
+    (void)pthread_mutex_unlock(&cluster->lock);
+    CHECK_INT(resent, 0);
+    client_producer_close(producer);
+    fixture_close(&fixture);
+}
+
 /* Nodes give the same response for a log that they have not opened yet and for a deleted one. The
  * client waits for the former, and reports the latter long before its timeout. */
 TEST(client, reports_deletion_only_if_the_controller_confirms_it)
