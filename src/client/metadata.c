@@ -126,7 +126,10 @@ static void metadata_apply(struct client *client, const struct client_call *call
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *row = &response->topics[index];
         struct client_topic *topic = topic_find(client, row->name);
-        if (topic && row->error == PYR_OK) {
+        if (topic && !is_authoritative && topic_was_recreated(topic, row)) {
+            /* This node may lag, and describe a deleted topic of that name. Ask the controller. */
+            client->is_stale = true;
+        } else if (topic && row->error == PYR_OK) {
             topic_update(client, topic, row);
         } else if (topic && is_authoritative) {
             topic->is_missing = true;

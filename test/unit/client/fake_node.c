@@ -40,10 +40,11 @@ static void metadata_response(struct fake *fake,
     struct wire_topic topics[4] = {{0}};
     uint32_t replica_count = cluster->has_one_replica ? 1 : FAKE_NODES;
     bool is_stale = cluster->stale_metadata_count > 0;
+    int32_t controller = is_stale || cluster->has_no_controller ? 0 : 1;
     cluster->stale_metadata_count -= is_stale;
     struct wire_message response = {.kind = WIRE_METADATA_RESPONSE,
                                     .correlation = request->correlation,
-                                    .as.metadata_response = {.controller = {is_stale ? 0 : 1},
+                                    .as.metadata_response = {.controller = {controller},
                                                              .nodes = nodes,
                                                              .node_count = FAKE_NODES,
                                                              .topics = topics}};

@@ -382,6 +382,16 @@ TEST(client, partition_count_shrinks_only_for_recreated_topic)
     CHECK_INT(partitions_change(&fixture, 3, topic_id), 4);
     CHECK_INT(partitions_change(&fixture, 2, topic_id + 1), 2);
 
+    /* A lagging node that is not the controller cannot bring the deleted topic back. */
+    struct client_topic *none = NULL;
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    fixture.cluster->has_no_controller = true;
+    fixture.cluster->partition_count = 4;
+    fixture.cluster->topic_id = topic_id;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
+    CHECK(client_topic_open(fixture.client, "nothing", 200, &none, NULL) != PYR_OK);
+    CHECK_INT(client_topic_partitions(fixture.client, fixture.topic), 2);
+
     fixture_close(&fixture);
 }
 
