@@ -100,11 +100,11 @@ MUST_CHECK enum pyr_err client_topics_open(struct client *client,
                                            struct pyr_error *reterr);
 
 /**
- * Wait until the topic @name accepts appends: each partition that the controller lists has a
- * leader that a quorum has confirmed.
+ * Wait until the topic @name, which was just created or extended, accepts appends: each partition
+ * that the controller lists has a leader that a quorum has confirmed. @name must be valid.
  *
- * PYR_ERR_TIMEOUT: a partition still has no such leader after the client's timeout. Other errors
- * are those of client_topic_open.
+ * PYR_ERR_NOT_FOUND: the topic has been deleted since. PYR_ERR_TIMEOUT: it is not known to be
+ * ready.
  */
 MUST_CHECK enum pyr_err client_topic_await_leaders(struct client *client,
                                                    const char *name,

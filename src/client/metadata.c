@@ -433,18 +433,20 @@ enum pyr_err client_topic_await_leaders(struct client *client,
 {
     uint64_t since_ns = io_now_mono_ns(client->io);
     uint64_t deadline_ns = client_deadline_ns(client, 0);
-    struct client_topic *topic = NULL;
+    ASSERT(strlen(name) <= TOPIC_NAME_BYTES_MAX);
 
-    enum pyr_err err = client_topics_open(client, &name, 1, 0, &topic, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
     client_lock(client);
-    err = topic_await(client, topic, since_ns, deadline_ns, false, reterr);
+    struct client_topic *topic = topic_retain(client, name);
+    enum pyr_err err = topic ? topic_await(client, topic, since_ns, deadline_ns, false, reterr)
+                             : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a topic");
     client_unlock(client);
     err = err == PYR_OK ? leaders_await(client, topic, deadline_ns, reterr) : err;
     client_topic_close(client, topic);
-    return err;
+    if (err == PYR_OK || err == PYR_ERR_TIMEOUT || err == PYR_ERR_NOT_FOUND) {
+        return err;
+    }
+    err_wrap(reterr, "topic '%s' exists, but may not accept appends yet", name);
+    return err_recode(reterr, PYR_ERR_TIMEOUT);
 }
 
 void client_topic_close(struct client *client, struct client_topic *topic)
