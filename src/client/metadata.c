@@ -327,9 +327,8 @@ static enum pyr_err topic_await(struct client *client,
 {
     ASSERT(topic->ref_count > 0);
 
-    while (topic->is_missing
-               ? topic->confirmed_ns < since_ns
-               : !topic->is_known || (!accepts_cached && topic->confirmed_ns < since_ns)) {
+    while ((!topic->is_known && !topic->is_missing) ||
+           ((topic->is_missing || !accepts_cached) && topic->confirmed_ns < since_ns)) {
         client->is_stale = true;
         client_wake(client);
         if (!client_cond_wait(&client->progress, &client->lock, deadline_ns)) {

@@ -186,24 +186,16 @@ static void call_mark_sent(struct client *client,
     }
 }
 
-/* Reschedule @call, whose frame the transport rejected with @err. */
-static void call_on_send_error(struct client *client, struct client_call *call, enum pyr_err err)
-{
-    uint64_t now_ns = io_now_mono_ns(client->io);
-
-    if (err == PYR_ERR_CLOSED) {
-        links_on_closed(client, call->connection);
-    }
-    call_wait(client, call, now_ns + (err == PYR_ERR_CLOSED ? 0 : CLIENT_BUSY_NS));
-}
-
 /* Handle the result of transport_send_on for @call. */
 static void call_on_send_result(struct client *client, struct client_call *call, enum pyr_err err)
 {
     ASSERT(call->state == CALL_SENT);
 
-    if (err != PYR_OK) {
-        call_on_send_error(client, call, err);
+    if (err == PYR_ERR_CLOSED) {
+        links_on_closed(client, call->connection);
+        call_wait(client, call, io_now_mono_ns(client->io));
+    } else if (err != PYR_OK) {
+        call_wait(client, call, io_now_mono_ns(client->io) + CLIENT_BUSY_NS);
     } else if (call->is_one_way) {
         call_end_later(client, call);
     }

@@ -79,14 +79,28 @@ static enum pyr_err validate_handshake(struct network *network,
     return claim_node_id(network, &hello->sender, reterr);
 }
 
-/* Return a frame with the handshake response @response, or NULL if out of memory. */
-static struct transport_buffer *encode_response(const struct network *network,
-                                                const struct wire_message *response)
+/* Return a handshake response of @kind that carries @error, or NULL if out of memory. It has the
+ * oldest protocol version, which every peer and client can decode. */
+static struct transport_buffer *encode_rejection(const struct network *network,
+                                                 enum wire_kind kind,
+                                                 const struct pyr_error *error)
 {
+    struct node_id self = network->node->self.node;
+    struct bytes text = bytes_of_text(error->message);
+    struct wire_message response = {.kind = kind, .version = WIRE_VERSION_MIN};
+    if (kind == WIRE_HELLO) {
+        response.sender.node = self;
+        response.as.hello = (struct wire_hello){.error = error->code, .message = text};
+    } else {
+        response.as.client_hello_response =
+            (struct wire_client_hello_response){.error = error->code,
+                                                .message = text,
+                                                .node = self};
+    }
     struct transport_buffer *frame =
-        transport_buffer_acquire(network->transport, wire_head_bytes(response));
+        transport_buffer_acquire(network->transport, wire_head_bytes(&response));
     size_t bytes = 0;
-    if (frame && wire_encode(response, (struct bytes_mut){frame->data, frame->count}, &bytes,
+    if (frame && wire_encode(&response, (struct bytes_mut){frame->data, frame->count}, &bytes,
                              NULL) != PYR_OK) {
         transport_buffer_release(frame);
         return NULL;
@@ -94,36 +108,9 @@ static struct transport_buffer *encode_response(const struct network *network,
     return frame;
 }
 
-/* An error that closes a client's connection is sent as a handshake response in the oldest protocol
- * version, which every client can decode. */
 static struct transport_buffer *encode_error(void *ctx, const struct pyr_error *error)
 {
-    const struct network *network = ctx;
-    const struct wire_message response = {
-        .kind = WIRE_CLIENT_HELLO_RESPONSE,
-        .version = WIRE_VERSION_MIN,
-        .as.client_hello_response = {.error = error->code,
-                                     .message = bytes_of_text(error->message),
-                                     .node = network->node->self.node}};
-    return encode_response(network, &response);
-}
-
-/* Send the rejection reason to the peer. */
-static void reject_handshake(struct network *network,
-                             struct connection_id connection,
-                             const struct pyr_error *error)
-{
-    const struct wire_message response = {
-        .kind = WIRE_HELLO,
-        .version = WIRE_VERSION_MIN,
-        .sender.node = network->node->self.node,
-        .as.hello = {.error = error->code, .message = bytes_of_text(error->message)}};
-    struct transport_buffer *frame = encode_response(network, &response);
-    ASSERT(error->code != PYR_OK);
-    if (frame) {
-        ignore_send_error(transport_send_on(network->transport, connection, TRANSPORT_ACK, frame));
-        transport_buffer_release(frame);
-    }
+    return encode_rejection(ctx, WIRE_CLIENT_HELLO_RESPONSE, error);
 }
 
 /* Give each shard thread a copy of the handshake @frame. */
@@ -160,7 +147,12 @@ static enum pyr_err on_handshake(void *ctx,
         err = validate_handshake(network, &hello, &error);
     }
     if (err != PYR_OK) {
-        reject_handshake(network, from->connection, &error);
+        struct transport_buffer *rejection = encode_rejection(network, WIRE_HELLO, &error);
+        if (rejection) {
+            ignore_send_error(
+                transport_send_on(network->transport, from->connection, TRANSPORT_ACK, rejection));
+            transport_buffer_release(rejection);
+        }
         return err_set(reterr, err, "%s", error.message);
     }
     *ret_node = hello.sender.node;

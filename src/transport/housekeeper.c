@@ -130,11 +130,10 @@ enum pyr_err connection_check_speed(struct connection *connection,
     transfer_update(&connection->response,
                     connection->bytes_in_flight > 0 ? connection->batch_count : 0,
                     connection->writes_seen, now_ns);
-    enum pyr_err err =
-        transfer_check(transport, &connection->request, POOL_REQUESTS, now_ns, reterr);
-    return err != PYR_OK
-               ? err
-               : transfer_check(transport, &connection->response, POOL_RESPONSES, now_ns, reterr);
+    if (transfer_check(transport, &connection->request, POOL_REQUESTS, now_ns, reterr) != PYR_OK) {
+        return PYR_ERR_TIMEOUT;
+    }
+    return transfer_check(transport, &connection->response, POOL_RESPONSES, now_ns, reterr);
 }
 
 /* -- The thread -- */
