@@ -186,7 +186,7 @@ void link_ping(struct client *client, struct client_link *link, uint32_t shard, 
                                       .version = WIRE_VERSION_MIN,
                                       .shard = shard};
 
-    /* A ping that cannot be sent counts as one without a response. */
+    /* A ping that cannot be sent is treated like a ping that gets no response. */
     (void)send_urgent(client, (struct connection_id){link->connection}, &ping, NULL);
     link->ping_ns = now_ns;
 }
@@ -209,7 +209,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     ASSERT(link->connection == 0);
 
     memcpy(address, node->address, sizeof address);
-    /* All retries wait while this thread connects, so give up early on the first attempts. */
+    /* No request is retried while this thread connects, so the first attempts time out early. */
     uint32_t timeout_ms =
         link->failures < 2 ? CLIENT_CONNECT_MS_MIN * (link->failures + 1) : CLIENT_CONNECT_MS_MAX;
     client_unlock(client);
@@ -232,7 +232,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
         link->failures = node->version > 0 ? 0 : link->failures;
     } else {
         link_back_off(client, link);
-        /* Without a message, the node has closed the connection and may have said why. */
+        /* If `error` is empty, the node closed the connection; keep the reason that it sent. */
         client->last_error = error.code != PYR_OK ? error : client->last_error;
     }
     calls_relink(client);

@@ -35,7 +35,7 @@ struct client_link {
     bool is_wanted;
     bool is_unresponsive;      /* A ping is overdue; prefer other nodes. */
     uint64_t last_response_ns; /* Time of the last response. */
-    uint64_t ping_ns;          /* When a ping was sent that no response has followed; 0: none. */
+    uint64_t ping_ns;          /* When the outstanding ping was sent; 0: there is none. */
 };
 
 /* A node, or a bootstrap address whose node ID is not known yet. */
@@ -69,7 +69,7 @@ struct client_topic {
     uint32_t ref_count;
     bool is_known;   /* Partition metadata has been received. */
     bool is_missing; /* The controller reported that the topic does not exist. */
-    /* When the client sent the last request about this topic that the controller answered. */
+    /* Send time of the latest metadata request for this topic that the controller answered. */
     uint64_t confirmed_ns;
     uint32_t partition_count;
     uint32_t capacity; /* Capacity of `partitions`. */
@@ -199,8 +199,8 @@ void links_on_handshake(struct client *client,
 /** Return the link to send @call on, or NULL if its node is not known yet. */
 struct client_link *call_link(struct client *client, struct client_call *call, uint64_t now_ns);
 
-/** Watch the node to which @call was sent. Return the time at which to call this again, or 0 if the
- * client must stop waiting for the response. */
+/** Check that the node to which @call was sent is still responding. Return when to check again, or
+ * 0 if the client must stop waiting for the response. */
 uint64_t call_watch(struct client *client, struct client_call *call, uint64_t now_ns);
 
 /** Record that a response to @call named @leader as the current leader; 0 means it named none. */

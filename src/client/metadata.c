@@ -172,7 +172,7 @@ bool metadata_is_inconclusive(struct client *client,
     for (uint32_t index = 0; index < response->topic_count; index++) {
         is_missing |= response->topics[index].error != PYR_OK;
     }
-    /* A refresh covers many topics, and uses the rest of the response. */
+    /* A background refresh is not retried, because it can use the rows of its other topics. */
     return is_missing && call->target == CLIENT_CONTROLLER && call != &client->refresh &&
            !nodes_apply(client, call, response);
 }

@@ -14,7 +14,7 @@
 
 #include "client/internal.h"
 
-/* The delay between attempts to find a leader grows by this fraction of the time spent so far. */
+/* The delay between attempts to find a leader grows by the call's age divided by this. */
 enum { SEARCH_PARTS = 32 };
 
 /* The status fields that all responses share. */
@@ -100,7 +100,8 @@ static bool set_resume_position(struct client_call *call, int64_t position)
 }
 
 /* Return whether the topic of @call has been deleted. A node that has no replica of a log cannot
- * know whether it will get one, so this relies on metadata, which it refreshes when necessary. */
+ * know whether it will get one, so only the controller's metadata counts. While the partition has
+ * no leader, this function also requests that metadata. */
 static bool topic_is_deleted(struct client *client, const struct client_call *call)
 {
     const struct client_partition *partition = call->partition;
@@ -166,7 +167,7 @@ static void call_retry(struct client *client, struct client_call *call)
     uint64_t wait_ns = CLIENT_BACKOFF_NS << (call->tries < 6 ? call->tries : 6);
     ASSERT(call->state == CALL_SENT);
 
-    /* An election ends soon, so back off slowly while searching for the leader. */
+    /* Elections are short, so keep the delays short while searching for the leader. */
     uint64_t search_ns = (now_ns - call->started_ns) / SEARCH_PARTS + 4 * CLIENT_BACKOFF_NS;
     bool is_search = call->error.code == PYR_ERR_NOT_LEADER || call->error.code == PYR_ERR_TIMEOUT;
     wait_ns = is_search && search_ns < wait_ns ? search_ns : wait_ns;

@@ -7,18 +7,18 @@
  * way, across all nodes.
  *
  * A frozen or unreachable leader keeps its connections open, so it looks like a slow leader or a
- * long poll. The client tells them apart in steps, of which only the last resends a request:
+ * long poll. The client tells them apart in three steps, and resends nothing before the third:
  *
  *      1. The connection has been silent for a while: send a ping. A healthy node responds at once.
- *      2. The ping is overdue: ask another replica for metadata, less and less often.
+ *      2. The ping is overdue: ask another replica for metadata, at growing intervals.
  *      3. The metadata names another leader: resend the requests to that leader.
  *
- * A leader that has lost only its peers responds to pings. It ends the waiting requests itself; see
- * hosted_deadline_ns in src/node.
+ * A leader that is cut off from its peers but not from the client still responds to pings. It fails
+ * the waiting requests itself; see hosted_deadline_ns in src/node/hosted_partition.c.
  */
 #include "client/internal.h"
 
-/* The interval between requests for the leader is this fraction of the time without a response. */
+/* While a ping is overdue, the interval between metadata requests is its age divided by this. */
 enum { SILENCE_PARTS = 8 };
 
 /* Return the next replica of the partition of @call, preferring one that is not down. */
@@ -125,7 +125,8 @@ static uint64_t ping_poll(struct client *client, const struct client_call *call,
     return link->is_unresponsive ? 0 : link->ping_ns + CLIENT_UNRESPONSIVE_NS;
 }
 
-/* Handle @call, whose node is unresponsive. Returns the same as call_watch. */
+/* Look for a new leader for @call, whose node is unresponsive. Return when to check again, or 0 to
+ * stop waiting for the response. */
 static uint64_t unresponsive_poll(struct client *client, struct client_call *call, uint64_t now_ns)
 {
     struct client_partition *partition = call->target == CLIENT_LEADER ? call->partition : NULL;
@@ -161,7 +162,7 @@ uint64_t call_watch(struct client *client, struct client_call *call, uint64_t no
         return 0;
     }
     /* If a send has found the connection closed, calls_on_closed is about to retry the call. A
-     * ping would leave the link marked as unresponsive, and nothing would ever reconnect it. */
+     * ping would leave the link marked as unresponsive, and it might never be reconnected. */
     bool is_connected = call->link->connection == call->connection;
     if (is_connected && client->node_count > 1 && call->target != CLIENT_NODE) {
         next_ns = ping_poll(client, call, now_ns);

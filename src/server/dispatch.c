@@ -12,7 +12,8 @@
 /* Buffer sizes for encoding and decoding a handshake. */
 enum { HANDSHAKE_BYTES = 2048, DECODE_BYTES = 256 };
 
-/* Rejections that are further apart than this are unrelated. A peer retries much more often. */
+/* Rejections further apart than this are separate incidents, because this node reconnects to a peer
+ * much more often. */
 #define REJECTION_GAP_NS (NS_PER_MS * 3 * TRANSPORT_RETRY_MS_MAX_DEFAULT)
 
 ASSERT_STATIC(NETWORK_BYTES_MIN / 8 * TRANSPORT_CLIENT_EIGHTHS / 4 * 3 > FRAME_BYTES_MAX,
@@ -160,8 +161,8 @@ static enum pyr_err on_handshake(void *ctx,
     return PYR_OK;
 }
 
-/* Handle the news from @node that this node's id is in use. A node that has joined the cluster
- * never gives up, because it is probably the other process that was started by mistake. */
+/* Handle a rejection by @node because this node's id is in use, and exit if the rejections go on. A
+ * node that has joined the cluster never exits: the other process is more likely the mistake. */
 static void on_id_in_use(struct network *network, struct node_id node, const char *reason)
 {
     struct network_peer *peer = peer_of(network, node);

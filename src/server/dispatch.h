@@ -5,9 +5,10 @@
  * Only a frame's header is read here, to find its shard. Peer handshakes are validated here too: a
  * node from another cluster, an unknown node, or one with this node's id is rejected with a reason.
  *
- * So is a process that claims the id of a connected peer but has a different data directory. It
- * keeps retrying, because it may be the replacement of a dead node whose connection has not timed
- * out yet. If it is still rejected after that time and has never joined the cluster, it exits.
+ * A process that has the id of a connected peer but a different data directory is rejected too.
+ * That process keeps retrying, because it may be replacing a dead node whose connection has not
+ * timed out yet. If it is still rejected after that timeout and has never joined the cluster, it
+ * exits.
  *
  * A client frame counts against the client's flow-control window until its response is sent, so
  * mailboxes are rarely full. If one is, the client's connection is not read until there is space,
@@ -23,11 +24,11 @@
 #include "server/logger.h"
 #include "server/shard_thread.h"
 
-/* What the handshakes with one configured node have shown. */
+/* The state for detecting duplicate node ids, for one configured node. */
 struct network_peer {
     uint32_t connection_count; /* Established connections from that node. */
     struct storage_id storage; /* The data directory of the process that opened them. */
-    /* When that node first and last said, without a break, that this node's id is in use. */
+    /* Start and end of the latest series of "node id is in use" rejections from that node. */
     uint64_t rejected_first_ns;
     uint64_t rejected_last_ns;
 };

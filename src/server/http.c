@@ -58,7 +58,7 @@ static void connections_remove(struct http *http, const struct MHD_Connection *c
 }
 
 /* Make @connection the most recently active one. If that takes the last slot, close the least
- * recently active one, so that slow clients cannot keep a probe from being accepted. */
+ * recently active one, so that slow clients cannot lock out health checks. */
 static void connections_touch(struct http *http, struct MHD_Connection *connection)
 {
     connections_remove(http, connection);

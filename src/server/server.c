@@ -76,7 +76,7 @@ const char *server_health(const struct server *server)
 }
 
 /* A lack of network memory is reported here but not to the service manager's watchdog, because
- * clients must not be able to have the node killed. */
+ * a client could otherwise make systemd kill the node. */
 static const char *get_health(void *ctx)
 {
     const struct server *server = ctx;

@@ -44,7 +44,7 @@ enum pool_share_kind {
 
 struct pool_share {
     uint64_t bytes_max;
-    uint64_t large_bytes_max; /* The limit when a large buffer is acquired. */
+    uint64_t large_bytes_max; /* The limit for buffers above TRANSPORT_LARGE_BYTES. */
     _Atomic uint64_t bytes;   /* Total size of the buffers in use. Not counted for POOL_SENT. */
     _Atomic bool was_refused; /* An allocation failed. The housekeeper clears this. */
 };
@@ -90,8 +90,8 @@ void pool_deinit(struct pool *pool);
  * with pool_release. */
 struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool_share_kind share);
 
-/** Acquire a POOL_REQUESTS buffer that a slow client may hold without completing a request. Return
- * NULL if all such buffers together would exceed @bytes_max. */
+/** Acquire a provisional buffer: a POOL_REQUESTS buffer for bytes that a client has not sent yet,
+ * and may never send. Return NULL if all provisional buffers together would exceed @bytes_max. */
 struct transport_buffer *pool_acquire_provisional(struct pool *pool,
                                                   size_t count,
                                                   uint64_t bytes_max);

@@ -272,7 +272,7 @@ static enum pyr_err connection_push(struct connection *connection,
     uint64_t bytes_max = connection->transport->limits.pending_bytes_max;
     if (connection->kind == TRANSPORT_CLIENT && connection->is_writing &&
         pool_is_nearly_full(&connection->transport->pool, POOL_RESPONSES)) {
-        /* Keep the last of the memory for the clients that read their responses. */
+        /* Memory is short, so disconnect a client whose unread responses are piling up. */
         bytes_max = connection->bytes_in_flight + TRANSPORT_LARGE_BYTES;
     }
     enum pyr_err err = send_queue_push(&connection->send_queue, connection->transport->io, priority,

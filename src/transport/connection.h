@@ -50,7 +50,7 @@ enum connection_state {
     CONNECTION_CLOSED, /* The stream is closed; waiting for pending callbacks. */
 };
 
-/* The housekeeper's view of a request that a client is sending, or responses that it is reading. */
+/* The progress of a client in sending one request, or in reading one batch of responses. */
 struct transfer {
     uint64_t number; /* Changes with each transfer; 0 if there is none. */
     uint64_t start_ns;
@@ -72,7 +72,7 @@ struct connection {
     _Atomic uint64_t window_used; /* Bytes of received buffers not yet released. */
     _Atomic uint64_t bytes_read;
     _Atomic uint64_t bytes_written;
-    _Atomic uint64_t partial_frame; /* Number of the partly received frame, or 0. */
+    _Atomic uint64_t partial_frame; /* Serial number of the partial frame; 0: none. */
 
     /* The connection is in the list that transport_flush must write. */
     _Atomic bool is_listed;
@@ -84,12 +84,12 @@ struct connection {
     _Atomic enum connection_state state;
     bool is_reading;
     bool is_writing;
-    bool is_starved; /* Reading waits for memory or for on_frame; the housekeeper retries. */
-    bool is_lingering;
-    bool has_sent;            /* A frame was queued. */
-    bool is_finishing;        /* A thread is releasing the closed connection's resources. */
+    bool is_starved;   /* Reading waits for memory or for on_frame; the housekeeper retries. */
+    bool is_lingering; /* Input is read and dropped after an error frame. */
+    bool has_sent;     /* A frame has been queued since it opened. */
+    bool is_finishing; /* A thread is releasing the closed connection's resources. */
     uint64_t bytes_in_flight; /* Bytes in `batch`. */
-    uint64_t batch_count;     /* Times that `batch` was filled. */
+    uint64_t batch_count;     /* How often `batch` has been filled. */
     struct send_queue send_queue;
     char reason[CONNECTION_REASON_BYTES];
 
@@ -97,7 +97,7 @@ struct connection {
     /* The handshake has succeeded or is not needed. on_open is called once this is set. */
     _Atomic bool is_established;
     struct frame_reader reader;
-    uint64_t frame_count;               /* Numbers the received frames. */
+    uint64_t frame_count;               /* Serial number of the last complete frame. */
     struct transport_buffer *postponed; /* See transport_postpone. */
 
     /* The frames being written; owned by the writing thread. */
@@ -110,7 +110,7 @@ struct connection {
     uint64_t read_ns;
     uint64_t written_ns;
     uint64_t write_progress_ns; /* Last time that writing made progress or was not needed. */
-    uint64_t fed_ns;            /* Last time that reading made progress or was not starved. */
+    uint64_t fed_ns;            /* Last time that reading advanced or was not waiting. */
     struct transfer request;
     struct transfer response;
     uint64_t ending_ns; /* Approximate time at which the connection entered CONNECTION_ENDING. */
@@ -126,7 +126,7 @@ struct connection_options {
     struct transport_buffer *handshake;
     /* If set, the connection is never established, and is closed with connection_reject. */
     const struct pyr_error *refusal;
-    bool may_linger;
+    bool may_linger; /* Passed to connection_reject. */
 };
 
 /** Initialize the zeroed @connection as slot @index of @transport. */
@@ -159,7 +159,7 @@ void connection_close(struct connection *connection,
                       const char *reason,
                       bool is_immediate);
 
-/** Close @connection for @error if it still has @id, sending the error first if it is a client's.
+/** Close @connection for @error if it still has @id, and first send the error to a client.
  * Unless @may_linger, the close is immediate and the error frame may be lost. */
 void connection_reject(struct connection *connection,
                        uint64_t id,

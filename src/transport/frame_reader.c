@@ -41,8 +41,8 @@ static uint64_t growth_bytes_max(const struct pool *pool)
     return share > reserve ? share - reserve : 0;
 }
 
-/* Acquire a buffer for @count bytes that have not arrived yet. Clients may use half of the limit
- * for provisional buffers this way; the other half is for buffers that grow. */
+/* Acquire a buffer for @count bytes that have not arrived yet. For clients, such buffers may use
+ * half of the limit for provisional buffers, which leaves the other half for growing buffers. */
 static struct transport_buffer *acquire_ahead(struct frame_reader *inbox, size_t count)
 {
     return inbox->is_client
@@ -121,8 +121,8 @@ void frame_reader_advance(struct frame_reader *frame_reader, size_t count)
     ASSERT(frame_reader->end <= read_buffer_of(frame_reader).count); /* INB-1 */
 }
 
-/* Acquire a buffer for the current frame, of which @arrived bytes are here. It holds the whole
- * frame, or at least more than has arrived. */
+/* Acquire a buffer for the current frame, of which @arrived bytes have been received. The buffer
+ * fits the whole frame, or else is larger than @arrived. */
 static struct transport_buffer *frame_acquire(struct frame_reader *inbox, uint32_t arrived)
 {
     uint32_t bytes = inbox->frame_bytes;

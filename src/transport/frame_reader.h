@@ -11,10 +11,10 @@
  * A quiet connection uses a small inline read buffer. When a read fills it, a large one is taken
  * from the pool until reads become small again.
  *
- * A client can announce a long frame and never send it, so its word is trusted only within a
- * budget. While the budget lasts, which is the normal case, a frame gets its whole buffer at once.
- * Beyond it, the buffer grows fourfold whenever the bytes that have arrived fill it. Buffers that
- * are still growing always leave space for one frame of the maximum size, so some frame can finish.
+ * A client can announce a long frame and never send it, so the memory allocated for bytes that have
+ * not arrived has a budget. Normally the budget is not used up, and a frame gets its whole buffer
+ * at once. Otherwise the buffer starts small and grows fourfold each time it is full. Growing
+ * buffers always leave space for one frame of the maximum size, so that they cannot deadlock.
  *
  * Invariants:
  *   INB-1  the frame reader neither loses nor reorders bytes: the frames that it returns, together

@@ -76,7 +76,7 @@ static uint64_t progress_span_ns(const struct transport *transport)
     return transport->limits.idle_ms * (uint64_t)NS_PER_MS / TRANSPORT_PROGRESS_PER_IDLE;
 }
 
-/* Record that transfer @number is under way, and that its connection has moved @bytes in all. */
+/* Record the progress of transfer @number. @bytes is the connection's total in that direction. */
 static void transfer_update(struct transfer *transfer,
                             uint64_t number,
                             uint64_t bytes,

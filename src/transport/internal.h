@@ -24,7 +24,7 @@
 
 #define CONNECTION_INDEX_BITS 16
 
-/* The index in open_counts for connections that are being refused. It follows the kinds. */
+/* Connections that are being refused are counted in open_counts after the last transport_kind. */
 #define COUNT_REFUSED (TRANSPORT_SERVER + 1)
 
 /* One attempt to connect. */
@@ -121,7 +121,7 @@ struct transport {
 
     /* Used only by the housekeeper. */
     struct prng prng;
-    /* Until when the memory of each share counts as short, because an allocation failed. */
+    /* After a failed allocation, slow clients of that share are disconnected until this time. */
     uint64_t short_until_ns[POOL_SHARES];
 
     pthread_mutex_t lock;

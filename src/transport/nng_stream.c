@@ -191,9 +191,9 @@ static bool family_is_configured(int family)
 }
 
 /* Return @url, or an equivalent written to @buffer that nng can resolve. nng passes AI_ADDRCONFIG
- * to getaddrinfo, which then rejects a family of which the machine has only the loopback address.
- * If that is true of both families, a URL that names no family works. If it is true only of IPv4,
- * an IPv4-mapped IPv6 address works. */
+ * to getaddrinfo, which then rejects IPv4 or IPv6 if the machine's only such address is loopback.
+ * If it rejects both, a plain tcp:// URL works. If it rejects only IPv4, an IPv4-mapped IPv6
+ * address works. */
 static const char *url_for_nng(const char *url, char buffer[URL_BYTES])
 {
     bool is_four = strncmp(url, "tcp4://", SCHEME_BYTES) == 0;

@@ -153,13 +153,13 @@ static uint64_t slot_evict(struct transport *transport, uint32_t host)
     return newest->id;
 }
 
-/* What slot_acquire decided about a new connection. */
+/* The result of slot_acquire for a new connection. */
 struct admission {
     struct connection *connection; /* NULL: close the socket without an error frame. */
     uint64_t id;
     uint64_t evicted; /* ID of a connection that must be closed to free a slot, or 0. */
     bool is_refused;  /* The client is above the limit, and must be told so. */
-    bool may_linger;  /* Few clients are being refused, so this one may have time to read. */
+    bool may_linger;  /* There are enough spare slots to let it read the error. */
 };
 
 /* Find a slot for a connection of @kind. @host identifies a client's address. */

@@ -276,8 +276,8 @@ void transport_reject(struct transport *transport,
                       struct connection_id connection,
                       const struct pyr_error *error);
 
-/** Give @frame back from within on_frame, because there is no space for it. Reading pauses, and
- * on_frame is called with @frame again after some buffer has been released. */
+/** Return @frame to the transport from within on_frame, if the receiver cannot queue it now.
+ * Reading pauses, and on_frame is called with @frame again soon after any buffer is released. */
 void transport_postpone(struct transport_buffer *frame);
 
 /* -- Coalescing writes -- */

@@ -15,7 +15,8 @@ struct client_reader {
     int64_t offset_next; /* End of the current response, where the next fetch starts. */
     int64_t committed;
     int64_t start;
-    /* The node's record of what this reader has read from a compacted log; 0 if it is unknown. */
+    /* Copied from each fetch response into the next request, so that the node can detect that this
+     * reader has missed a tombstone of a compacted log. 0: unknown. */
     int64_t cleaned_to;
     struct epoch_history history;
     struct log_id log;   /* The log that `history` describes; changes if the topic is recreated. */
@@ -151,7 +152,7 @@ static enum pyr_err position_resolve(struct client_reader *reader,
         client_call_release(reader->client, &reader->fetch);
         reader->is_resolving = err != PYR_OK;
         reader->offset_next = reader->offset;
-        reader->cleaned_to = INT64_MAX; /* The reader holds no earlier records. */
+        reader->cleaned_to = INT64_MAX; /* A new reader needs no earlier tombstones. */
     }
     return err;
 }

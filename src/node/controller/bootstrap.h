@@ -24,9 +24,9 @@
  * proposal may also join this way if the reply comes from a voter of that proposal, which proves
  * that the proposal can never succeed.
  *
- * A cluster of one node that finds more nodes in its configuration waits for all of them, too. It
- * may be growing, or its directory may be a backup from before it grew, and only the other nodes
- * can tell (replication/rollback_check.c).
+ * A node that has always run alone, and now finds more nodes in its configuration, also waits for
+ * all of them. Either the cluster is growing, or the directory is a backup from before it grew.
+ * Only the other nodes can tell which (replication/rollback_check.c).
  *
  * Invariants:
  *   FRM-1  a new cluster is formed only from nodes whose data directories are empty, or hold

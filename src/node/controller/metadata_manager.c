@@ -511,7 +511,8 @@ bool manager_step(struct metadata_manager *manager)
         return true;
     }
     applier_step(&manager->applier);
-    /* Within the compacted part of the log, the image is no state that the cluster ever had. */
+    /* Compaction removes intermediate records, so the image is inconsistent until the whole
+     * compacted part of the log has been applied. */
     int64_t cleaned_end = segment_log_cleaned_end(manager->log->partition->segments);
     bool is_partial = metadata_image_end(manager->meta) < cleaned_end;
     if (is_partial) {
