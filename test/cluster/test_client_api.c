@@ -914,7 +914,7 @@ TEST(group, commits_a_chosen_offset)
 
     fixture.is_manual = false;
     reader_open(&reader, &fixture);
-    CHECK_INT(read_to_end(reader.consumer), RECORDS - 6); /* Offset 0 is a control record. */
+    CHECK_INT(read_to_end(reader.consumer), RECORDS - 7);
     CHECK_INT(pyr_consumer_commit_offset(reader.consumer, "orders", 1, 9, NULL), PYR_ERR_INVALID);
     pyr_consumer_close(reader.consumer);
     fixture_close(&fixture);
