@@ -67,7 +67,7 @@ struct formatted format_span(uint64_t ms)
         (void)snprintf(show.text, sizeof show.text, "%" PRIu64 " h %" PRIu64 " min", hours,
                        minutes % 60);
     } else {
-        (void)snprintf(show.text, sizeof show.text, "%" PRIu64 " days", hours / 24);
+        (void)snprintf(show.text, sizeof show.text, "%" PRIu64 " days", (hours + 12) / 24);
     }
     return show;
 }
