@@ -364,8 +364,8 @@ PYR_API void pyr_reader_close(struct pyr_reader *reader);
  *   PYR_ERR_TIMEOUT       No record arrived in time.
  *   PYR_ERR_CORRUPT       The message names the file, position and offset. The reader stays before
  *                         the corrupt data and never returns it.
- *   PYR_ERR_OUT_OF_RANGE  The next records have been deleted. In a table's log, this also occurs if
- *                         compaction removed tombstones for keys that the reader may have seen:
+ *   PYR_ERR_OUT_OF_RANGE  The next records have been deleted. In a compacted log, this also occurs
+ *                         if compaction removed tombstones for keys that the reader may have seen:
  *                         discard the derived state and seek to PYR_READ_FIRST.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_reader_next(struct pyr_reader *reader,

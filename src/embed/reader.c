@@ -22,6 +22,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "embed/log.h"
 #include "record/compress.h"
 #include "record/public_record.h"
@@ -32,9 +33,8 @@
 
 struct pyr_reader {
     struct pyr_log *log;
-    int64_t offset; /* Offset of the next record to return. */
-    /* Tombstone purge counter (partition_purge_round) when the reader was positioned. */
-    uint64_t purge_round;
+    int64_t offset;     /* Offset of the next record to return. */
+    int64_t cleaned_to; /* See partition_view_continue(). */
 
     /* The following fields describe the batches that were last fetched from the log. */
     /* Holds a reference on the cache chunk, if the batches come from the cache. */
@@ -200,12 +200,8 @@ static enum pyr_err run_fetch(struct pyr_reader *reader,
         if (reader->offset >= reader->log->partition->offset_committed) {
             log_flush_for_readers(reader->log);
         }
-        err = partition_purge_check(reader->log->partition, reader->purge_round, reader->offset,
-                                    reterr);
-        if (err == PYR_OK) {
-            err = partition_view_acquire(reader->log->partition, reader->offset, &reader->place,
-                                         &reader->view, reterr);
-        }
+        err = partition_view_continue(reader->log->partition, reader->offset, &reader->place,
+                                      &reader->cleaned_to, &reader->view, reterr);
         if (err != PYR_OK) {
             store_unlock(reader->log->store);
             return err;
@@ -376,7 +372,7 @@ enum pyr_err pyr_reader_next_bytes(struct pyr_reader *reader,
 static enum pyr_err offset_resolve(struct pyr_log *log,
                                    int64_t offset,
                                    int64_t *ret_offset,
-                                   uint64_t *ret_purge_round,
+                                   int64_t *ret_cleaned_to,
                                    struct pyr_error *reterr)
 {
     store_lock(log->store);
@@ -386,8 +382,7 @@ static enum pyr_err offset_resolve(struct pyr_log *log,
     int64_t first = log->partition->offset_start;
     int64_t end = log->partition->offset_committed;
     int64_t resolved = offset == PYR_READ_FIRST ? first : offset == PYR_READ_END ? end : offset;
-    uint64_t purge_round = partition_purge_round(log->partition, resolved);
-    enum pyr_err err = partition_purge_check(log->partition, purge_round, resolved, reterr);
+    int64_t purged_to = log->partition->purged_to;
     store_unlock(log->store);
     if (resolved < first || resolved > end) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
@@ -395,9 +390,16 @@ static enum pyr_err offset_resolve(struct pyr_log *log,
                        " to %" PRId64,
                        offset, log->partition->name, first, end);
     }
+    if (resolved > first && resolved < purged_to) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "log '%s': tombstones were purged below offset %" PRId64
+                       ", so a reader at %" PRId64
+                       " may miss deletions; restart from the log start",
+                       log->partition->name, purged_to, resolved);
+    }
     *ret_offset = resolved;
-    *ret_purge_round = purge_round;
-    return err;
+    *ret_cleaned_to = resolved == first ? INT64_MAX : 0;
+    return PYR_OK;
 }
 
 enum pyr_err pyr_reader_open(struct pyr_log *log,
@@ -406,10 +408,10 @@ enum pyr_err pyr_reader_open(struct pyr_log *log,
                              struct pyr_error *reterr)
 {
     int64_t resolved = 0;
-    uint64_t purge_round = 0;
+    int64_t cleaned_to = 0;
     enum pyr_err err = store_check_fork(log->store, reterr);
     if (err == PYR_OK) {
-        err = offset_resolve(log, offset, &resolved, &purge_round, reterr);
+        err = offset_resolve(log, offset, &resolved, &cleaned_to, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -420,7 +422,7 @@ enum pyr_err pyr_reader_open(struct pyr_log *log,
     }
     reader->log = log;
     reader->offset = resolved;
-    reader->purge_round = purge_round;
+    reader->cleaned_to = cleaned_to;
     reader->read_bytes = READ_BYTES_FIRST;
     *ret_reader = reader;
     return PYR_OK;
@@ -448,17 +450,19 @@ static bool run_contains(const struct pyr_reader *reader, int64_t offset)
 enum pyr_err pyr_reader_seek(struct pyr_reader *reader, int64_t offset, struct pyr_error *reterr)
 {
     int64_t resolved = 0;
-    uint64_t purge_round = 0;
+    int64_t cleaned_to = 0;
     enum pyr_err err = store_check_fork(reader->log->store, reterr);
     if (err == PYR_OK) {
-        err = offset_resolve(reader->log, offset, &resolved, &purge_round, reterr);
+        err = offset_resolve(reader->log, offset, &resolved, &cleaned_to, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
     reader->offset = resolved;
-    reader->purge_round = purge_round;
-    if (run_contains(reader, resolved)) {
+    reader->cleaned_to = cleaned_to;
+    /* A reader that starts over must not reuse its batches: compaction may since have removed one
+     * of their records together with its tombstone. */
+    if (run_contains(reader, resolved) && (cleaned_to == 0 || MUTANT(seek_reuses_stale_batches))) {
         /* The offset is in the batches already read and verified, so rewind to the first of
          * them. */
         reader->run_position = 0;

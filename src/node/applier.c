@@ -56,12 +56,13 @@ void applier_step(struct applier *applier)
         struct partition_view view;
         applier->cleaned_to = offset == 0 ? INT64_MAX : applier->cleaned_to;
         enum pyr_err err =
-            partition_view_continue(partition, offset, &applier->cleaned_to, &view, &error);
+            partition_view_continue(partition, offset, NULL, &applier->cleaned_to, &view, &error);
         if (err == PYR_ERR_OUT_OF_RANGE && offset <= partition->offset_committed) {
             offset = partition->offset_start;
             applier->reset(applier->ctx, offset);
             applier->cleaned_to = INT64_MAX;
-            err = partition_view_continue(partition, offset, &applier->cleaned_to, &view, &error);
+            err = partition_view_continue(partition, offset, NULL, &applier->cleaned_to, &view,
+                                          &error);
         }
         ASSERT(applier->end(applier->ctx) == offset);
         if (err != PYR_OK) {

@@ -47,7 +47,6 @@ void builder_init_from(struct builder *builder,
     ASSERT((header->attributes & ~BATCH_ATTRIBUTE_KNOWN_MASK) == 0);
 
     builder_init(builder, memory);
-    builder->capacity = memory.count; /* Decompressed records may exceed BATCH_BYTES_MAX. */
     builder->base_timestamp = header->base_timestamp;
     builder->original_offset_delta = header->last_offset_delta;
     builder->attributes = header->attributes & (uint16_t) ~(BATCH_ATTRIBUTE_CODEC_MASK);

@@ -95,7 +95,7 @@ MUST_CHECK enum pyr_err builder_add(struct builder *builder,
  * range.
  *
  * Used by compaction, which adds the surviving records with builder_add_encoded. The batch keeps
- * its last offset even if that record is removed. All of @memory may be used.
+ * its last offset even if that record is removed.
  */
 void builder_init_from(struct builder *builder,
                        struct bytes_mut memory,

@@ -55,7 +55,7 @@ enum pyr_err batch_validate_header(struct bytes batch,
                                    struct batch_validation *ret_validation,
                                    struct pyr_error *reterr)
 {
-    struct batch_validation validation = {.require_keys = false};
+    struct batch_validation validation = {.is_compacted = false};
     enum pyr_err err = read_header(batch, &validation.header, reterr);
     if (err != PYR_OK) {
         return err;
@@ -91,9 +91,17 @@ enum pyr_err batch_validate_records(const struct batch_validation *validation,
         records.data = out.data;
         err = compress_decode(codec, validation->records, workspace, out, &records.count, reterr);
     }
+    /* The cleaner may have to store the records uncompressed (segment/compact_filter.c). */
+    size_t bytes = BATCH_HEADER_BYTES + records.count;
+    if (err == PYR_OK && validation->is_compacted && bytes > BATCH_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "the batch has %zu bytes when decompressed, but a compacted topic allows "
+                       "at most %zu; send smaller batches",
+                       bytes, (size_t)BATCH_BYTES_MAX);
+    }
     if (err == PYR_OK) {
         err =
-            records_check_produced(&validation->header, records, validation->require_keys, reterr);
+            records_check_produced(&validation->header, records, validation->is_compacted, reterr);
     }
     return blame_producer(err, reterr);
 }

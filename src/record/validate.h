@@ -27,7 +27,9 @@ struct batch_validation {
     /* An upper bound on the work of decompression: the decompressed size in bytes, plus a charge
      * for each input byte. 0 if the batch is not compressed. */
     size_t cost;
-    bool require_keys; /* The caller sets this to reject records without a key. */
+    /* The caller sets this for a compacted topic. Every record must then have a key, and the batch
+     * must not exceed BATCH_BYTES_MAX when decompressed. */
+    bool is_compacted;
 };
 
 /**

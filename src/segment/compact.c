@@ -369,7 +369,10 @@ static enum pyr_err write_run(struct segment_compact *compact, struct segment_ru
         if (kept.count > 0 && err == PYR_OK) {
             int64_t clock_ms = group->views[group->input].info.end.clock_ms;
             err = segment_writer_add(&group->writer, kept, clock_ms, &batch, &why, &compact->error);
-            ASSERT(!why); /* The input batches were verified, so the writer cannot reject them. */
+        }
+        if (why) { /* Batches that grew when they were recompressed can overflow the segment. */
+            return err_set(&compact->error, PYR_ERR_TOO_LARGE, "cannot compact '%s': %s",
+                           compact->dir, why);
         }
     }
     if (run->data.count == 0) {
@@ -606,16 +609,6 @@ static enum segment_compact_step next_group(struct segment_compact *compact)
     ASSERT(compact->phase == PHASE_GROUP);
 
     if (!claim_group(compact)) {
-        if (compact->rewrite.has_stale_records && !MUTANT(compaction_forgets_stale_records)) {
-            /* SEG-13: fail, so that the next compaction maps the same keys again. It would
-             * otherwise take the stale records for live ones and purge their tombstones. */
-            compact->err = err_set(&compact->error, PYR_ERR_TOO_LARGE,
-                                   "a batch in '%s' keeps its obsolete records, because it would "
-                                   "exceed the batch size limit when compressed again",
-                                   compact->dir);
-            compact->phase = PHASE_FAILED;
-            return SEGMENT_COMPACT_FAILED;
-        }
         compact->phase = PHASE_DONE;
         return SEGMENT_COMPACT_DONE;
     }

@@ -14,7 +14,7 @@
  * (see remove.h). A single segment with nothing to drop is left alone. Readers keep using the files
  * that they have open.
  *
- * Internal entries are removed too; see segment_writer_pad().
+ * Internal entries, such as epoch starts, are replaced by placeholders; see segment_writer_pad().
  *
  * A compacted segment has its own hash chain, and also keeps its digests from before compaction for
  * replicas to compare.
@@ -57,7 +57,7 @@ struct segment_compact_report {
     uint64_t bytes_after;
     uint64_t records_dropped;
     uint64_t tombstones_dropped;
-    uint64_t batches_undecodable; /* Kept unchanged. */
+    uint64_t batches_undecodable; /* Kept unchanged; see compact_filter.h. */
 };
 
 /* The caller's next action. */

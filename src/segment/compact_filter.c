@@ -109,10 +109,9 @@ static enum pyr_err decode_batch(struct segment_rewrite *rewrite,
     if (err != PYR_OK) {
         return err;
     }
-    is_readable = is_readable && records_are_valid(ret_header, *ret_records);
-    if (!is_readable) {
-        rewrite->batches_undecodable++;
-    }
+    /* What remains of a larger batch might fit in a batch neither compressed nor uncompressed. */
+    is_readable = is_readable && ret_records->count <= BATCH_BYTES_MAX - BATCH_HEADER_BYTES &&
+                  records_are_valid(ret_header, *ret_records);
     *ret_must_keep = !is_readable;
     return PYR_OK;
 }
@@ -137,14 +136,10 @@ enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
     struct bytes records = {0};
     bool must_keep = false;
     uint8_t memory[sizeof(uint64_t)];
-    uint64_t undecodable = rewrite->batches_undecodable;
     enum pyr_err err = decode_batch(rewrite, data, &header, &records, &must_keep);
     if (err != PYR_OK) {
         return err;
     }
-    /* Restore the count of undecodable batches; they are counted later, when compaction writes its
-     * output. */
-    rewrite->batches_undecodable = undecodable;
     if (header.producer_id >= 0) {
         offset_map_put(&rewrite->map, OFFSET_MAP_PRODUCER, producer_key(&header, memory),
                        header.base_offset);
@@ -192,7 +187,8 @@ static bool keep_record(struct segment_rewrite *rewrite,
     if (!record_is_null(view->value) || batch_is_transactional(header)) {
         return true; /* SEG-11 */
     }
-    if (view->offset < rewrite->purge_horizon && !rewrite->has_unfiltered_batch) { /* SEG-13 */
+    bool may_purge = rewrite->batches_undecodable == 0 || MUTANT(compaction_forgets_kept_batch);
+    if (view->offset < rewrite->purge_horizon && may_purge) { /* SEG-13 */
         rewrite->tombstones_dropped++;
         return false;
     }
@@ -227,8 +223,8 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
     return PYR_OK;
 }
 
-/* Finish the rebuilt batch, compressing it if the original was compressed. May return
- * PYR_ERR_TOO_LARGE. */
+/* Finish the rebuilt batch with the codec of the original. The producer's compressor may have been
+ * better than ours, so leave the records uncompressed if they would otherwise not fit. */
 static enum pyr_err seal(struct segment_rewrite *rewrite,
                          const struct batch_header *header,
                          struct builder *builder,
@@ -245,30 +241,30 @@ static enum pyr_err seal(struct segment_rewrite *rewrite,
         .is_transactional = batch_is_transactional(header),
     };
     struct bytes records = builder_records(builder);
-    if (batch_codec(header) == BATCH_CODEC_NONE || records.count == 0) {
-        struct bytes_mut batch = builder_seal(builder, &stamp);
-        *ret_data = (struct bytes){.data = batch.data, .count = batch.count};
-        return PYR_OK;
-    }
-    /* No codec expands data by more than a quarter plus a small header. */
     enum batch_codec codec = batch_codec(header);
-    size_t space = BLOCK_BYTES + records.count + records.count / 4;
-    space = space < BATCH_BYTES_MAX ? space : BATCH_BYTES_MAX;
-    enum pyr_err err = ensure_scratch(rewrite, &rewrite->compressed, space);
-    if (err == PYR_OK) {
-        err = ensure_scratch(rewrite, &rewrite->workspace, compress_copy_workspace_bytes(codec));
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
-    struct bytes_mut out = {rewrite->compressed.data + BATCH_HEADER_BYTES,
-                            space - BATCH_HEADER_BYTES};
-    size_t count = compress_records(codec, records, rewrite->workspace, out);
-    if (count == 0) {
-        return PYR_ERR_TOO_LARGE;
+    size_t count = 0;
+    if (codec != BATCH_CODEC_NONE && records.count > 0) {
+        /* No codec expands data by more than a quarter plus a small header. */
+        size_t space = BLOCK_BYTES + records.count + records.count / 4;
+        space = space < BATCH_BYTES_MAX ? space : BATCH_BYTES_MAX;
+        enum pyr_err err = ensure_scratch(rewrite, &rewrite->compressed, space);
+        if (err == PYR_OK) {
+            err =
+                ensure_scratch(rewrite, &rewrite->workspace, compress_copy_workspace_bytes(codec));
+        }
+        if (err != PYR_OK) {
+            return err;
+        }
+        struct bytes_mut out = {rewrite->compressed.data + BATCH_HEADER_BYTES,
+                                space - BATCH_HEADER_BYTES};
+        count = compress_records(codec, records, rewrite->workspace, out);
     }
     struct bytes_mut batch = {rewrite->compressed.data, BATCH_HEADER_BYTES + count};
-    builder_seal_compressed(builder, &stamp, codec, batch);
+    if (count > 0) {
+        builder_seal_compressed(builder, &stamp, codec, batch);
+    } else {
+        batch = builder_seal(builder, &stamp);
+    }
     *ret_data = (struct bytes){.data = batch.data, .count = batch.count};
     return PYR_OK;
 }
@@ -297,12 +293,10 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
     bool must_keep = false;
     enum pyr_err err = decode_batch(rewrite, data, &header, &records, &must_keep);
     if (err != PYR_OK || must_keep) {
-        rewrite->has_unfiltered_batch = rewrite->has_unfiltered_batch || !batch_is_control(&header);
+        rewrite->batches_undecodable += !batch_is_control(&header);
         *ret_data = data;
         return err;
     }
-    uint64_t dropped = rewrite->records_dropped;
-    uint64_t tombstones = rewrite->tombstones_dropped;
     err = build(rewrite, &header, records, &builder);
     if (err == PYR_OK && builder.record_count == header.record_count && header.record_count > 0) {
         *ret_data = data;
@@ -312,17 +306,5 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
         *ret_data = (struct bytes){0};
         return PYR_OK;
     }
-    if (err == PYR_OK) {
-        err = seal(rewrite, &header, &builder, ret_data);
-    }
-    if (err == PYR_ERR_TOO_LARGE) {
-        /* The batch grew too large when recompressed with our codec, so keep the original. */
-        rewrite->records_dropped = dropped;
-        rewrite->tombstones_dropped = tombstones;
-        rewrite->has_unfiltered_batch = true;
-        rewrite->has_stale_records = true;
-        *ret_data = data;
-        return PYR_OK;
-    }
-    return err;
+    return err == PYR_OK ? seal(rewrite, &header, &builder, ret_data) : err;
 }

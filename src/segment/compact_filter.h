@@ -3,11 +3,14 @@
  * Filters one batch for compaction.
  *
  * A record is dropped if the offset map has a later offset for its key, or if it is a tombstone
- * below the purge horizon. Control and undecodable batches are kept unchanged. A transactional
- * record may have been aborted, so it supersedes nothing, though a later record supersedes it. A
- * rebuilt batch keeps its offsets, producer, base timestamp and codec. An
- * emptied batch is dropped, unless it may be its producer's last: then its header preserves the
- * sequence number until the purge horizon passes it.
+ * below the purge horizon. A transactional record may have been aborted, so it supersedes nothing,
+ * though a later record supersedes it. A rebuilt batch keeps its offsets, producer and base
+ * timestamp, and normally its codec. An emptied batch is dropped, unless it may be its producer's
+ * last: then its header preserves the sequence number until the purge horizon passes it.
+ *
+ * Control batches and undecodable batches are kept unchanged. So is a batch that exceeds
+ * BATCH_BYTES_MAX when decompressed. A compacted topic refuses such a batch (record/validate.h),
+ * but may hold one from before its cleanup policy was changed.
  *
  * Invariants:
  *   SEG-11  Compaction keeps the latest record of a key, unless it is a tombstone below the purge
@@ -27,10 +30,7 @@ struct segment_rewrite {
     struct io *io;
     struct offset_map map;
     int64_t purge_horizon;
-    int64_t keyless_end;       /* Drop records without a key below this offset. */
-    bool has_unfiltered_batch; /* A data batch was kept without examining its keys. */
-    /* A batch kept its superseded records, because it was too large when compressed again. */
-    bool has_stale_records;
+    int64_t keyless_end;           /* Drop records without a key below this offset. */
     int64_t tombstones_end;        /* The offset after the last tombstone that was kept. */
     uint64_t work_bytes;           /* Bytes read plus bytes decompressed. */
     struct bytes_mut decompressed; /* Decompressed records. */
@@ -39,7 +39,7 @@ struct segment_rewrite {
     struct bytes_mut compressed;   /* The rebuilt batch, compressed. */
     uint64_t records_dropped;
     uint64_t tombstones_dropped;
-    uint64_t batches_undecodable;
+    uint64_t batches_undecodable; /* Data batches that were kept without examining their keys. */
 };
 
 /** Add the keys of the verified batch @data, from *@offset on, to the offset map, which must not be

@@ -625,7 +625,7 @@ static enum pyr_err check_ends(struct recovery *recovery)
 struct epoch_visit {
     struct digest_visitor visit;
     struct segment_log *log;
-    bool must_be_complete; /* Replicas find by their epochs where their logs diverge. */
+    bool must_be_complete; /* Replicas need every epoch to find where their logs diverge. */
     enum pyr_err err;
 };
 

@@ -356,8 +356,9 @@ enum pyr_err segment_writer_pad(struct segment_writer *writer,
     }
     if (count < 0 || count > offset - end.offset) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "%" PRId64 " internal entries do not fit before offset %" PRId64, count,
-                       offset);
+                       "%" PRId64 " internal entries cannot lie between the raw offsets %" PRId64
+                       " and %" PRId64 " of a compacted segment",
+                       count, end.offset, offset);
     }
     uint8_t data[BATCH_HEADER_BYTES];
     const struct batch_header header = {.attributes = BATCH_ATTRIBUTE_CONTROL,

@@ -77,13 +77,14 @@ MUST_CHECK enum pyr_err segment_writer_add(struct segment_writer *writer,
                                            struct pyr_error *reterr);
 
 /**
- * Prepare a compacted segment for a batch, or for its end, at @offset, which @internal_count
- * internal entries precede in the log.
+ * Account for the internal entries that compaction has removed before @offset. Call this before
+ * adding the batch at @offset, and before sealing a segment that ends there. @internal_count is the
+ * number of internal entries before @offset in the whole log.
  *
- * A compacted segment holds no internal entries, but record offsets depend on their number. So one
- * placeholder stands for all that were removed since the previous batch: a control batch without
- * records, at the offset before @offset, whose base timestamp is that number. Returns
- * PYR_ERR_CORRUPT if there is no space for that many.
+ * Record offsets depend on that number (partition/log/offsets.h). If entries were removed since the
+ * previous batch, this writes one placeholder for all of them: an empty control batch at
+ * @offset - 1, whose base timestamp field holds how many there were. Returns PYR_ERR_CORRUPT if the
+ * gap between the previous batch and @offset is too small to have held them.
  */
 MUST_CHECK enum pyr_err segment_writer_pad(struct segment_writer *writer,
                                            int64_t offset,

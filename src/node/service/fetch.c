@@ -294,7 +294,7 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     if (*cleaned_to <= 0 && offset == bounds.start) {
         *cleaned_to = INT64_MAX; /* A consumer at the log start cannot miss a tombstone. */
     }
-    return partition_view_continue(partition, *ret_raw, cleaned_to, ret_view, reterr);
+    return partition_view_continue(partition, *ret_raw, NULL, cleaned_to, ret_view, reterr);
 }
 
 /* Return when @request stops waiting. A local read does not depend on a leader. */

@@ -349,7 +349,7 @@ void produce_start(struct hosted_partition *hosted, struct request *request)
         request_fail(broker, request, &error, (struct node_id){0});
         return;
     }
-    request->as.produce.validation.require_keys = hosted->partition->options.is_compacted;
+    request->as.produce.validation.is_compacted = hosted->partition->options.is_compacted;
     produce_enqueue(hosted, request);
 }
 

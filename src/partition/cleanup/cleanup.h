@@ -30,19 +30,4 @@ void partition_purge_below(struct partition *partition, int64_t offset);
  * partition is closed. */
 void partition_drop_keyless(struct partition *partition, int64_t offset);
 
-/** Return a count of tombstone purges, for a reader that starts at @offset. The reader later passes
- * it to partition_purge_check() to learn whether it has missed a tombstone. */
-uint64_t partition_purge_round(const struct partition *partition, int64_t offset);
-
-/**
- * Check that a reader at @offset has missed no tombstone. @round is from partition_purge_round().
- *
- * Returns PYR_ERR_OUT_OF_RANGE if it may have read keys whose tombstones have since been purged.
- * The reader must then restart from the log start (CMP-1).
- */
-MUST_CHECK enum pyr_err partition_purge_check(const struct partition *partition,
-                                              uint64_t round,
-                                              int64_t offset,
-                                              struct pyr_error *reterr);
-
 #endif /* CLEANUP_CLEANUP_H */

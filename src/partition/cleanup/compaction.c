@@ -9,10 +9,11 @@
  * segments before the one in which the durable checkpoint ends, so recovery never replays into a
  * rewritten file. After a failure, segments already replaced stay.
  *
- * A compacted log rolls its segments at an eighth of its clean size. With the default dirty ratio
- * it therefore holds its clean part, as much again in dirty segments, and four more segments: the
- * last dirty one, the active one, the preallocated one and the output. That is at most 2.5 times
- * the live data plus 64 MiB, and what arrives while a compaction runs.
+ * A compacted log rolls its segments at an eighth of its clean size, which bounds its disk use.
+ * With the default dirty ratio, the log holds its clean segments, the same amount of dirty
+ * segments, and four more segments: the newest dirty one, the active one, the preallocated one and
+ * the output of the compaction. That is at most 2.5 times the live data plus 64 MiB, plus the
+ * records that arrive while a compaction runs.
  *
  * A tombstone is needed while an older record of its key exists in the log, in the application's
  * snapshot, or in a reader's memory. It is therefore purged in three steps:
@@ -23,11 +24,9 @@
  *      hold (purge_durable).
  *   3. The next compaction drops the tombstones below that offset (purged_to).
  *
- * A reader that started at the log start after step 2 cannot have seen the older records. Any other
- * reader below the purge offset gets an error and must restart.
+ * A reader that may have seen an older record, and would now miss its tombstone, gets an error from
+ * partition_view_continue() and must restart at the log start.
  */
-#include <inttypes.h>
-
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "base/time_units.h"
@@ -88,8 +87,9 @@ static bool compaction_is_worth_it(struct partition *partition, int64_t limit)
             has_passed(partition, dirty.since_ms, settings->max_lag_ms));
 }
 
-/* Advance `retained_to` when the tombstones that are being timed have been kept long enough, and
- * then start timing the newer ones. A tombstone thus stays for one to two retention times. */
+/* Allow tombstones to be purged once their retention time has passed. One timer covers all
+ * tombstones below `retaining_to`, and newer ones wait for the next timer. A tombstone therefore
+ * stays for between one and two retention times. */
 static void tombstones_age(struct partition *partition)
 {
     uint64_t retention_ms = partition->options.compaction.tombstone_retention_ms;
@@ -120,8 +120,9 @@ static void tombstones_age(struct partition *partition)
     partition_purge_below(partition, partition->retained_to);
 }
 
-/* Return whether the tombstones below @horizon justify a compaction even without new data. A table
- * moves its horizon with every snapshot, so its tombstones wait for the next regular one. */
+/* Return whether the tombstones below @horizon justify a compaction even without new data. A
+ * key-value table moves its horizon with every snapshot, which is too often, so its tombstones wait
+ * until a compaction is due for another reason. */
 static bool purge_is_worth_it(const struct partition *partition, int64_t horizon)
 {
     return partition->options.compaction.tombstone_retention_ms != PYR_FOREVER &&
@@ -177,31 +178,6 @@ void partition_drop_keyless(struct partition *partition, int64_t offset)
     }
 }
 
-uint64_t partition_purge_round(const struct partition *partition, int64_t offset)
-{
-    ASSERT(partition->round >= partition->round_durable);
-
-    return offset <= partition->offset_start ? partition->round : 0;
-}
-
-enum pyr_err partition_purge_check(const struct partition *partition,
-                                   uint64_t round,
-                                   int64_t offset,
-                                   struct pyr_error *reterr)
-{
-    ASSERT(partition->purged_to <= partition->purge_durable);
-    ASSERT(partition->round_purged <= partition->round_durable);
-
-    if (offset >= partition->purged_to || round >= partition->round_purged ||
-        MUTANT(purge_unreported)) { /* CMP-1 */
-        return PYR_OK;
-    }
-    return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                   "log '%s': tombstones were purged below offset %" PRId64
-                   ", so a reader at %" PRId64 " may miss deletions; restart from the log start",
-                   partition->name, partition->purged_to, offset);
-}
-
 static void compaction_start(struct partition *partition)
 {
     ASSERT(!partition->compact);
@@ -209,6 +185,7 @@ static void compaction_start(struct partition *partition)
     int64_t limit = compaction_limit(partition);
     if (partition->is_replicated) {
         limit = replica_compaction_limit(partition->replica, limit);
+        /* Do not start if the limit leaves no tombstones to purge and no dirty segment. */
         bool may_purge = limit > 0 && limit >= partition->cleaned_to &&
                          purge_is_worth_it(partition, partition->purge_durable);
         if (!may_purge &&
@@ -228,21 +205,22 @@ static void compaction_start(struct partition *partition)
     struct segment_compact *compact = NULL;
     enum pyr_err err = segment_compact_create(partition->segments, &options, &compact, NULL);
     partition->keyless_done = limit < partition->keyless_end ? limit : partition->keyless_end;
-    if (err == PYR_OK && partition->purge_durable > partition->purged_to) {
+    if (err == PYR_OK) {
         partition->purged_to = partition->purge_durable;
-        partition->round_purged = partition->round_durable;
     }
     partition->compact = compact;
     partition->compaction_charged = 0;
-    partition->shard->cleaner.running += compact != NULL;
+    if (compact) {
+        partition->shard->cleaner.logs[partition->shard->cleaner.running++] = partition;
+    }
     partition->shard->needs_check |= err != PYR_OK;
     if (compact && options.offset_limit > partition->thinned_to) {
         partition->thinned_to = options.offset_limit;
     }
 }
 
-/* Count the work that the running compaction has done since the last call toward the rate limit.
- * An idle shard steps once a second, so unused time is credited for that long. */
+/* Charge the rate limit for the bytes that the running compaction has processed since the last
+ * call. An idle shard runs only once a second, so up to a second of unused allowance is kept. */
 static void compaction_charge(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -278,10 +256,14 @@ static void compaction_end(struct partition *partition, bool is_done)
         partition->tombstones_end = report.tombstones_end;
         tombstones_age(partition);
     }
-    cleaner->running--;
+    uint32_t index = 0;
+    while (cleaner->logs[index] != partition) {
+        index++;
+    }
+    ASSERT(index < cleaner->running);
+    cleaner->logs[index] = cleaner->logs[--cleaner->running];
     cleaner->report.removed_bytes +=
         report.bytes_before > report.bytes_after ? report.bytes_before - report.bytes_after : 0;
-    partition->batches_undecodable += report.batches_undecodable;
     partition->records_compacted += report.records_dropped;
     segment_compact_destroy(partition->compact);
     partition->compact = NULL;
@@ -343,8 +325,8 @@ static uint64_t segment_bytes_min(const struct shard *shard)
     return bytes > 0 ? bytes : COMPACT_SEGMENT_BYTES_MIN;
 }
 
-/* The active segment cannot be compacted, so limit its size by the @clean_bytes of the log and its
- * age by the maximum lag. */
+/* The active segment cannot be compacted, so roll it when it reaches a fraction of the log's
+ * @clean_bytes, or when it is as old as the maximum compaction lag. */
 static void limit_active_segment(struct partition *partition, uint64_t clean_bytes)
 {
     const struct partition_options *options = &partition->options;
@@ -415,14 +397,15 @@ static void compactions_check(struct shard *shard)
         tombstones_age(at);
         if (compaction_is_due(at)) {
             at->compaction_due_ns = due_ns > 0 ? due_ns : io_now_mono_ns(shard->io) + 1;
+            cleaner->has_waiting = true;
         }
     }
 }
 
-/* Start compactions while there are free turns, for the logs that have been due the longest. */
+/* Start compactions, up to COMPACTIONS_MAX, for the logs that have been due the longest. */
 static void compactions_start(struct shard *shard)
 {
-    while (shard->cleaner.running < COMPACTIONS_MAX) {
+    while (shard->cleaner.has_waiting && shard->cleaner.running < COMPACTIONS_MAX) {
         struct partition *oldest = NULL;
         for (struct partition *at = shard->partitions; at; at = at->next) {
             if (at->compaction_due_ns > 0 && !at->is_deleting && at->options.is_compacted &&
@@ -431,6 +414,7 @@ static void compactions_start(struct shard *shard)
             }
         }
         if (!oldest) {
+            shard->cleaner.has_waiting = false;
             return;
         }
         oldest->compaction_due_ns = 0;
@@ -445,18 +429,18 @@ void shard_compaction_step(struct shard *shard, bool is_check_due)
         return;
     }
     /* Under heavy writes, the periodic check would let too much data pile up. */
-    bool is_checked = is_check_due || cleaner->checkpoints != shard->checkpoints ||
-                      shard->position_end - cleaner->position >= segment_bytes_min(shard);
-    if (is_checked) {
+    if (is_check_due || cleaner->checkpoints != shard->checkpoints ||
+        shard->position_end - cleaner->position >= segment_bytes_min(shard)) {
         compactions_check(shard);
     }
-    /* The second round gives the turns that ended in the first to waiting logs. */
-    for (int round = 0; round < 2 && (is_checked || cleaner->running > 0 || round > 0); round++) {
+    /* If a compaction ends in the first round, the second starts the next one. */
+    for (int round = 0; round < 2; round++) {
         compactions_start(shard);
         uint32_t running = cleaner->running;
-        for (struct partition *at = shard->partitions; at; at = at->next) {
-            struct work *work = at->compact ? shard_work_free(shard) : NULL;
-            if (work && compaction_plan(at, work)) {
+        /* Go backward, because a compaction that ends is replaced by the last entry. */
+        for (uint32_t index = running; index > 0; index--) {
+            struct work *work = shard_work_free(shard);
+            if (work && compaction_plan(cleaner->logs[index - 1], work)) {
                 work_start(work, shard->loop);
             }
         }

@@ -10,8 +10,8 @@ struct target {
     bool is_record_offset;
 };
 
-/* Return whether the batch boundary at the raw @offset, which @internal_count internal entries
- * precede, is at or before @target. */
+/* Return whether the raw @offset is at or before @target. @internal_count is the number of internal
+ * entries before @offset. */
 static bool is_reached(struct target target, int64_t offset, int64_t internal_count)
 {
     return offset - (target.is_record_offset ? internal_count : 0) <= target.offset;

@@ -206,33 +206,37 @@ MUST_CHECK enum pyr_err partition_view_acquire(struct partition *partition,
 void partition_view_release(struct partition *partition, struct partition_view *view);
 
 /*
- * Every replica purges tombstones on its own schedule, and a reader may move between replicas. The
- * reader therefore keeps one number: the offset below which everything that it has read was
- * compacted. A tombstone below that offset deletes nothing that the reader has seen, so the reader
- * does not need it. The number is INT64_MAX for a reader that holds no records, and 0 for one whose
- * earlier reads are unknown.
+ * A reader must not miss the tombstone of a record that it has read (CMP-1). Every replica purges
+ * tombstones on its own schedule, and a reader may move between replicas, so the reader carries its
+ * own `cleaned_to`: every batch that it has read had been compacted up to that offset. A tombstone
+ * below that offset deletes nothing that the reader has seen, so the reader does not need it.
+ *
+ * A reader sets its `cleaned_to` to INT64_MAX when it starts at the log start. If it starts
+ * anywhere else, its earlier reads are unknown, and it uses 0.
  */
 
 /* What compaction may have done to the batches of one read. */
 struct compaction_marks {
-    int64_t cleaned_to; /* No record in them is superseded by a record below this offset. */
-    int64_t purged_to;  /* They may lack tombstones below this offset. */
+    int64_t cleaned_to; /* Records below this offset supersede no record in the batches. */
+    int64_t purged_to;  /* The batches may lack tombstones below this offset. */
 };
 
-/** Return the marks of a read from @segment of @partition, whose view was just taken. */
+/** Return the marks for a read from @segment. Call this right after acquiring the view. */
 struct compaction_marks partition_compaction_marks(const struct partition *partition,
                                                    const struct segment_view *segment);
 
 /** Return whether a reader may use a read at @offset that has @marks (CMP-1). If so, update
- * *@cleaned_to, the reader's number. */
+ * the reader's *@cleaned_to. */
 MUST_CHECK bool compaction_marks_accept(struct compaction_marks marks,
                                         int64_t offset,
                                         int64_t *cleaned_to);
 
-/** Like partition_view_acquire(), for a reader whose number is *@cleaned_to. Also returns
- * PYR_ERR_OUT_OF_RANGE if the reader may miss a tombstone, and must restart at the log start. */
+/** Like partition_view_acquire(), but also check and update the reader's *@cleaned_to. @cursor may
+ * be NULL. Returns PYR_ERR_OUT_OF_RANGE if the reader may miss a tombstone; it must then restart at
+ * the log start. */
 MUST_CHECK enum pyr_err partition_view_continue(struct partition *partition,
                                                 int64_t offset,
+                                                struct cache_cursor *cursor,
                                                 int64_t *cleaned_to,
                                                 struct partition_view *ret_view,
                                                 struct pyr_error *reterr);

@@ -92,12 +92,14 @@ bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int6
 
 enum pyr_err partition_view_continue(struct partition *partition,
                                      int64_t offset,
+                                     struct cache_cursor *cursor,
                                      int64_t *cleaned_to,
                                      struct partition_view *ret_view,
                                      struct pyr_error *reterr)
 {
-    struct cache_cursor cursor = {0};
-    enum pyr_err err = partition_view_acquire(partition, offset, &cursor, ret_view, reterr);
+    struct cache_cursor unused = {0};
+    enum pyr_err err =
+        partition_view_acquire(partition, offset, cursor ? cursor : &unused, ret_view, reterr);
     if (err != PYR_OK || ret_view->kind == PARTITION_VIEW_NONE) {
         return err;
     }

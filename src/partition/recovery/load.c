@@ -162,9 +162,6 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     partition->purge_written = state->purged_to;
     partition->purge_durable = state->purged_to;
     partition->purged_to = state->purged_to;
-    partition->round = 1;
-    partition->round_durable = 1;
-    partition->round_purged = 1;
     partition->recovery_segment_written = state->segment_base;
     partition->recovery_segment_durable = state->segment_base;
     partition->start_written = state->offset_start;
@@ -258,7 +255,7 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
 }
 
 /* Finish an interrupted install of segments (segment/install.h), and bring the checkpoint entry up
- * to date with it. Sets *@ret_is_found if there was one. */
+ * to date with it. Sets *@ret_is_found if an install was interrupted. */
 static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
 {
     struct log_state *state = &load->state;

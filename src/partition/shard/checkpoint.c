@@ -276,7 +276,6 @@ enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut *ret_bo
         checkpoint_entry_fill(partition, &state);
         partition->start_written = state.offset_start;
         partition->recovery_segment_written = state.segment_base;
-        partition->round += state.purged_to > partition->purge_written;
         partition->purge_written = state.purged_to;
         partition->is_previous_end_written = partition->is_previous_end_unsaved;
         partition->relaxed_ack.is_written = partition->relaxed_ack.is_wanted;
@@ -322,7 +321,6 @@ static void retention_checkpoint_done(struct shard *shard)
     for (struct partition *at = shard->partitions; at; at = at->next) {
         at->recovery_segment_durable = at->recovery_segment_written;
         at->purge_durable = at->purge_written;
-        at->round_durable = at->round;
         at->is_previous_end_unsaved = at->is_previous_end_unsaved && !at->is_previous_end_written;
         at->relaxed_ack.is_saved = at->relaxed_ack.is_written;
         if (at->start_written > at->start_durable) {

@@ -320,7 +320,8 @@ void flush_roll_idle(struct partition *partition)
     }
     int64_t base = 0;
     bool is_due = segment_roll_due_ms(partition->segments, &base) <= partition->clock_ms;
-    /* Segments from before the log's first clock record age from the first segment after it. */
+    /* A segment that was written before the log's first clock record has no time, so retention uses
+     * the start time of the next segment. Roll now, so that there is one. */
     is_due |= partition->clock_ms > 0 && segment_log_clock(partition->segments) == 0 &&
               segment_log_end(partition->segments).bytes > 0;
     work->parts.count = 0;

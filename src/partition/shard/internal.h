@@ -79,10 +79,12 @@ struct shard_hints {
 
 /* The state of compaction; see partition/cleanup/compaction.c. */
 struct shard_cleaner {
-    uint32_t running;     /* Logs that have a compaction in progress. */
+    struct partition *logs[COMPACTIONS_MAX]; /* The logs that have a compaction in progress. */
+    uint32_t running;                        /* The number of entries in `logs`. */
+    bool has_waiting;     /* Some log may be due, and waiting for its compaction to start. */
     uint64_t position;    /* The WAL position at the last check. */
     uint64_t checkpoints; /* The number of checkpoints at the last check. */
-    uint64_t wake_ns;     /* When the passing of time next calls for a check, or IO_TIME_NEVER. */
+    uint64_t wake_ns;     /* When the next lag or retention time expires, or IO_TIME_NEVER. */
     uint64_t resume_ns;   /* The rate limit allows no step before this time. */
     struct shard_compaction_report report;
 };

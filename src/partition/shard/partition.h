@@ -170,18 +170,16 @@ struct partition {
     int64_t recovery_segment_written;
     /* Base offset of the segment that holds the newest durable checkpoint's recovery point. */
     int64_t recovery_segment_durable;
-    uint64_t compaction_due_ns;   /* Since when the log has waited for its turn, or 0. */
+    uint64_t compaction_due_ns;   /* When the log began to wait for a compaction, or 0. */
     int64_t compaction_failed_ms; /* The log's time when a compaction last failed, or 0. */
-    uint64_t
-        compaction_charged; /* Bytes of the running compaction that the rate limit has counted. */
-    /* Batches that compaction kept whole because this build cannot decompress them. */
-    uint64_t batches_undecodable;
+    /* Bytes of the running compaction that the rate limit has counted. */
+    uint64_t compaction_charged;
     uint64_t records_compacted; /* Records dropped by compaction. */
     uint64_t quarantined;       /* Files in its quarantine directory. */
 
     /* Tombstone purging. */
     int64_t tombstones_end; /* The offset after the last tombstone that compaction has kept. */
-    /* The tombstones below `retaining_to` had been compacted at `retaining_since_ms`. */
+    /* The retention time of the tombstones below `retaining_to` began at `retaining_since_ms`. */
     int64_t retaining_to;
     int64_t retaining_since_ms;
     int64_t retained_to; /* The tombstones below this offset have been retained long enough. */
@@ -189,17 +187,11 @@ struct partition {
     int64_t purge_wanted;
     /* Offset below which tombstones may be dropped, as saved in the newest checkpoint. */
     int64_t purge_written;
-    /* Base offset of the segment that holds the newest durable checkpoint's recovery point. */
+    /* The same offset, as saved in the newest durable checkpoint. */
     int64_t purge_durable;
     int64_t purged_to;    /* Tombstones may be gone below this offset. */
     int64_t keyless_end;  /* Records without a key may be dropped below this offset. */
     int64_t keyless_done; /* The last compaction dropped records without a key below this offset. */
-    /* Counts tombstone purges: starts at 1 and increases whenever purge_written advances. */
-    uint64_t round;
-    /* Value of `round`, which counts tombstone purges, when purge_durable was last set. */
-    uint64_t round_durable;
-    /* The value of the tombstone purge counter `round` when purged_to was set. */
-    uint64_t round_purged;
 
     /* The persisted log start offset; see partition/cleanup/retention.c. */
     int64_t start_written; /* The log start offset in the newest checkpoint. */

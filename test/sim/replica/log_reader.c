@@ -51,7 +51,7 @@ static bool segment_visit(struct walk_state *walk)
     int64_t offset = walk->offset;
     enum pyr_err err =
         walk->cleaned_to
-            ? partition_view_continue(partition, offset, walk->cleaned_to, &view, &error)
+            ? partition_view_continue(partition, offset, NULL, walk->cleaned_to, &view, &error)
             : partition_view_acquire(partition, offset, &place, &view, &error);
     if (err == PYR_ERR_OUT_OF_RANGE && walk->cleaned_to) {
         *walk->cleaned_to = -1;

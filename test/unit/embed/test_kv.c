@@ -930,8 +930,8 @@ static void write_and_delete_keys(struct fixture *fixture, int number)
 }
 
 /* Tombstones are compacted away after a snapshot, so a table with ever-new keys does not grow on
- * disk. A reader that would miss a tombstone gets an error and can start over (mutant
- * purge_unreported). */
+ * disk. A reader that would miss a tombstone gets an error and can start over (mutants
+ * reader_ignores_purge and seek_reuses_stale_batches). */
 TEST(kv, purges_tombstones_after_a_snapshot)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -940,7 +940,11 @@ TEST(kv, purges_tombstones_after_a_snapshot)
     struct pyr_kv_watch *watch = NULL;
     struct pyr_record record;
     int number = 0;
+    CHECK_OK(pyr_kv_put(fixture.kv, "job 1", 5, "1", 1, &fixture.error), fixture.error);
     CHECK_OK(pyr_kv_put(fixture.kv, "first", 5, "1", 1, &fixture.error), fixture.error);
+    struct pyr_reader *restarted = NULL;
+    CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &restarted, &fixture.error), fixture.error);
+    CHECK_OK(pyr_reader_next(restarted, 0, &record, &fixture.error), fixture.error);
     CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &slow, &fixture.error), fixture.error);
     CHECK_OK(pyr_reader_next(slow, 0, &record, &fixture.error), fixture.error);
     CHECK_OK(pyr_kv_watch_open(fixture.kv, NULL, 1, &watch, &fixture.error), fixture.error);
@@ -961,6 +965,10 @@ TEST(kv, purges_tombstones_after_a_snapshot)
         store_unlock(fixture.kv->log->store);
     }
 
+    CHECK_OK(pyr_reader_seek(restarted, PYR_READ_FIRST, &fixture.error), fixture.error);
+    CHECK_OK(pyr_reader_next(restarted, 0, &record, &fixture.error), fixture.error);
+    CHECK_INT(record.offset, 1); /* The key at offset 0 was deleted, and its tombstone is gone. */
+    pyr_reader_close(restarted);
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK) {
         err = pyr_reader_next(slow, 0, &record, &fixture.error);

@@ -5,6 +5,7 @@
  *
  * Its caller, node/service/validator.c, is tested on a real node by test/cluster/test_requests.py.
  */
+#include "base/limits.h"
 #include "lib/case.h"
 #include "record/pack.h"
 #include "record/validate.h"
@@ -55,7 +56,7 @@ static enum pyr_err validate(const struct sample *sample, int format, struct pyr
     if (err == PYR_OK) {
         CHECK((validation.cost > 0) == (format != UNCOMPRESSED));
         uint8_t *scratch = malloc(validation.scratch_bytes + 1);
-        validation.require_keys = sample->require_keys;
+        validation.is_compacted = sample->require_keys;
         err = batch_validate_records(&validation, scratch, reterr);
         free(scratch);
     }
@@ -105,6 +106,27 @@ TEST(batch_validate, rejects_a_truncated_or_extended_stream)
             enum pyr_err err = validate(&sample, format, NULL);
             CHECK(err == PYR_ERR_INVALID || err == PYR_ERR_TOO_LARGE);
         }
+    }
+}
+
+TEST(batch_validate, limits_the_decompressed_size_on_a_compacted_topic)
+{
+    for (size_t excess = 0; excess <= 1; excess++) {
+        struct bytes_mut zeros = {calloc(1, BATCH_BYTES_MAX),
+                                  BATCH_BYTES_MAX - BATCH_HEADER_BYTES + excess};
+        struct bytes_mut packed = pack(PACK_LZ4_JAVA, (struct bytes){zeros.data, zeros.count});
+        struct batch_validation validation = {
+            .header = {.attributes = (uint16_t)pack_codec(PACK_LZ4_JAVA), .record_count = 1},
+            .records = {packed.data, packed.count},
+            .scratch_bytes = 2 * BATCH_BYTES_MAX,
+            .is_compacted = true};
+        uint8_t *scratch = malloc(validation.scratch_bytes);
+        /* Within the limit, validation goes on to find that zeros are not records. */
+        CHECK_INT(batch_validate_records(&validation, scratch, NULL),
+                  excess ? PYR_ERR_TOO_LARGE : PYR_ERR_INVALID);
+        free(scratch);
+        free(packed.data);
+        free(zeros.data);
     }
 }
 

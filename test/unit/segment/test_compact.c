@@ -631,12 +631,45 @@ TEST(segment_compact, passes_a_batch_with_too_many_keys)
     teardown(&fixture);
 }
 
-TEST(segment_compact, filters_a_batch_that_decompresses_past_the_batch_limit)
+/* SEG-13: the batch keeps an obsolete record, so the tombstone of its key stays. Other batches are
+ * still filtered, and the compaction completes. */
+TEST(segment_compact, keeps_a_batch_that_decompresses_past_the_batch_limit)
 {
     static struct fixture fixture;
     setup(&fixture, ONE_BATCH);
     uint8_t *zeros = calloc(1, MIB);
     struct builder builder = build_large(20, (struct bytes){zeros, MIB});
+    append_large(&fixture, &builder, BATCH_CODEC_LZ4);
+    append_one(&fixture, 7, false);
+    append_one(&fixture, 7, true);
+    struct segment_compact_options options = seal_all(&fixture);
+    options.purge_horizon = fixture.count;
+
+    struct segment_compact_report report = compact(&fixture, &options);
+
+    CHECK_INT(first_header(&fixture).record_count, 20);
+    CHECK_INT(report.offset_end, 22);
+    CHECK_INT(report.records_dropped, 1);
+    CHECK_INT(report.tombstones_dropped, 0);
+    CHECK(report.work_bytes > 40 * MIB); /* Decompression counts toward the rate limit. */
+    free(zeros);
+    teardown(&fixture);
+}
+
+/* The value repeats at a distance that the producer's large LZ4 blocks exploit, and ours do not. */
+TEST(segment_compact, stores_a_batch_uncompressed_if_it_would_not_fit_otherwise)
+{
+    enum { PERIOD = 65535, VALUE_BYTES = BATCH_BYTES_MAX - 200 };
+    static struct fixture fixture;
+    setup(&fixture, ONE_BATCH);
+    uint8_t *noise = malloc(VALUE_BYTES);
+    for (size_t index = 0; index < VALUE_BYTES; index++) {
+        noise[index] =
+            index < PERIOD ? (uint8_t)prng_below(&fixture.prng, 256) : noise[index - PERIOD];
+    }
+    struct builder builder = build_large(1, (struct bytes){noise, VALUE_BYTES});
+    const struct record small = {.key = bytes_of_text("key-7"), .value = bytes_of_text("old")};
+    assert_int_equal(builder_add(&builder, &small, NULL), PYR_OK);
     append_large(&fixture, &builder, BATCH_CODEC_LZ4);
     append_one(&fixture, 7, true);
     struct segment_compact_options options = seal_all(&fixture);
@@ -644,42 +677,10 @@ TEST(segment_compact, filters_a_batch_that_decompresses_past_the_batch_limit)
 
     struct segment_compact_report report = compact(&fixture, &options);
 
-    CHECK_INT(first_header(&fixture).record_count, 19);
+    struct batch_header header = first_header(&fixture);
+    CHECK_INT(header.record_count, 1);
+    CHECK_INT(batch_codec(&header), BATCH_CODEC_NONE);
     CHECK_INT(report.tombstones_dropped, 1);
-    CHECK(report.work_bytes > 40 * MIB); /* Decompression counts toward the rate limit. */
-    free(zeros);
-    teardown(&fixture);
-}
-
-/* SEG-13: if a batch must keep an obsolete record, its tombstone stays and the compaction does not
- * count as complete. Other batches are still filtered. */
-TEST(segment_compact, reports_a_batch_that_cannot_be_compressed_again)
-{
-    enum { PERIOD = 60000 };
-    static struct fixture fixture;
-    setup(&fixture, ONE_BATCH);
-    uint8_t *noise = malloc(MIB);
-    for (size_t index = 0; index < MIB; index++) {
-        noise[index] =
-            index < PERIOD ? (uint8_t)prng_below(&fixture.prng, 256) : noise[index - PERIOD];
-    }
-    struct builder builder = build_large(20, (struct bytes){noise, MIB});
-    append_large(&fixture, &builder, BATCH_CODEC_LZ4);
-    append_one(&fixture, 7, false);
-    append_one(&fixture, 7, true);
-    struct segment_compact_options options = seal_all(&fixture);
-    options.purge_horizon = fixture.count;
-    struct segment_compact *compaction = NULL;
-    CHECK_INT(segment_compact_create(fixture.log.log, &options, &compaction, NULL), PYR_OK);
-
-    while (segment_compact_next(compaction) == SEGMENT_COMPACT_RUN) {
-        segment_compact_run(compaction, MIB);
-    }
-
-    CHECK_INT(segment_compact_error(compaction, NULL), PYR_ERR_TOO_LARGE);
-    CHECK_INT(segment_compact_report(compaction).records_dropped, 1);
-    CHECK_INT(segment_compact_report(compaction).tombstones_dropped, 0);
-    segment_compact_destroy(compaction);
     free(noise);
     teardown(&fixture);
 }
