@@ -85,7 +85,8 @@ class DiskErrors(unittest.TestCase):
 
         def written():
             rows = [row for node in cluster.nodes.values() for row in node.status()["partitions"] if row["topic"] == "orders"]
-            return len(rows) == 3 and all(row.get("digest_offset") == rows[0]["end"] > len(sent) for row in rows) and rows
+            return len(rows) == 3 and all(row.get("digest_offset", 0) == rows[0].get("digest_offset") > row["end"] == len(sent)
+                                          for row in rows) and rows
 
         rows = harness.wait_for("all is in segments", written)
         self.assertEqual(len({(row["digest"], row["bytes"]) for row in rows}), 1)

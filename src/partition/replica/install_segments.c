@@ -382,7 +382,7 @@ bool install_is_committing(const struct replica *replica)
 bool install_commit(struct replica *replica, struct bytes snapshot)
 {
     struct replica_install *install = replica->install;
-    ASSERT(install && install->state == INSTALL_STAGED); /* CMP-2 */
+    ASSERT(install->state == INSTALL_STAGED); /* CMP-2 */
 
     if (!input_set(install, snapshot)) {
         return false;
