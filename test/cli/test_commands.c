@@ -210,7 +210,7 @@ TEST(topic, create_alter_delete_restore)
     kill_node(&test_node);
 }
 
-/* Compaction runs about once a second, so the test polls. */
+/* The maximum lag makes the idle log roll and compact its only segment. The test polls for that. */
 TEST(topic, keeps_the_newest_of_each_key)
 {
     struct test_node test_node = start_node();
@@ -220,7 +220,8 @@ TEST(topic, keeps_the_newest_of_each_key)
         used +=
             (size_t)snprintf(text + used, sizeof text - used, "%c=%d\n", "ab"[number % 2], number);
     }
-    check_prints(PROGRAM("pyralog", "topic", "create", "--compact", "states", test_node.server),
+    check_prints(PROGRAM("pyralog", "topic", "create", "--compact", "--max-compaction-lag=1s",
+                         "states", test_node.server),
                  "retention     compacted (latest record per key)");
     set_stdin("no key\n");
     check_failed(PROGRAM("pyralog", "produce", "states", test_node.server), 2,
