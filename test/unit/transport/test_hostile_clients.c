@@ -118,8 +118,8 @@ TEST(hostile_clients, slow_sender_gives_way_when_memory_is_short)
 TEST(hostile_clients, slow_reader_gives_way_when_memory_is_short)
 {
     struct endpoint *node = endpoint_create(&(struct transport_limits){.idle_ms = 2000});
-    int fd = socket_from(HOST_ONE, endpoint_listen(node, TRANSPORT_CLIENT));
     struct transport_buffer *frame = endpoint_frame(node, 20 << 20, TRANSPORT_BULK, 1);
+    int fd = socket_from(HOST_ONE, endpoint_listen(node, TRANSPORT_CLIENT));
 
     endpoint_wait(node, ENDPOINT_OPENED, 1);
     CHECK_INT(transport_send_on(node->transport, node->last_opened, TRANSPORT_BULK, frame), PYR_OK);
