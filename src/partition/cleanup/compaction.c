@@ -277,16 +277,17 @@ static bool compaction_plan(struct partition *partition, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FREE);
 
-    if (!partition->compact || partition->is_deleting || partition->works[WORK_COMPACT]) {
+    if (!partition->compact || partition->works[WORK_COMPACT]) {
         return false;
     }
     compaction_charge(partition);
     bool is_throttled = io_now_mono_ns(partition->shard->io) < partition->shard->cleaner.resume_ns;
-    if (is_throttled && !partition->is_compaction_paused) {
+    bool must_stop = partition->is_compaction_paused || partition->is_deleting;
+    if (is_throttled && !must_stop) {
         return false;
     }
     enum segment_compact_step step = segment_compact_next(partition->compact);
-    if (partition->is_compaction_paused && step != SEGMENT_COMPACT_DONE) {
+    if (must_stop && step != SEGMENT_COMPACT_DONE) {
         compaction_end(partition, false);
         return false;
     }

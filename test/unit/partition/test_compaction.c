@@ -5,9 +5,11 @@
 #include "fault/shard_case.h"
 #include "lib/case.h"
 #include "partition/cleanup/cleanup.h"
+#include "partition/lifecycle.h"
 #include "partition/log/reader.h"
 #include "partition/shard/internal.h"
 #include "record/iterator.h"
+#include "segment/internal.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define HOUR_MS   UINT64_C(3600000)
@@ -284,4 +286,29 @@ TEST(compaction, keeps_to_the_rate_limit)
         CHECK(!is_readable(life.logs[index], firsts[index]));
     }
     teardown(&life);
+}
+
+/* A compaction that has yet to open a segment keeps the log's directory from being renamed. */
+TEST(compaction, stops_when_its_log_is_deleted)
+{
+    for (int steps = 0; steps < 8; steps++) {
+        struct shard_fixture life;
+        struct partition *log = setup(&life, (struct pyr_compaction){0});
+        for (uint32_t count = 0; !log->compact; count++) {
+            (void)put(&life, log, count % 10, false);
+            for (size_t index = 0; index + 1 < log->segments->count; index++) {
+                file_cache_evict(&life.shard->files, log->segments->rows[index]);
+            }
+        }
+        for (int step = 0; step < steps; step++) {
+            shard_case_tick(&life);
+        }
+
+        for (int turn = 0; shard_partition_delete(life.shard, log->name, NULL) != PYR_OK; turn++) {
+            CHECK(turn < 1000);
+            shard_case_tick(&life);
+        }
+
+        teardown(&life);
+    }
 }
