@@ -153,7 +153,7 @@ enum pyr_cleanup {
     PYR_CLEANUP_COMPACT_DELETE = 3, /* Compact, and also apply the retention limits. */
 };
 
-/* When a compacted log is cleaned. In each field, 0 selects the default. */
+/* Settings that decide when a log is compacted. In each field, 0 selects the default. */
 struct pyr_compaction {
     uint64_t min_lag_ms; /* Leave younger records uncompacted. Default: no minimum. */
     uint64_t max_lag_ms; /* Compact once a record is this old. Default: no maximum. */

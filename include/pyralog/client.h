@@ -95,13 +95,14 @@ PYR_API void pyr_client_close(struct pyr_client *client);
 /* Topic options. Initialize them with pyr_topic_options_init, then change what you need. */
 struct pyr_topic_options {
     uint32_t partitions;   /* Can be increased later, which remaps some keys. */
-    uint32_t replicas;     /* Replication factor; 0: 3, or the node count if lower. */
+    uint32_t replicas;     /* Replication factor; 0 means min(3, number of nodes). */
     uint32_t write_quorum; /* Replicas needed to acknowledge an append; 0: a majority. */
     uint32_t read_quorum;  /* Replicas that a quorum read asks; 0: a majority. */
-    bool unclean_election; /* If the quorums do not overlap, a failover may lose records. */
-    /* When a replica counts toward write_quorum. PYR_SYNC_ALWAYS: after fsync. PYR_SYNC_BATCH and
-     * PYR_SYNC_OS: once it has the record in memory, so an acknowledged record can be lost if all
-     * of those replicas crash before they sync. */
+    bool unclean_election; /* Allow failovers that lose records if quorums do not overlap. */
+    /* The sync policy decides when a replica counts toward write_quorum. With PYR_SYNC_ALWAYS, it
+     * counts after fsync. With PYR_SYNC_BATCH and PYR_SYNC_OS, it counts once it has the record in
+     * memory, so an acknowledged record can be lost if all of those replicas crash before they
+     * sync. */
     enum pyr_sync sync;
     /* Longest delay before fsync with PYR_SYNC_BATCH or PYR_SYNC_OS; 0: the default. */
     uint32_t sync_interval_ms;
@@ -236,7 +237,7 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_delete_before(struct pyr_client *c
 struct pyr_replica {
     int32_t node;
     bool is_leaving;    /* Will be removed once its replacement has caught up. */
-    int64_t offset_end; /* Log end offset; 0 if it has no log yet; -1: no response. */
+    int64_t offset_end; /* Log end offset; 0: log not created yet; -1: no response. */
     int64_t lag;        /* Records behind the leader; -1: unknown. */
 };
 

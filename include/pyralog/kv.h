@@ -73,8 +73,8 @@ struct pyr_kv_options {
     uint32_t sync_interval_ms; /* PYR_SYNC_BATCH: maximum time until a write is synced. */
     bool is_ordered;           /* Keep keys sorted, for pyr_kv_scan. Costs 12 bytes per key. */
     bool is_cache;             /* When full, evict cold keys instead of rejecting writes. */
-    /* Target hit rate: the cache uses only as much memory as it needs to reach it. 0 uses all of
-     * memory_max_size. */
+    /* Target hit rate in percent. The cache uses only as much memory as this rate requires. If 0,
+     * the cache uses all of memory_max_size. */
     uint8_t cache_hit_percent;
     uint64_t memory_max_size;   /* Memory limit for keys, values and indexes, in bytes. */
     uint64_t memory_warm_bytes; /* Memory to allocate and prefault at open, to speed up writes. */

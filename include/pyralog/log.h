@@ -49,7 +49,7 @@ struct pyr_store_options {
     uint64_t cache_max_size; /* Size of the cache of recent appends, flushed or not, in bytes. */
     uint32_t max_buffer_time_ms; /* Maximum time until a cached append is flushed to its segment. */
     uint64_t wal_file_bytes;     /* Size of each WAL file. */
-    uint32_t wal_files_max;      /* Maximum number of WAL files; full ones are checkpointed. */
+    uint32_t wal_files_max;      /* Maximum WAL files. Full files are checkpointed and reused. */
     /* How long a deleted log can be restored, counting only time that the store is open. */
     uint64_t delete_grace_ms;
     uint64_t scrub_bytes_per_s;      /* Read rate of the background scrub; 0 disables it. */
@@ -120,7 +120,7 @@ struct pyr_log_stat {
     int64_t corrupt_segment;    /* Base offset of the first corrupt or unreadable segment, or -1. */
     int64_t corrupt_offset;     /* First unreadable offset in corrupt_segment. */
     uint64_t compress_input_bytes; /* Bytes passed to the compressor since the log was opened. */
-    /* Stored size of the data passed to the compressor, even if it was left uncompressed. */
+    /* Bytes stored for compress_input_bytes, including batches that were left uncompressed. */
     uint64_t compress_output_bytes;
     uint64_t compress_ns; /* CPU time spent compressing. */
 };

@@ -46,7 +46,7 @@ struct pyr_client;
 
 /* When an append is acknowledged. */
 enum pyr_acks {
-    PYR_ACKS_ALL = 0,    /* Once committed by a write quorum; it survives elections. */
+    PYR_ACKS_ALL = 0,    /* Once committed by a write quorum; the append survives elections. */
     PYR_ACKS_LEADER = 1, /* Once the leader has it in memory. */
     PYR_ACKS_NONE = 2,   /* Once sent; delivery is never confirmed. */
 };
@@ -183,7 +183,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_flush(struct pyr_producer *prod
                                                        struct pyr_error *reterr);
 
 /**
- * Fence off all producers with a lower token than this one's from @partition. Thread-safe. Blocks.
+ * Fence off from @partition every producer whose token is lower than @producer's. Thread-safe.
+ * Blocks.
  *
  * Use tokens when only one writer may be active, such as the holder of a lock. Each new writer
  * opens its producer with a higher `token` and calls this before reading where its predecessor

@@ -8,7 +8,7 @@
 
 #include "base/assert.h"
 
-/* Absorbs floating-point error without changing any rank. */
+/* A percentile's rank is reduced by this fraction to cancel floating-point error. */
 #define ROUNDING 1e-15
 
 enum { SUB_BITS = 7, EXACT_BITS = SUB_BITS + 1, VALUE_BITS = 64 };

@@ -32,8 +32,8 @@
  * few milliseconds at most. Other batches wait for the next step or go to the job pool. */
 #define VALIDATE_STEP_BYTES_MAX ((size_t)(2 * MIB))
 
-/* Maximum segment size, because file positions are unsigned 32-bit numbers. A topic may ask for one
- * byte more, which means the same. */
+/* Maximum segment size, because file positions are unsigned 32-bit numbers. A topic may also be
+ * configured with exactly 4 GiB, which is treated as SEGMENT_BYTES_MAX. */
 #define SEGMENT_BYTES_MAX         (4 * GIB - 1)
 #define SEGMENT_BYTES_SETTING_MAX (4 * GIB)
 
@@ -121,9 +121,10 @@
 #define STATE_PRODUCERS_FIRST 4
 #define STATE_PRODUCERS_MAX   4096
 
-/* Sizes of the undo log that rolls back a log's producer state on truncation, with one entry per
- * uncommitted batch: initial, maximum, and kept once all is committed. Past the maximum, a
- * truncation rebuilds the state from the log. */
+/* A truncation rolls back producer state with an undo log, which has one entry per uncommitted
+ * batch. The undo log starts with space for STATE_UNDOS_FIRST entries. If it needs more than
+ * STATE_UNDOS_MAX, a truncation rebuilds the state from the log instead. An empty undo log is freed
+ * if it has grown beyond STATE_UNDOS_KEPT. */
 #define STATE_UNDOS_FIRST 8U
 #define STATE_UNDOS_MAX   65536U
 #define STATE_UNDOS_KEPT  256U
@@ -166,9 +167,9 @@
 #define WAL_FILES_MIN     2
 #define WAL_FILES_MAX     1024
 
-/* Extra WAL files reserved for entries other than appends, so that a full WAL can still be
- * checkpointed. Switching files may leave one partly used; the other holds the entry that completes
- * the checkpoint and so frees a file. */
+/* Extra WAL files that appends may not use, so that a full WAL can still be checkpointed. Other
+ * entries may leave the first file partly used. The second is kept for the entry that completes the
+ * checkpoint, which frees a file. */
 #define WAL_FILES_RESERVED 2
 
 /* WAL flushes in flight. Two keep the device busy while the next one accumulates. */
@@ -238,11 +239,12 @@
 /* Concurrent background jobs per shard. */
 #define SHARD_JOBS_MAX 8
 
-/* Logs that a checkpoint examines past the first unsynced one, to keep all job slots busy. */
+/* How many logs a checkpoint examines at a time, starting at the first unsynced one, so that it can
+ * sync several in parallel. */
 #define CHECKPOINT_LOOK_AHEAD 64
 
-/* Open segments per shard, at two descriptors each, so that 1,000 logs work with a limit of 256
- * files. */
+/* Maximum open segments per shard. Each uses two file descriptors, so 1,000 logs still work with a
+ * limit of 256 open files. */
 #define SHARD_SEGMENT_HANDLES_MAX 64
 
 /* epoch = round * EPOCH_NODES + leader's node id. Kafka batches store epochs as signed 32-bit,
@@ -274,27 +276,28 @@
 #define THROTTLE_PAUSE_NS_MAX UINT64_C(8000000)
 #define THROTTLE_WAIT_NS_MAX  UINT64_C(1000000000)
 
-/* A follower that lags by this much is far behind: caching its reads would evict more useful
- * pages. */
+/* A follower that lags by this much is far behind: caching the data read for it would evict pages
+ * that are more useful. */
 #define FOLLOWER_FAR_BEHIND_BYTES (16 * MIB)
 
 /* Limits on uncommitted data, which exists only in memory, the WAL and checkpoints. A shard may use
- * half of the cache, up to the maximum, and one log half of that. A follower gets twice a log's
- * limit so that it can accept all that its leader has. */
+ * half of the cache for it, up to UNCOMMITTED_BYTES_MAX. One log may use half of the shard's limit.
+ * On a follower, a log may use twice as much, so that it can accept everything that its leader
+ * has. */
 #define UNCOMMITTED_SHARE          2
 #define UNCOMMITTED_LOG_SHARE      2
 #define UNCOMMITTED_FOLLOWER_SLACK 2
 #define UNCOMMITTED_BYTES_MAX      ((uint64_t)(32 * MIB))
 
-/* A higher limit on uncommitted bytes, for batches that a follower needs before anything can
- * commit. It holds the uncommitted data of three leaders. Without it, nodes could deadlock waiting
- * for each other's commits to free space. */
+/* A higher limit on uncommitted bytes, for batches of earlier epochs that a follower needs before
+ * anything can commit. The limit is enough for the uncommitted data of three leaders. Without it,
+ * nodes could deadlock waiting for each other's commits to free space. */
 #define UNCOMMITTED_OLD_BYTES_MAX (3 * UNCOMMITTED_BYTES_MAX)
 ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
               "it fits a checkpoint");
 
-/* Logs take turns using the extra cache allowance for uncommitted batches of earlier epochs. A log
- * loses its turn when its leader is silent for this long. */
+/* Only one log at a time may grow the cache to hold uncommitted batches of earlier epochs (see
+ * CACHE_GROWTH_BYTES_MAX). That log loses its turn if its leader is silent for this long. */
 #define UNCOMMITTED_TURN_NS UINT64_C(1000000000)
 
 /* How far the cache may exceed its configured size to hold uncommitted batches of earlier epochs
@@ -316,8 +319,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Operations in flight on an embedded store's loop. */
 #define STORE_OPS_MAX 256
 
-/* Target size for batching embedded appends. Larger batches read faster; smaller ones are sealed
- * sooner. */
+/* Target size of a batch of appends in an embedded store. Larger batches are faster to read;
+ * smaller ones are closed and written sooner. */
 #define GATHER_BYTES_MAX ((size_t)(64 * KIB))
 
 /* Headers per record, and the encoding overhead of each: two varints of up to five bytes. */
@@ -350,8 +353,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Timeouts longer than a year are treated as infinite. */
 #define TIMEOUT_MS_MAX INT64_C(31536000000)
 
-/* Interval between the control records that store the time in a log, and the largest wall clock
- * jump (relative to the monotonic clock) accepted without the operator's confirmation. */
+/* CLOCK_RECORD_INTERVAL_MS is the interval between control records that store the time in a log. If
+ * the wall clock jumps by more than CLOCK_STEP_MS_MAX relative to the monotonic clock, the operator
+ * must confirm the jump. */
 #define CLOCK_RECORD_INTERVAL_MS INT64_C(1000)
 #define CLOCK_STEP_MS_MAX        INT64_C(3600000)
 
@@ -362,8 +366,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Logs that a shard compacts at the same time. Each has its own key map. */
 #define COMPACTIONS_MAX 2
 
-/* A compacted log rolls its active segment at this fraction of its compacted size, but not below
- * the minimum. */
+/* A compacted log rolls its active segment when that reaches the log's compacted size divided by
+ * COMPACT_SEGMENT_SHARE, but not before COMPACT_SEGMENT_BYTES_MIN. */
 #define COMPACT_SEGMENT_SHARE     8
 #define COMPACT_SEGMENT_BYTES_MIN ((uint64_t)(16 * MIB))
 
@@ -374,8 +378,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TOMBSTONE_RETENTION_MS_DEFAULT 86400000
 #define DIRTY_PERCENT_DEFAULT          50
 
-/* How long a deleted log can be restored in an embedded store, and the retry intervals for a purge
- * that awaits a checkpoint and for one that failed. */
+/* DELETE_GRACE_MS_DEFAULT is how long an embedded store can restore a deleted log. Removal of the
+ * log's files is retried after TRASH_POLL_NS while it waits for a checkpoint, and after
+ * TRASH_RETRY_NS if it failed. */
 #define DELETE_GRACE_MS_DEFAULT UINT64_C(3600000)
 #define TRASH_POLL_NS           UINT64_C(1000000000)
 #define TRASH_RETRY_NS          UINT64_C(60000000000)
@@ -447,12 +452,12 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * free space. */
 #define KV_POOL_URGENT_BYTES ((uint64_t)(1 * MIB))
 
-/* Maximum reader registrations (slots) per key-value table. Each reader uses two, and each takes a
- * cache line. */
+/* Maximum reader slots per key-value table. Each reader uses two slots, and each slot takes a cache
+ * line. */
 #define KV_READERS_MAX 512
 
-/* Memory that a table no longer uses is checked for reclamation each time this many objects or
- * bytes have accumulated. */
+/* A key-value table tries to free unused memory each time this many unused objects, or bytes, have
+ * accumulated. */
 #define KV_RETIRED_ROUND 64
 #define KV_RETIRED_BYTES ((uint64_t)(64 * KIB))
 
@@ -474,14 +479,15 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define KV_SAVE_BYTES       ((uint64_t)(64 * MIB))
 #define KV_SAVE_CLOSE_SHARE 4
 
-/* Maximum expired values that one write deletes. Also the number of expiry sweeps that a full table
- * tries before it rejects a write. */
+/* One write deletes at most KV_SWEEP_MAX expired values; this is a sweep. A full table runs
+ * KV_SWEEP_FULL sweeps before it rejects a write. */
 #define KV_SWEEP_MAX  16
 #define KV_SWEEP_FULL 1024
 
-/* Tables in cache mode: the target number of pages, entries that one write examines for eviction,
- * milliseconds that a write waits for readers to release evicted memory, and the cap on an entry's
- * use count (above 3 the hit rate did not improve). */
+/* Key-value tables in cache mode aim to divide their memory into KV_PAGES_SHARE pages. One write
+ * examines at most KV_CACHE_SCAN_MAX entries for eviction, and waits at most KV_CACHE_WAITS_MAX
+ * milliseconds for readers to release evicted memory. An entry's use count stops at KV_USES_MAX;
+ * higher values did not improve the hit rate. */
 #define KV_PAGES_SHARE     32
 #define KV_CACHE_SCAN_MAX  64
 #define KV_CACHE_WAITS_MAX 1000
@@ -492,8 +498,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define KV_TXN_BYTES_MAX ((uint64_t)(2 * BATCH_BYTES_MAX))
 #define KV_TXN_TRIES_MAX 1000
 
-/* Secondary indexes per table, the indexed prefix of a string, and its maximum encoded size (a zero
- * byte takes two). */
+/* KV_FIELDS_MAX limits the secondary indexes per table. Only the first KV_TEXT_BYTES_MAX bytes of a
+ * string are indexed. Encoded, they take up to KV_FIELD_BYTES_MAX, because a zero byte takes
+ * two. */
 #define KV_FIELDS_MAX      8
 #define KV_TEXT_BYTES_MAX  ((size_t)(1 * KIB))
 #define KV_FIELD_BYTES_MAX ((size_t)(2 * KV_TEXT_BYTES_MAX + 2))
@@ -503,8 +510,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* -- Clusters -- */
 
-/* Partitions per topic (they must fit in one metadata batch), topics including restorable ones, and
- * total partitions. Placement and metadata memory were measured at these limits. */
+/* Maximum partitions per topic (they must fit in one metadata batch), topics per cluster (including
+ * deleted ones that can be restored), and partitions per cluster. Replica placement and metadata
+ * memory were measured at these limits. */
 #define TOPIC_PARTITIONS_MAX   10000
 #define CLUSTER_TOPICS_MAX     50000
 #define CLUSTER_PARTITIONS_MAX 100000
@@ -531,8 +539,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CLUSTER_TOMBSTONE_MS   INT64_C(2592000000)
 #define CLUSTER_TOMBSTONES_MAX 50000
 
-/* Minimum number of other nodes that a node shares partitions with, and the maximum number of
- * replica groups tracked. 1,000 nodes at this width form about 2,000 groups. */
+/* The scatter width is the minimum number of other nodes that a node shares partitions with.
+ * PLACEMENT_GROUPS_MAX limits the replica groups (sets of nodes that share a partition) that are
+ * tracked. At the default width, 1,000 nodes form about 2,000 groups. */
 #define PLACEMENT_SCATTER_WIDTH_DEFAULT 10
 #define PLACEMENT_GROUPS_MAX            16384
 
@@ -542,14 +551,15 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* -- Connections -- */
 
-/* Total send and receive buffer memory of a transport, and its shares. Frames received from nodes
- * may use three quarters, which leaves space for sending. Clients' requests and responses may each
- * use three eighths, which leaves a quarter that only peers can use. */
+/* Total memory for a transport's send and receive buffers. Frames received from other nodes may use
+ * three quarters, which leaves space for sending. Client requests and responses may each use three
+ * eighths, which leaves a quarter that only other nodes can use. */
 #define TRANSPORT_BUFFER_BYTES_DEFAULT ((uint64_t)(256 * MIB))
 #define TRANSPORT_RECEIVED_QUARTERS    3
 #define TRANSPORT_CLIENT_EIGHTHS       3
 
-/* A frame above this size is large. Large frames may use only three quarters of a client share. */
+/* Frames above this size may fill only three quarters of the buffer memory that is set aside for
+ * clients. */
 #define TRANSPORT_LARGE_BYTES ((uint32_t)(16 * KIB))
 
 /* Free buffers kept for reuse; small, so that an idle node releases its memory. */
@@ -573,21 +583,24 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TRANSPORT_CONNECTIONS_MAX     16384
 #define TRANSPORT_OUTBOUND_MAX        4096
 
-/* Connections above the limit that are kept open briefly, to tell their clients so. */
+/* Maximum excess connections that are kept open briefly, to tell their clients that the connection
+ * limit is reached. */
 #define TRANSPORT_REFUSED_MAX 256
 
-/* Idle timeout of a connection, and the heartbeats that an idle sender sends in that time. */
+/* Idle timeout of a connection, and the number of heartbeats that an idle sender sends within that
+ * timeout. */
 #define TRANSPORT_IDLE_MS_DEFAULT 5000
 #define TRANSPORT_HEARTBEATS      4
 
-/* Time that a client may take to send or read one frame, in idle timeouts. While memory is short,
- * it must also transfer TRANSPORT_PROGRESS_BYTES in every fifth of an idle timeout. */
+/* A client may take TRANSPORT_FRAME_IDLES times the idle timeout to send or read one frame. While
+ * memory is short, the client must also transfer TRANSPORT_PROGRESS_BYTES in every fifth of an idle
+ * timeout. */
 #define TRANSPORT_FRAME_IDLES       6
 #define TRANSPORT_PROGRESS_BYTES    ((uint64_t)(64 * KIB))
 #define TRANSPORT_PROGRESS_PER_IDLE 5
 
-/* Exponential reconnect backoff, cut short if the peer connects to us, and the timeout of one
- * attempt. */
+/* The reconnect delay grows exponentially from the minimum to the maximum, and ends early if the
+ * peer connects to this node. TRANSPORT_DIAL_MS_MAX is the timeout of one connection attempt. */
 #define TRANSPORT_RETRY_MS_MIN_DEFAULT 20
 #define TRANSPORT_RETRY_MS_MAX_DEFAULT 1000
 #define TRANSPORT_DIAL_MS_MAX          3000
@@ -599,8 +612,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TRANSPORT_READ_BYTES_QUIET ((size_t)(4 * KIB))
 #define TRANSPORT_READ_BYTES       ((size_t)(64 * KIB))
 
-/* Maximum bytes per socket write, the size of the coalescing buffer, and the frame size below which
- * copying is cheaper than another iovec. */
+/* TRANSPORT_WRITE_BYTES limits one socket write. Frames up to TRANSPORT_SMALL_BYTES are copied into
+ * one buffer of TRANSPORT_GATHER_BYTES, which is cheaper than an iovec for each. */
 #define TRANSPORT_WRITE_BYTES  ((size_t)(256 * KIB))
 #define TRANSPORT_GATHER_BYTES ((size_t)(32 * KIB))
 #define TRANSPORT_SMALL_BYTES  ((size_t)(2 * KIB))
@@ -608,8 +621,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Socket events returned by one poll. */
 #define POLLER_EVENTS_MAX 64
 
-/* Writes that a sending thread performs, for itself and others, before it hands over to a backend
- * thread. */
+/* Maximum socket writes that a sending thread performs, for its own frames and those of other
+ * threads, before it leaves the rest to an I/O thread. */
 #define TRANSPORT_WRITES_MAX 16
 
 /* -- Consumer groups -- */
@@ -637,13 +650,13 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define GROUP_SESSION_MS_MAX   1800000
 #define GROUP_REBALANCE_MS_MAX 3600000
 
-/* Initial rebalance delay of an empty group, so that members that start together rebalance once;
- * and the interval between timeout checks. */
+/* An empty consumer group waits GROUP_DELAY_NS before its first rebalance, so that members that
+ * start together rebalance only once. Timeouts are checked every GROUP_POLL_NS. */
 #define GROUP_DELAY_NS UINT64_C(200000000)
 #define GROUP_POLL_NS  UINT64_C(50000000)
 
-/* An empty group expires this long after its last commit; and the interval between expiry
- * checks. */
+/* A consumer group without members expires GROUP_IDLE_MS after its last commit. Expiry is checked
+ * every GROUP_EXPIRY_CHECK_NS. */
 #define GROUP_IDLE_MS         INT64_C(604800000)
 #define GROUP_EXPIRY_CHECK_NS UINT64_C(10000000000)
 
@@ -651,8 +664,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * writes in flight. */
 #define GROUP_DRAIN_NS UINT64_C(1000000000)
 
-/* Group records being committed at once per `__offsets` partition, and how long a request waits for
- * the coordinator to load and commit. */
+/* Each `__offsets` partition commits at most GROUP_SAVES_MAX group membership records at once. A
+ * request waits up to GROUP_RESPONSE_NS for the coordinator to load and commit. */
 #define GROUP_SAVES_MAX   64
 #define GROUP_RESPONSE_NS UINT64_C(5000000000)
 
@@ -690,15 +703,15 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define ELECTION_TIMEOUT_MS_MAX     60000
 #define HEARTBEAT_MS_DEFAULT        50
 
-/* Network buffer memory (the minimum fits a few of the largest frames), and concurrent client
- * connections. */
+/* NETWORK_BYTES_* is the memory for network buffers; the minimum fits a few of the largest frames.
+ * CONNECTIONS_* is the limit on concurrent client connections. */
 #define NETWORK_BYTES_DEFAULT ((uint64_t)(256 * MIB))
 #define NETWORK_BYTES_MIN     ((uint64_t)(96 * MIB))
 #define CONNECTIONS_DEFAULT   1024
 #define CONNECTIONS_MAX       16384
 
-/* Configuration errors stored (all are counted), bytes per message, and bytes of the invalid value
- * that a message quotes. */
+/* Limits on configuration errors: how many are stored (all are counted), the length of each
+ * message, and how many bytes of the invalid value a message quotes. */
 #define CONFIG_PROBLEMS_MAX      32
 #define CONFIG_PROBLEM_BYTES_MAX 512
 #define CONFIG_SHOWN_BYTES_MAX   48
@@ -709,8 +722,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* -- Wire protocol -- */
 
-/* Maximum size of a message's fields, and of a frame, which may also carry record batches. The
- * metadata of the most topics and partitions fits if topic names average 150 bytes or less. */
+/* Maximum size of a message's fields, and of a whole frame, which may also carry record batches. A
+ * metadata response for the maximum number of topics and partitions fits if topic names average 150
+ * bytes or less. */
 #define FRAME_FIELDS_BYTES_MAX ((uint32_t)(24 * MIB))
 #define FRAME_BYTES_MAX        ((uint32_t)(FRAME_FIELDS_BYTES_MAX + 4 * KIB))
 
@@ -739,8 +753,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* -- Server -- */
 
-/* How often a shard publishes its statistics, which takes about 0.1% of its time. Every 128
- * partitions add another interval. */
+/* How often a shard publishes its statistics, which takes about 0.1% of its time. The period grows
+ * by STATS_INTERVAL_MS for every 128 partitions. */
 #define STATS_INTERVAL_MS             UINT64_C(200)
 #define STATS_PARTITIONS_PER_INTERVAL 128U
 
@@ -793,12 +807,14 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* How long a shard serves reads before it does its other work; see node/service/backlog.h. */
 #define READ_SLICE_NS UINT64_C(10000000)
 
-/* The queues of reads that wait for the next time slice, and the limits of each. */
+/* Reads that a shard has no time for wait in a backlog (node/service/backlog.h). These are the
+ * number of queues, the maximum requests per queue, and the maximum wait. */
 #define BACKLOG_QUEUES             64
 #define BACKLOG_QUEUE_REQUESTS_MAX 8192
 #define BACKLOG_WAIT_NS_MAX        UINT64_C(5000000000)
 
-/* Segment reads that a shard has on the job pool at once. Each holds up to one response. */
+/* Maximum segment reads that a shard runs on the job threads at once. Each read holds up to one
+ * response in memory. */
 #define SEGMENT_READ_JOBS_MAX 8
 
 /* Replication messages that a replica queues while its log is full. Later ones are dropped and
@@ -833,8 +849,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* -- Clients -- */
 
-/* Per client: calls in flight, known nodes including bootstrap addresses, and default frame
- * memory. */
+/* Limits per client: requests in flight, known nodes (including bootstrap addresses), and the
+ * default memory for requests and responses. */
 #define CLIENT_CALLS_MAX            4096
 #define CLIENT_NODES_MAX            (EPOCH_NODES + CONFIG_NODES_MAX)
 #define CLIENT_MEMORY_BYTES_DEFAULT ((uint64_t)(96 * MIB))
@@ -843,8 +859,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * four nodes still leaves space for other responses. */
 #define CLIENT_WINDOW_PARTS 6
 
-/* Call timeout, connect timeout (which doubles after each failure, up to the maximum), and initial
- * reconnect delay (which backs off to 32 times that). */
+/* Default timeout of a client request. The connect timeout doubles after each failure, from
+ * CLIENT_CONNECT_MS_MIN to CLIENT_CONNECT_MS_MAX. The reconnect delay starts at CLIENT_RETRY_NS_MIN
+ * and grows to 32 times that value. */
 #define CLIENT_TIMEOUT_MS_DEFAULT 30000
 #define CLIENT_CONNECT_MS_MIN     250
 #define CLIENT_CONNECT_MS_MAX     1000
@@ -855,15 +872,17 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CLIENT_RESEND_NS       UINT64_C(10000000000)
 #define CLIENT_RESPONSE_MS_MAX 8000
 
-/* A client pings a connection on which it has waited CLIENT_PING_NS without any response. If the
- * ping gets no response within CLIENT_UNRESPONSIVE_NS, the client asks other nodes for the leader.
- * While they still name the same leader, it resends a request only every CLIENT_PATIENCE_NS. */
+/* If a client has waited CLIENT_PING_NS on a connection without any response, it sends a ping. If
+ * the ping gets no response within CLIENT_UNRESPONSIVE_NS, the client asks other nodes for the
+ * leader. While those nodes still name the same leader, the client resends a request only every
+ * CLIENT_PATIENCE_NS. */
 #define CLIENT_PING_NS         UINT64_C(250000000)
 #define CLIENT_UNRESPONSIVE_NS UINT64_C(100000000)
 #define CLIENT_PATIENCE_NS     UINT64_C(2000000000)
 
-/* Retry delays for a call whose connection is full, that has no connection yet, or that got a
- * retryable error (backs off to 64 times that). */
+/* A client retries a request after CLIENT_BUSY_NS if the connection's send queue is full, and after
+ * CLIENT_POLL_NS if there is no connection yet. After a retryable error, the delay starts at
+ * CLIENT_BACKOFF_NS and doubles up to 64 times that value. */
 #define CLIENT_BUSY_NS    UINT64_C(1000000)
 #define CLIENT_POLL_NS    UINT64_C(20000000)
 #define CLIENT_BACKOFF_NS UINT64_C(2000000)
@@ -872,8 +891,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CLIENT_FETCH_BYTES_DEFAULT ((uint32_t)(1 * MIB))
 #define CLIENT_FETCH_WAIT_MS       1000
 
-/* Group members: default session and rebalance timeouts, maximum heartbeat interval (otherwise a
- * third of the session), and extra time allowed for a step while the group has no coordinator. */
+/* Consumer group members: the default session and rebalance timeouts. A member sends a heartbeat
+ * every third of the session timeout, but at least every CLIENT_HEARTBEAT_MS_MAX. A request to the
+ * coordinator gets an extra CLIENT_STEP_MS_MORE, in case the group has no coordinator yet. */
 #define CLIENT_SESSION_MS_DEFAULT   10000
 #define CLIENT_REBALANCE_MS_DEFAULT 60000
 #define CLIENT_HEARTBEAT_MS_MAX     3000
@@ -882,17 +902,17 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Subscribed topics, per member and per group. */
 #define CLIENT_GROUP_TOPICS_MAX 1024
 
-/* How long describing a group waits for the controller and for end offsets, which a leaderless
- * partition cannot supply. */
+/* How long a request to describe a consumer group waits for the controller and for log end offsets.
+ * A partition without a leader cannot report its end offset. */
 #define CLIENT_DESCRIBE_MS_MAX 3000
 
-/* Poll interval for a leadership transfer, and the time after which the leader has given up and the
- * request is repeated. */
+/* A client polls a leadership transfer every CLIENT_TRANSFER_POLL_NS. After
+ * CLIENT_TRANSFER_RETRY_NS the leader has abandoned the transfer, so the client asks again. */
 #define CLIENT_TRANSFER_POLL_NS  50000000
 #define CLIENT_TRANSFER_RETRY_NS UINT64_C(2000000000)
 
-/* The minimum interval between metadata refreshes, and their interval while a partition has no
- * known leader. */
+/* A client refreshes its metadata at most once per CLIENT_REFRESH_NS. While a partition has no
+ * known leader, it refreshes every CLIENT_LEADERLESS_NS. */
 #define CLIENT_REFRESH_NS    UINT64_C(50000000)
 #define CLIENT_LEADERLESS_NS UINT64_C(250000000)
 

@@ -35,7 +35,7 @@ static inline bool node_id_equal(struct node_id left, struct node_id right)
     return left.value == right.value;
 }
 
-/** Return whether @left and @right name the same storage. */
+/** Return whether the storage ids @left and @right are equal. */
 static inline bool storage_id_equal(const struct storage_id *left, const struct storage_id *right)
 {
     return memcmp(left->value, right->value, STORAGE_ID_BYTES) == 0;
@@ -51,7 +51,8 @@ static inline bool storage_id_is_set(const struct storage_id *id)
 /* Leading bytes of a storage id that identify the disk; the rest vary with the assignment epoch. */
 #define STORAGE_ID_DISK_BYTES 12
 
-/** Return the storage id of a replica on @disk with the assignment epoch @assignment_epoch. */
+/** Return the storage id of a replica: the disk's id @disk, combined with @assignment_epoch, which
+ * tells apart successive assignments of a partition to the same node. */
 static inline struct storage_id storage_id_for_assignment(const struct storage_id *disk,
                                                           uint32_t assignment_epoch)
 {

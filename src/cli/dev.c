@@ -87,8 +87,8 @@ static int dev_serve(struct dev *dev, struct dev_cluster *dev_cluster)
     return 0;
 }
 
-/* Unless --nodes is given, choose as many nodes as the configuration file needs. Returns -1, or the
- * exit status if the file is invalid. */
+/* Unless --nodes is given, choose as many nodes as the configuration file needs. Returns -1 on
+ * success, or the exit status if the file is invalid. */
 static int choose_node_count(const struct args_command *command, struct dev_options *options)
 {
     if (options->nodes > 0 || !options->file) {

@@ -51,8 +51,8 @@ static enum pyr_err api_client_init(struct pyr_client *client,
                                          .connections = options->connections,
                                          .timeout_ms = options->timeout_ms,
                                          .memory_bytes_max = options->memory_bytes_max,
-                                         /* Not NNG: its threads outlive the client, and it aborts a
-                                          * forked child that opens a new client. */
+                                         /* Avoid the nng backend: its threads outlive the client,
+                                          * and it aborts a forked child that opens a client. */
                                          .backend = TRANSPORT_BACKEND_SOCKET};
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);

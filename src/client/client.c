@@ -75,7 +75,7 @@ static void *housekeeper_run(void *arg)
     while (!client->is_closing) {
         client->has_work = false;
         /* Clear the wake time first, so that a deadline set during this iteration causes another
-         * one. */
+         * iteration. */
         client->wake_ns = IO_TIME_NEVER;
         uint64_t now_ns = io_now_mono_ns(client->io);
         uint64_t next_ns = calls_poll(client, now_ns);

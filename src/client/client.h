@@ -82,7 +82,7 @@ struct client_topic;
  * Open the topic @name and wait up to @timeout_ms (0: the client's timeout) for its metadata. The
  * caller must close it with client_topic_close.
  *
- * PYR_ERR_NOT_FOUND: the topic does not exist. Other errors are those of a call.
+ * PYR_ERR_NOT_FOUND: the topic does not exist. Other errors come from the metadata request.
  */
 MUST_CHECK enum pyr_err client_topic_open(struct client *client,
                                           const char *name,
@@ -195,7 +195,8 @@ struct client_stream {
     struct client_call *first;
     struct client_call *last;
     uint32_t sent_count;
-    bool is_draining; /* A call must be retried once the other in-flight calls return. */
+    /* True while a retry is waiting for the stream's other in-flight calls to return. */
+    bool is_draining;
     bool is_broken;
 };
 
@@ -252,9 +253,9 @@ struct client_request {
  * call holds its own result and must be released. */
 void client_call_sync_all(struct client *client, struct client_request *requests, uint32_t count);
 
-/** Allocate a frame for a message of @kind, without strings or arrays, and a payload of
- * @payload_bytes, and store the payload area in @ret_payload. Return NULL at the memory limit. Pass
- * the frame to client_call_start or transport_buffer_release. */
+/** Allocate a frame for a message of @kind with a payload of @payload_bytes. The message must have
+ * no strings or arrays. Store the payload area in @ret_payload. Return NULL at the memory limit.
+ * Pass the frame to client_call_start or transport_buffer_release. */
 struct transport_buffer *client_frame_acquire(struct client *client,
                                               enum wire_kind kind,
                                               size_t payload_bytes,

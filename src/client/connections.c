@@ -17,8 +17,9 @@
 
 #define HANDSHAKE_BYTES 512
 
-/* The handshake's correlation ID is unused, so it holds four CRLFs. An HTTP server waits for a line
- * end; with these it rejects the handshake at once instead of staying silent. */
+/* The handshake's correlation ID is unused, so it holds four CRLFs. If the address is an HTTP
+ * server by mistake, these line ends make the server reject the handshake at once instead of
+ * waiting for more. */
 #define HANDSHAKE_CORRELATION UINT64_C(0x0a0d0a0d0a0d0a0d)
 
 /* -- Nodes -- */
@@ -209,7 +210,8 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     ASSERT(link->connection == 0);
 
     memcpy(address, node->address, sizeof address);
-    /* No request is retried while this thread connects, so the first attempts time out early. */
+    /* This thread cannot retry requests while it connects, so use a short timeout for the first two
+     * attempts. */
     uint32_t timeout_ms =
         link->failures < 2 ? CLIENT_CONNECT_MS_MIN * (link->failures + 1) : CLIENT_CONNECT_MS_MAX;
     client_unlock(client);
@@ -358,7 +360,8 @@ void links_on_handshake(struct client *client,
         (void)snprintf(reason, sizeof reason, "%s", client->last_error.message);
         client->was_rejected = true;
         struct client_link *link = link_of(client, connection.value, &node);
-        if (link && node->version > 0) { /* Otherwise links_on_closed delays the next attempt. */
+        /* Skip a node that has never completed a handshake; links_on_closed delays that retry. */
+        if (link && node->version > 0) {
             link_back_off(client, link);
         }
     } else if (link_of(client, connection.value, &node)) {

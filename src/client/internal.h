@@ -160,13 +160,14 @@ MUST_CHECK enum pyr_err links_add(struct client *client,
 /** Record the advertised @address of node @id. Does nothing if out of memory. */
 void links_set_address(struct client *client, int32_t id, struct bytes address);
 
-/** Return the link of @lane to node @id, or NULL if the node is unknown. */
+/** Return connection number @lane to node @id, or NULL if the node is unknown. */
 struct client_link *links_find(struct client *client, int32_t id, uint32_t lane);
 
 /** Return connection number @lane of any node, preferring one that is connected. */
 struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now_ns);
 
-/** Return the link of @lane to the next node in round-robin order that is not down. */
+/** Return connection number @lane to the next node in round-robin order, skipping nodes that are
+ * down. */
 struct client_link *links_next(struct client *client, uint32_t lane, uint64_t now_ns);
 
 /** Return whether @link is unresponsive or backing off. */
@@ -256,9 +257,9 @@ void calls_on_closed(struct client *client, struct connection_id connection, con
  * must hold the lock. Return whether the lock was released meanwhile. */
 bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
 
-/** Return whether the metadata @response to @call lacks a requested topic although the responding
- * node is not the controller, and so cannot know that the topic does not exist. The caller must
- * hold the lock. */
+/** Return true if a requested topic is missing from the metadata @response to @call, and the
+ * response is not from the controller. Only the controller can confirm that a topic does not exist.
+ * The caller must hold the lock. */
 bool metadata_is_inconclusive(struct client *client,
                               const struct client_call *call,
                               const struct wire_metadata_response *response);

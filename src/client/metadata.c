@@ -127,7 +127,8 @@ static void metadata_apply(struct client *client, const struct client_call *call
         const struct wire_topic *row = &response->topics[index];
         struct client_topic *topic = topic_find(client, row->name);
         if (topic && !is_authoritative && topic_was_recreated(topic, row)) {
-            /* This node may lag, and describe a deleted topic of that name. Ask the controller. */
+            /* The responding node may lag and still describe a deleted topic with the same name.
+             * Ask the controller. */
             client->is_stale = true;
         } else if (topic && row->error == PYR_OK) {
             topic_update(client, topic, row);
@@ -172,7 +173,8 @@ bool metadata_is_inconclusive(struct client *client,
     for (uint32_t index = 0; index < response->topic_count; index++) {
         is_missing |= response->topics[index].error != PYR_OK;
     }
-    /* A background refresh is not retried, because it can use the rows of its other topics. */
+    /* A background refresh is not retried when a topic is missing, because the response is still
+     * useful for the other topics. */
     return is_missing && call->target == CLIENT_CONTROLLER && call != &client->refresh &&
            !nodes_apply(client, call, response);
 }
@@ -316,8 +318,9 @@ static enum pyr_err topic_timeout_error(struct client *client,
                          topic->name);
 }
 
-/* Wait until the controller has answered a request about @topic that was sent at @since_ns or
- * later, under the lock. If @accepts_cached, the partitions that any node reported are enough. */
+/* Wait for the controller's answer to a metadata request for @topic sent at or after @since_ns. If
+ * @accepts_cached, return as soon as any node has reported the topic's partitions. The caller holds
+ * the lock. */
 static enum pyr_err topic_await(struct client *client,
                                 struct client_topic *topic,
                                 uint64_t since_ns,
@@ -392,8 +395,8 @@ enum pyr_err client_topic_open(struct client *client,
     return err;
 }
 
-/* Wait until @deadline_ns for a leader of each partition of @topic. Only a leader that a quorum has
- * confirmed answers a request for the end offset. */
+/* Wait until every partition of @topic has a leader, or until @deadline_ns. This asks for each
+ * partition's end offset, because only a leader confirmed by a quorum answers that request. */
 static enum pyr_err leaders_await(struct client *client,
                                   struct client_topic *topic,
                                   uint64_t deadline_ns,

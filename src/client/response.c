@@ -14,7 +14,8 @@
 
 #include "client/internal.h"
 
-/* The delay between attempts to find a leader grows by the call's age divided by this. */
+/* While searching for a leader, the maximum retry delay grows by 1/SEARCH_PARTS of the call's
+ * age. */
 enum { SEARCH_PARTS = 32 };
 
 /* The status fields that all responses share. */
@@ -22,8 +23,10 @@ struct status {
     enum pyr_err err;
     struct bytes message;
     struct node_id leader;
-    bool has_no_metadata;    /* The node has no metadata yet, so it is not the controller. */
-    int64_t resume_position; /* If not 0, the log does not know the producer of the batch. */
+    bool has_no_metadata; /* The node has no metadata yet, so it is not the controller. */
+    /* Nonzero if the log does not know the batch's producer. A retry sends this value back in its
+     * PRODUCE request. */
+    int64_t resume_position;
 };
 
 static struct status response_status(const struct wire_message *response)
@@ -99,9 +102,9 @@ static bool set_resume_position(struct client_call *call, int64_t position)
     return wire_encode(&message, head, &bytes, NULL) == PYR_OK;
 }
 
-/* Return whether the topic of @call has been deleted. A node that has no replica of a log cannot
- * know whether it will get one, so only the controller's metadata counts. While the partition has
- * no leader, this function also requests that metadata. */
+/* Return whether the topic of @call has been deleted. Only the controller's metadata can confirm
+ * this: a node without a replica of the log may just not have created it yet. While the partition
+ * has no leader, this function also requests a metadata refresh. */
 static bool topic_is_deleted(struct client *client, const struct client_call *call)
 {
     const struct client_partition *partition = call->partition;
@@ -150,9 +153,9 @@ static bool can_retry(struct client *client, struct client_call *call, const str
         if (!stream || stream->is_broken) {
             return false;
         }
-        /* Retry if an earlier append is still pending: resending that one fills the gap in sequence
-         * numbers. If the log has forgotten the producer, resume unless an earlier attempt may have
-         * appended the batch (PRD-5). */
+        /* Retry if an earlier append is still pending, because resending that append fills the gap
+         * in sequence numbers. If the log no longer knows this producer, retry with resume_position
+         * set, unless an earlier attempt may have appended the batch (PRD-5). */
         return stream->first != call || (status->resume_position > 0 && !call->is_outcome_unknown &&
                                          set_resume_position(call, status->resume_position));
     default:
@@ -209,7 +212,8 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
 {
     ASSERT(call->state == CALL_SENT);
 
-    /* Ask other nodes for the leader. A proxy may keep accepting connections to a dead one. */
+    /* Forget the cached leader, so that the retry asks other nodes. A proxy may keep accepting
+     * connections to a dead node. */
     if (call->target != CLIENT_LEADER ||
         links_find(client, call->partition->leader, call->lane) == call->link) {
         apply_leader_hint(client, call, (struct node_id){0});

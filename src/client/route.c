@@ -18,7 +18,8 @@
  */
 #include "client/internal.h"
 
-/* While a ping is overdue, the interval between metadata requests is its age divided by this. */
+/* While a ping is overdue, the interval between metadata requests is 1/SILENCE_PARTS of the time
+ * since the ping was sent. */
 enum { SILENCE_PARTS = 8 };
 
 /* Return the next replica of the partition of @call, preferring one that is not down. */
@@ -43,7 +44,9 @@ static struct client_link *leader_link(struct client *client,
 {
     const struct client_call *first = call->stream ? call->stream->first : NULL;
     if (first && first->state == CALL_SENT) {
-        return first->link; /* On another connection, this call could overtake (CLI-3). */
+        /* Use the same connection as the stream's earlier calls, so that this call cannot overtake
+         * them (CLI-3). */
+        return first->link;
     }
     struct client_link *link = links_find(client, call->partition->leader, call->lane);
     if (link && (link->connection != 0 || !link_is_down(link, now_ns))) {
@@ -161,8 +164,9 @@ uint64_t call_watch(struct client *client, struct client_call *call, uint64_t no
     if (resend_ns <= now_ns) {
         return 0;
     }
-    /* If a send has found the connection closed, calls_on_closed is about to retry the call. A
-     * ping would leave the link marked as unresponsive, and it might never be reconnected. */
+    /* Do not ping if a send has found the connection closed; calls_on_closed is about to retry the
+     * call. A ping would leave the link marked as unresponsive, and the link might never be
+     * reconnected. */
     bool is_connected = call->link->connection == call->connection;
     if (is_connected && client->node_count > 1 && call->target != CLIENT_NODE) {
         next_ns = ping_poll(client, call, now_ns);

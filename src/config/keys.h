@@ -130,8 +130,8 @@ struct config_target {
 #define CONFIG_IS(number)               .default_number = (int64_t)(number)
 #define CONFIG_IS_TEXT(words)           .default_text = (words)
 
-/* CONFIG_<struct>_<scope> keeps a declaration only if the two names match, so each struct below
- * gets only the keys of its own scope. */
+/* CONFIG_<A>_<B>(declaration) expands to the declaration if the scopes A and B are the same, and
+ * otherwise to nothing. Each struct below thus gets only the keys of its own scope. */
 #define CONFIG_NODE_NODE(declaration) declaration
 #define CONFIG_NODE_SHARD(declaration)
 #define CONFIG_NODE_TOPIC(declaration)

@@ -52,7 +52,8 @@ static void apply_override(struct config_target *target,
 
 /* -- The environment -- */
 
-/* Return whether the variable @name has the prefix of a section of @table. */
+/* Return whether the environment variable @name starts with the prefix for a section of @table,
+ * such as PYRALOG_STORAGE_. */
 static bool has_section_prefix(const struct config_table *table, struct bytes name)
 {
     for (size_t index = 0; index < table->count; index++) {

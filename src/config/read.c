@@ -26,7 +26,7 @@ struct reader {
     struct config_problems *problems;
     size_t token; /* Token index of the JSON object member being parsed. */
     char path_buffer[CONFIG_PATH_BYTES_MAX * 2];
-    struct strbuf path; /* Token index of the JSON object member being parsed. */
+    struct strbuf path; /* Dotted key path of the member being parsed. */
     struct level levels[CONFIG_DEPTH_MAX + 1];
     size_t depth;
 };
@@ -103,7 +103,8 @@ static void report_invalid_value(struct reader *reader,
 
 /* -- Values -- */
 
-/* Parse the source digits, because cJSON rounds large numbers. */
+/* Set @key from the number's original text, @digits. cJSON's parsed value is not used, because
+ * cJSON rounds large numbers. */
 static bool set_number(const struct config_key *key, void *values, struct bytes digits)
 {
     static const struct parse_range any = {.min = INT64_MIN + 1, .max = INT64_MAX};

@@ -23,8 +23,8 @@ static const struct {
     {"network.http_address", "network.allow_insecure"},
 };
 
-/* Return whether @path, or a key that its validation depends on, already had its value rejected.
- * Further errors about it would be misleading. */
+/* Return whether an invalid value was already reported for the key @path, or for a key that @path
+ * is validated against. Further errors about @path would be misleading. */
 static bool depends_on_rejected(const struct config_target *target, const char *path)
 {
     bool is_rejected = config_is_rejected(target, path);

@@ -229,7 +229,7 @@ static void put_time(int64_t number, struct strbuf *text)
 {
     static const struct {
         const char *name;
-        int64_t factor; /* How many of the previous unit make one of this. */
+        int64_t factor; /* Size of this unit, as a multiple of the previous unit. */
     } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60}, {"h", 60}};
 
     size_t unit = 0;

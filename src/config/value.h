@@ -13,7 +13,8 @@
 /** Set the field of @key in @values to its default. */
 void config_value_default(const struct config_key *key, void *values);
 
-/** Set a NUMBER, BYTES or MILLISECONDS. Return false if @number is not allowed. */
+/** Set the numeric @key (CONFIG_TYPE_NUMBER, _BYTES or _MILLISECONDS) in @values. Return false if
+ * @number is not allowed. */
 bool config_set_number(const struct config_key *key, void *values, int64_t number);
 
 /** Set a boolean. Return false if @key has another type. */

@@ -147,7 +147,8 @@ void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger)
             has_sealed = true;
             deadline_ns = IO_TIME_NEVER;
         } else if (deadline_ns <= now_ns) {
-            /* The WAL rejected the batch. No event may signal that space is free again, so poll. */
+            /* The WAL rejected the batch. Poll, because there may be no event when space becomes
+             * free. */
             deadline_ns = now_ns + SPACE_RETRY_NS;
         }
         next_ns = deadline_ns < next_ns ? deadline_ns : next_ns;

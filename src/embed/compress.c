@@ -5,8 +5,8 @@
 #include "io/io.h"
 #include "record/compress.h"
 
-/* Size of the compression buffer. Only a batch appended in a single call can be larger, and it is
- * left uncompressed. */
+/* Size of the compression buffer. A larger batch is left uncompressed; only a single large append
+ * can produce one. */
 #define SCRATCH_BYTES ((size_t)(1 << 20))
 
 enum pyr_err compressor_init(struct compressor *compressor, struct io *io, struct pyr_error *reterr)

@@ -49,7 +49,9 @@ struct pyr_kv {
     /* Snapshots; see kv_snapshot.c. The counters are guarded by `lock`. */
     pthread_mutex_t snapshot_lock; /* Allows one snapshot at a time. */
     int64_t offset_start;          /* Log start offset when the table was loaded. */
-    bool is_complete; /* The table reflects its whole log: no record was appended directly. */
+    /* True if the table reflects its whole log: no record was appended to the log without going
+     * through the table. */
+    bool is_complete;
     int64_t snapshot_version; /* Log offset at which replay starts after loading the snapshot. */
     uint64_t snapshot_bytes;  /* Size of the last snapshot. */
     uint64_t bytes_since_snapshot; /* Bytes written to the log since the last snapshot. */
@@ -74,10 +76,11 @@ struct pyr_kv_reader {
     uint8_t *prefix_end; /* Smallest key above all keys with the prefix, or NULL. */
     size_t prefix_end_bytes;
     const struct kv_secondary *secondary; /* The secondary index being scanned, or NULL. */
-    /* This reader's registration with the index being scanned. */
+    /* Keeps the entries of the secondary index from being freed during the scan. */
     struct kv_reader_slot *secondary_slot;
     uint8_t *secondary_range; /* The range's bounds, encoded as index keys. */
-    bool is_scan_pinned; /* The scan holds a snapshot of its own, because the reader has none. */
+    /* True if the index scan pinned its own snapshot, because the reader was not pinned to one. */
+    bool is_scan_pinned;
 };
 
 /* The read set of a transaction; see kv_txn.h. */
@@ -93,9 +96,9 @@ void kv_unlock(struct pyr_kv *kv);
  * snapshot if one is due. The caller holds the table lock. */
 void kv_on_append(struct pyr_kv *kv, const struct pyr_receipt *receipt, uint64_t bytes);
 
-/** Delete the expired keys among the next few, or evict cold keys from a full cache. Returns
- * whether any tombstones were appended; they take effect once the log has committed up to
- * kv->offset_end. The caller holds the table lock, and no entries may be staged. */
+/** Check the next few keys and delete those that have expired, or evict cold keys from a full
+ * cache. Returns whether any tombstones were appended; they take effect once the log has committed
+ * up to kv->offset_end. The caller holds the table lock, and no entries may be staged. */
 bool kv_expire_or_evict(struct pyr_kv *kv);
 
 /** Convert @entry to the public struct pyr_kv_entry. */
@@ -172,8 +175,8 @@ bool kv_load_snapshot(struct pyr_kv *kv, const struct kv_table_options *options)
  * table lock. */
 void kv_snapshot_if_due(struct pyr_kv *kv);
 
-/** Cancel any background snapshot, and write a final one if worthwhile. No other call may be in
- * progress. */
+/** Cancel any background snapshot, and write a final snapshot if enough was written to the log
+ * since the last one. No other call may be in progress. */
 void kv_snapshot_on_close(struct pyr_kv *kv);
 
 #endif /* EMBED_KV_H */

@@ -2,10 +2,10 @@
 /*
  * Rebuilds a table as of an earlier version, by replaying its log up to that version.
  *
- * This is correct only if the log still has the record that was newest for each key at that
- * version. That holds if there are no gaps in the offsets. If compaction has left gaps, it holds if
- * compaction has only processed offsets below the version. Compaction progress from before the
- * table was opened is unknown, so it is assumed to have reached the log's end at that time.
+ * The log must still have the record that was newest for each key at that version. This is certain
+ * in two cases: the replayed offsets have no gaps, or compaction has only processed offsets below
+ * the version. How far compaction got before the table was opened is unknown, so the check assumes
+ * that it processed the whole log as it was at that time.
  */
 #include <inttypes.h>
 

@@ -35,8 +35,8 @@ static bool snapshot_path(const struct pyr_kv *kv, char *path)
     return segment_path_join(path, dir, SEGMENT_TABLE_FILE_NAME);
 }
 
-/* Store in @position the epoch and checksum of the batch that contains its offset_end - 1, or zeros
- * if compaction has removed that batch. */
+/* Find the last batch below position->offset_end, and store its epoch and checksum in @position.
+ * Store zeros if compaction has removed that batch. */
 static enum pyr_err read_last_batch_id(struct pyr_log *log,
                                        struct kv_snapshot_position *position,
                                        struct pyr_error *reterr)

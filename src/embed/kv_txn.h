@@ -52,7 +52,7 @@ struct kv_read_set {
 
 /* A buffered put, delete or event of a transaction. */
 struct kv_txn_write {
-    /* Next outbox event of the transaction; unused for puts and deletes. */
+    /* The transaction's next event (a keyless record); unused for puts and deletes. */
     struct kv_txn_write *next;
     bool is_deletion;
     size_t bytes;
@@ -86,7 +86,7 @@ bool kv_txn_charge(struct pyr_kv_txn *txn, uint64_t bytes);
 /** Record @error in @txn, unless an earlier error is already recorded. */
 void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error);
 
-/** Return the buffered write for an entry of the transaction's write map. */
+/** Return the buffered write that the map entry @view points to. */
 struct kv_txn_write *kv_txn_write_of(const struct kv_view *view);
 
 /** Return the newest entry of a key in @reads that has changed since it was read, or NULL if there

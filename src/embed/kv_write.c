@@ -36,7 +36,7 @@ struct changes {
     const struct kv_read_set *reads; /* Read set to validate, or NULL. */
     struct change *rows;
     struct kv_secondary_staged
-        *index_updates;         /* Staged index entries: one element per change and index. */
+        *index_updates;         /* One per change and secondary index: the staged entries. */
     struct pyr_record *records; /* The records to append. */
     size_t count;               /* Number of changes processed so far. */
     size_t record_count;
@@ -90,7 +90,7 @@ static bool condition_holds(const struct pyr_kv_write *write, const struct kv_en
 }
 
 /* Record that the write's outcome depends on @entry (may be NULL), by raising depends_on_end past
- * the log offset that wrote it. */
+ * the entry's log offset. */
 static void add_dependency(struct changes *changes, const struct kv_entry *entry)
 {
     int64_t version = entry ? kv_entry_version(entry) : -1;
@@ -136,8 +136,8 @@ static enum pyr_err check_read_set(struct pyr_kv *kv,
 
 /* -- Staging -- */
 
-/* Return the TTL of @write in milliseconds, or 0 for none. A TTL with more digits than
- * record_ttl_ms accepts is treated as none. */
+/* Return the TTL of @write in milliseconds, or 0 for none. A TTL above TTL_MS_MAX is treated as
+ * none. */
 static int64_t ttl_of(const struct changes *changes, const struct pyr_kv_write *write)
 {
     int64_t ttl_ms = changes->expiry_ms != 0 ? changes->expiry_ms - changes->now_ms : write->ttl_ms;
@@ -358,8 +358,8 @@ static enum pyr_err write_once(struct pyr_kv *kv,
     return err;
 }
 
-/* If the table is a cache, sleep briefly so that readers, which are usually just descheduled, can
- * release evicted entries. Returns whether to retry the write. */
+/* If the table is a cache, sleep briefly so that readers can release evicted entries. A reader that
+ * still holds one has usually just been descheduled. Returns whether to retry the write. */
 static bool wait_for_readers(const struct pyr_kv *kv, int *waits)
 {
     static const struct timespec delay = {.tv_nsec = 1000000};

@@ -35,7 +35,8 @@ struct pyr_log {
     uint32_t number; /* Partition number, for receipts. */
     struct pyr_log_options options;
     bool owns_store;
-    bool allows_keyless; /* The log belongs to a table, whose events have no key. */
+    /* Accept records without a key even if the log is compacted. Set for a table's log. */
+    bool allows_keyless;
 
     /* The open batch. */
     struct builder builder;
@@ -81,9 +82,9 @@ enum pyr_err log_wait_ack_unlock(struct pyr_log *log,
 /** Discard the open batch of @log after a failure. The caller holds the store lock. */
 void log_discard_batch(struct pyr_log *log);
 
-/** Discard the batches that the WAL rejects because the disk is full, provided that all their
- * appending threads are still blocked and can be given the error. The caller holds the store lock,
- * and must check the waiting threads for completion before releasing it. */
+/** Discard each batch that the WAL rejects because the disk is full. A batch is kept if an append
+ * to it has already returned an offset, because that append can no longer fail. The caller holds
+ * the store lock, and must check the waiting threads for completion before releasing the lock. */
 void log_discard_on_disk_full(struct pyr_store *store);
 
 /** Return whether the WAL rejects the sealed batch of @log because the disk is full. The caller

@@ -103,7 +103,7 @@ static enum pyr_err buffer_grow(uint8_t **buffer,
     return PYR_OK;
 }
 
-/* Read consecutive batches from the segment that reader->view references, then release it. */
+/* Read consecutive batches from the segment in reader->view, then release the view. */
 static enum pyr_err run_from_segment(struct pyr_reader *reader, struct pyr_error *reterr)
 {
     const struct segment_read want = {.offset = reader->offset,
@@ -460,8 +460,8 @@ enum pyr_err pyr_reader_seek(struct pyr_reader *reader, int64_t offset, struct p
     }
     reader->offset = resolved;
     reader->cleaned_to = cleaned_to;
-    /* A reader that starts over must not reuse its batches: compaction may since have removed one
-     * of their records together with its tombstone. */
+    /* A reader that seeks to the log start must not reuse the batches that it has fetched:
+     * compaction may since have removed one of their records together with its tombstone. */
     if (run_contains(reader, resolved) && (cleaned_to == 0 || MUTANT(seek_reuses_stale_batches))) {
         /* The offset is in the batches already read and verified, so rewind to the first of
          * them. */

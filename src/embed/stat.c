@@ -7,7 +7,7 @@
 #include "base/assert.h"
 #include "embed/log.h"
 
-/* Add the statistics of @shard to @stat. A scrub pass counts once every shard has completed it. */
+/* Add the statistics of @shard to @stat. scrub_passes is the minimum over all shards. */
 static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, bool is_first)
 {
     struct shard_scrub_report report;

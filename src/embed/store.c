@@ -92,9 +92,9 @@ static void waiter_remove(struct pyr_store *store, struct waiter *waiter)
     }
 }
 
-/* Return whether @waiter must fail because a full disk caused its batch to be discarded. A thread
- * that waits for a sync ignores discarded records; it fails only if the full disk also blocks the
- * remaining ones. */
+/* Return whether @waiter must fail because its batch was discarded when the disk was full. A
+ * WAITER_DURABLE waiter ignores discarded records. It fails only if the WAL also rejects the
+ * remaining records because the disk is full. */
 static bool waiter_hit_disk_full(struct waiter *waiter)
 {
     if (waiter->kind == WAITER_PROGRESS || waiter->is_passive) {
@@ -152,8 +152,8 @@ static struct waiter *waiters_complete_ready(struct pyr_store *store)
     return to_wake;
 }
 
-/* A sync covers only the records that are in the WAL when it starts. Start another for waiters
- * whose records the WAL accepted later; with the policy `os`, nothing else would sync them. */
+/* A sync covers only the records that are in the WAL when it starts. Start another sync for waiters
+ * whose records reached the WAL later. With the sync policy `os`, nothing else would sync them. */
 static void waiters_request_sync(struct pyr_store *store)
 {
     ASSERT(store->is_driven);
@@ -331,7 +331,7 @@ enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, u
     store_ensure_driver(store);
     store_unlock(store);
     if (is_timed_out && err != PYR_ERR_TIMEOUT && waiter->is_posted) {
-        /* The wait completed just as it timed out; consume the pending post. */
+        /* The wait completed just as it timed out; consume the pending sem_post. */
         while (!waiter_sleep(waiter, IO_TIME_NEVER)) {
         }
     }

@@ -46,7 +46,7 @@ struct pyr_log;
 enum waiter_kind {
     WAITER_COMMITTED, /* Wait until the log is committed up to an offset. */
     WAITER_WRITTEN,   /* Wait until the log is written to the kernel up to an offset. */
-    WAITER_DURABLE,   /* The log is on stable storage up to an offset. */
+    WAITER_DURABLE,   /* Wait until the log is on stable storage up to an offset. */
     WAITER_PROGRESS,  /* Wait until the shard completes work that may free space. */
 };
 
@@ -58,7 +58,7 @@ struct waiter {
     struct pyr_log *log;
     struct shard *shard; /* The shard of `log`. If `log` is NULL, the caller sets this field. */
     int64_t offset_end;
-    uint64_t progress; /* The shard's progress counter when the wait began. */
+    uint64_t progress; /* Value of shard_progress() when the wait began. */
     /* For WAITER_DURABLE: a sync that covers all of the waiter's records has started. */
     bool is_sync_requested;
     bool is_listed; /* The waiter is in the store's list. */

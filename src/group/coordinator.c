@@ -138,8 +138,8 @@ static struct group_member *instance_find(const struct group *group, struct byte
     return NULL;
 }
 
-/* Find the sender of a request in @group, which may be NULL. Returns DONE if it is a member of the
- * current generation. */
+/* Find the sender of a request in @group, which may be NULL. Returns WIRE_VERDICT_DONE if the
+ * sender is a member of the current generation. */
 static enum wire_verdict caller_find(const struct group *group,
                                      const struct group_caller *caller,
                                      struct group_member **ret_member)
@@ -163,7 +163,7 @@ static enum wire_verdict caller_find(const struct group *group,
 
 /* -- Joining -- */
 
-/* Validate the fields of a join request. Returns DONE if they are valid. */
+/* Validate the fields of a join request. Returns WIRE_VERDICT_DONE if they are valid. */
 static enum wire_verdict validate_join(const struct group_join_request *request)
 {
     if (request->session_ms < GROUP_SESSION_MS_MIN || request->session_ms > GROUP_SESSION_MS_MAX ||
@@ -177,8 +177,8 @@ static enum wire_verdict validate_join(const struct group_join_request *request)
     return request->caller.member.count == 0 ? WIRE_VERDICT_NO_MEMBER : WIRE_VERDICT_DONE;
 }
 
-/* Return DONE if @group can accept @request, or else the reason why not. @member is the existing
- * member, or NULL for a new one. */
+/* Return WIRE_VERDICT_DONE if @group can accept @request, or else the reason why not. @member is
+ * the existing member, or NULL for a new one. */
 static enum wire_verdict group_admits(const struct group *group,
                                       const struct group_join_request *request,
                                       const struct group_member *member)

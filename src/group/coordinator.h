@@ -66,8 +66,9 @@ struct group_caller {
 /* A request to join a group. */
 struct group_join_request {
     struct group_caller caller;
-    /* The member id has just been generated. A Kafka listener must track the ids that it has
-     * issued. */
+    /* True if the member id was just generated, so the coordinator accepts it although it is
+     * unknown. A Kafka protocol front end would have to track the ids that it has issued, to set
+     * this flag. */
     bool is_new;
     struct bytes client;
     uint32_t session_ms;
@@ -107,8 +108,8 @@ bool coordinator_join(struct coordinator *coordinator,
                       const struct group_join_request *request,
                       struct group_wait *wait);
 
-/** Handle a sync request, which from the group leader carries the @count assignments at
- * @assignments. When it is DONE, get the member's assignment with group_member_find. */
+/** Handle a sync request. The group leader's request carries the @count @assignments. Once the
+ * result is WIRE_VERDICT_DONE, get the member's assignment with group_member_find. */
 bool coordinator_sync(struct coordinator *coordinator,
                       const struct group_caller *caller,
                       const struct wire_group_assignment *assignments,

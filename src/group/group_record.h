@@ -11,7 +11,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
-/* The fixed-size part, which precedes the protocol type. */
+/* Size of the fixed part of a group record's header, which precedes the protocol type. */
 #define GROUP_RECORD_HEAD_BYTES 14
 
 struct group_record_head {

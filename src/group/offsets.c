@@ -34,8 +34,9 @@ enum {
     IDLE_TIME_BYTES = 8,
 };
 
-/* Far above the size at which new offset commits are rejected, because running out of space while
- * applying the log is fatal. The margin covers commits in flight and membership records. */
+/* Hard limit on the memory of the offsets table. It is far above OFFSETS_BYTES_MAX, where new
+ * commits are rejected, because running out of space while applying the log is fatal. The margin
+ * covers commits in flight and membership records. */
 #define MAP_BYTES_MAX (4 * OFFSETS_BYTES_MAX)
 
 struct offsets {
@@ -196,7 +197,7 @@ static struct group_summary find_group(const struct offsets *offsets, struct byt
                                   .time_ms = (int64_t)get_le64(view.value.data + 4)};
 }
 
-/* Update both indexes for a change of @group from @before to @after. */
+/* Update the `groups` and `idle` indexes for a change of @group from @before to @after. */
 static enum pyr_err set_group(struct offsets *offsets,
                               struct bytes group,
                               struct group_summary before,

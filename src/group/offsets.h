@@ -51,8 +51,8 @@ struct group_offset {
 struct offsets_batch {
     struct bytes_mut batch; /* Empty if there is nothing to append. */
     int64_t expected_end;   /* Append only if the log ends at this offset; -1 for no condition. */
-    /* The group that offsets_expire chose to expire or refresh. Valid until the next
-     * offsets_apply. */
+    /* The group that offsets_expire chose: the batch deletes it or restarts its idle time. Valid
+     * until the next offsets_apply. */
     struct bytes group;
 };
 
@@ -72,9 +72,9 @@ void offsets_destroy(struct offsets *offsets);
 /**
  * Apply committed @batches, which must be whole batches read from offsets_end onward.
  *
- * Fails like kv_replay_end, with PYR_ERR_VERSION or PYR_ERR_CORRUPT for an undecodable record, or
- * with PYR_ERR_NO_MEMORY. After one of the last three, every call fails with PYR_ERR_FAILED until
- * offsets_reset.
+ * Returns the errors of kv_replay_end. Applying a record can also fail, with PYR_ERR_VERSION or
+ * PYR_ERR_CORRUPT if it is undecodable, or with PYR_ERR_NO_MEMORY. After a record has failed, every
+ * call returns PYR_ERR_FAILED until offsets_reset.
  */
 MUST_CHECK enum pyr_err offsets_apply(struct offsets *offsets,
                                       struct bytes batches,

@@ -184,7 +184,7 @@ void group_rebalance_try_complete(struct group *group, uint64_t now_ns)
         start_generation(group);
         return;
     }
-    /* Only absent static members remain; keep waiting for them. */
+    /* Only static members remain, and none has rejoined; keep waiting for them. */
     group->rebalance_deadline_ns = now_ns + group_rebalance_timeout_ns(group);
     group_schedule(group, group->rebalance_deadline_ns);
 }

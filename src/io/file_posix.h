@@ -30,8 +30,8 @@ static inline int file_posix_fd(struct io_file *file)
     return container_of(file, struct file_posix, base)->fd;
 }
 
-/** Return whether the file offset @end exceeds RLIMIT_FSIZE. For a write, pass its start + 1: the
- * kernel only shortens a write that starts below the limit. */
+/** Return whether the file offset @end exceeds RLIMIT_FSIZE. For a write, pass its start offset +
+ * 1, because the kernel shortens a write that starts below the limit instead of failing it. */
 bool file_posix_is_above_limit(struct io *io, int64_t end);
 
 /** Refresh the cached RLIMIT_FSIZE. */

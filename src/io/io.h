@@ -275,7 +275,9 @@ struct io_timer {
     void (*fire)(struct io_timer *timer);
     void *ctx;
     bool is_started;
-    uint64_t order; /* Private from here on. Timers with equal deadlines fire in start order. */
+    /* Timers with equal deadlines fire in the order in which they were started. This and the
+     * following fields are private. */
+    uint64_t order;
     struct io_timer *child; /* Pairing heap: first child, next sibling, parent or left sibling. */
     struct io_timer *sibling;
     struct io_timer *back;
@@ -317,7 +319,8 @@ void io_submit(struct io_loop *loop, struct io_op *op);
 void io_loop_flush(struct io_loop *loop);
 
 /** Start queued operations, then wait for an event, a wake-up, the earliest timer or the monotonic
- * time @deadline_ns. May return early, or, with helps_while_waiting, late by one operation. */
+ * time @deadline_ns. May return early. If the option helps_while_waiting is set, this thread runs
+ * queued operations itself, so it may also return late by the duration of one. */
 void io_loop_wait(struct io_loop *loop, uint64_t deadline_ns);
 
 /** Run the callbacks of completions, due timers, mailbox items and finished jobs. Return how many

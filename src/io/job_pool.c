@@ -7,7 +7,8 @@
 #include "io/loop.h"
 #include "io/system.h"
 
-/* Remove the oldest job that may start now from the queue, or return NULL. */
+/* Dequeue the oldest job that may start now, or return NULL. Bulk jobs are skipped while
+ * bulk_count_max of them are running. */
 static struct io_job *pool_dequeue(struct pool *pool)
 {
     struct io_job *before = NULL;
@@ -26,7 +27,8 @@ static struct io_job *pool_dequeue(struct pool *pool)
     return job;
 }
 
-/* Wait for a job, or return NULL when the pool stops. @was_bulk describes the thread's last job. */
+/* Wait for a job, or return NULL when the pool stops. @was_bulk is true if the calling thread's
+ * previous job was a bulk job. */
 static struct io_job *pool_take(struct pool *pool, bool was_bulk)
 {
     (void)pthread_mutex_lock(&pool->lock);

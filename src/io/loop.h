@@ -68,7 +68,8 @@ void loop_init(struct io_loop *loop, struct io *io);
 /** Assert that @loop is idle, and wait until no thread is still notifying it. */
 void loop_deinit(struct io_loop *loop);
 
-/** Add @op with its result to the completed operations, and wake the waiter. Thread-safe. */
+/** Add @op with its result to the completed operations, and wake the thread in io_loop_wait.
+ * Thread-safe. */
 void loop_op_completed(struct io_loop *loop, struct io_op *op, int error, size_t count_done);
 
 /** Add @job to the finished jobs, and wake the thread in io_loop_wait. Thread-safe. */
@@ -80,7 +81,8 @@ void loop_pin(struct io_loop *loop);
 /** Undo loop_pin(). The calling thread must not touch @loop afterward. */
 void loop_unpin(struct io_loop *loop);
 
-/** Record that a mailbox of @loop holds an item, and wake the waiter. Thread-safe. */
+/** Record that a mailbox of @loop holds an item, and wake the thread in io_loop_wait.
+ * Thread-safe. */
 void loop_mail_arrived(struct io_loop *loop);
 
 /** Wake the thread that is asleep in io_loop_wait, if any. Thread-safe and async-signal-safe. */
@@ -90,7 +92,8 @@ void loop_notify(struct io_loop *loop);
  * @deadline_ns or a timer is due. Only that thread may call this. */
 MUST_CHECK bool loop_sleep_begin(struct io_loop *loop, uint64_t deadline_ns);
 
-/** Return until when the waiter may sleep: @deadline_ns or the earliest timer. */
+/** Return when the thread in io_loop_wait must wake up: at @deadline_ns or the first timer,
+ * whichever is earlier. */
 uint64_t loop_sleep_deadline_ns(struct io_loop *loop, uint64_t deadline_ns);
 
 /** Mark the thread that waits on @loop as awake again. Only that thread may call this. */
@@ -101,7 +104,7 @@ bool loop_has_events(struct io_loop *loop);
 
 /** Attach @mailbox, so that @loop delivers its items. Call only on the thread that owns @loop. */
 void loop_mailbox_add(struct io_loop *loop, struct io_mailbox *mailbox);
-/** Remove @mailbox from those that @loop empties. The owner only. */
+/** Detach @mailbox from @loop. Call only on the thread that owns @loop. */
 void loop_mailbox_remove(struct io_loop *loop, struct io_mailbox *mailbox);
 
 #endif /* IO_LOOP_H */

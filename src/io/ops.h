@@ -68,10 +68,12 @@ struct io_ops {
                     bool is_durable,
                     size_t *ret_count);
 
-    /* Blocking. May be repeated, but never after an error (IO-4). Errors: EIO, ENOSPC. */
+    /* Sync the file to disk. Blocking. May be repeated, but never after an error (IO-4). Errors:
+     * EIO, ENOSPC. */
     int (*sync)(struct io *io, struct io_file *file);
 
-    /* Blocking. May be repeated, but never after an error (IO-4). Errors: EIO, ENOSPC. */
+    /* Write back the dirty pages in a range; see io_write_back. Blocking. May be repeated, but
+     * never after an error (IO-4). Errors: EIO, ENOSPC. */
     int (*write_back)(struct io *io, struct io_file *file, int64_t position, int64_t bytes);
 
     /* Preallocate disk space. Blocking, idempotent. Errors: ENOSPC, EDQUOT, EFBIG, EOPNOTSUPP. */
@@ -84,7 +86,8 @@ struct io_ops {
      * EIO. */
     int (*bytes)(struct io *io, struct io_file *file, int64_t *ret_bytes);
 
-    /* Blocking. Errors: ENOMEM, ENODEV. Touching the mapping may block and may raise SIGBUS. */
+    /* Map a file into memory. Blocking. Errors: ENOMEM, ENODEV. Touching the mapping may block and
+     * may raise SIGBUS. */
     int (*map)(struct io *io, struct io_file *file, size_t count, const uint8_t **ret_data);
 
     /* Release a mapping, once, after its last use. Thread-safe. Cannot fail. */
@@ -94,16 +97,20 @@ struct io_ops {
      * never waits for the disk. */
     bool (*map_is_resident)(struct io *io, struct bytes span);
 
-    /* Blocking. Not idempotent: a second call gives ENOENT. Other errors: EIO, ENOSPC, EXDEV. */
+    /* Rename a file. Blocking. Not idempotent: a second call gives ENOENT. Other errors: EIO,
+     * ENOSPC, EXDEV. */
     int (*rename)(struct io *io, const char *from, const char *to);
 
-    /* Blocking. Not idempotent: a second call gives ENOENT. Other errors: ENOTEMPTY, EIO. */
+    /* Remove a file or an empty directory. Blocking. Not idempotent: a second call gives ENOENT.
+     * Other errors: ENOTEMPTY, EIO. */
     int (*remove)(struct io *io, const char *path);
 
-    /* Blocking. Not idempotent: a second call gives EEXIST. Other errors: ENOENT, ENOSPC, EIO. */
+    /* Create a directory. Blocking. Not idempotent: a second call gives EEXIST. Other errors:
+     * ENOENT, ENOSPC, EIO. */
     int (*create_dir)(struct io *io, const char *path);
 
-    /* Blocking. May be repeated, but never after an error. Errors: ENOENT, EIO. */
+    /* Fsync a directory. Blocking. May be repeated, but never after an error. Errors: ENOENT,
+     * EIO. */
     int (*sync_dir)(struct io *io, const char *path);
 
     /* List a directory, sorted by name, in memory from io_alloc. Blocking, idempotent. Errors:
@@ -127,11 +134,12 @@ struct io_ops {
                        const struct io_loop_options *options,
                        struct io_loop **ret_loop);
 
-    /* Once per loop, with nothing pending and no thread waiting; joins the loop's threads. */
+    /* Join the loop's threads and destroy the loop. Call once, with no operation pending and no
+     * thread waiting. */
     void (*loop_destroy)(struct io_loop *loop);
 
-    /* Queue an operation that is not already in flight; errors are reported in it. Called by the
-     * loop's owner, even while another thread waits. Never blocks. */
+    /* Queue an operation that is not already in flight. Errors are reported in the operation's
+     * result. Called by the loop's owner, even while another thread waits. Never blocks. */
     void (*submit)(struct io_loop *loop, struct io_op *op);
 
     /* Hand queued operations to the kernel. Called by the loop's owner, even while another thread
@@ -158,7 +166,8 @@ struct io_ops {
     void (*job_start)(struct io_loop *loop, struct io_job *job);
 };
 
-/* The part of an environment that all implementations share. */
+/* State common to all I/O backends. Each backend embeds it as the first member of its own
+ * struct. */
 struct io {
     const struct io_ops *ops;
     /* State of the random generator that produces seeds for other generators. */

@@ -35,7 +35,7 @@
 /* What the thread in io_loop_wait is doing. */
 enum waiter_state {
     WAITER_NONE, /* No thread is waiting. */
-    /* The thread in io_loop_wait is executing an operation, or entering or leaving that call. */
+    /* The thread is executing an operation, or is entering or leaving io_loop_wait. */
     WAITER_BUSY,
     WAITER_ASLEEP, /* Asleep, or about to check the queue once more and sleep. */
 };

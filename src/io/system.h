@@ -51,8 +51,8 @@ static inline struct kernel *kernel_of(struct io *io)
     return container_of(io, struct kernel, base);
 }
 
-/** Start a thread named @name that runs @run(@ctx), with all signals blocked: a library's threads
- * take no signal meant for its host. Return 0 or an errno value. */
+/** Start a thread named @name that runs @run(@ctx). The thread blocks all signals, so that it never
+ * receives one meant for the application. Return 0 or an errno value. */
 MUST_CHECK int kernel_thread_start(pthread_t *ret_thread,
                                    const char *name,
                                    void *(*run)(void *ctx),

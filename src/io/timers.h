@@ -22,7 +22,7 @@
 /** Add @timer, with its deadline and order set, to the heap at *@root. */
 void timers_add(struct io_timer **root, struct io_timer *timer);
 
-/** Remove @timer, which is in it, from the heap at *@root. */
+/** Remove @timer from the heap at *@root. The timer must be in that heap. */
 void timers_remove(struct io_timer **root, struct io_timer *timer);
 
 #endif /* IO_TIMERS_H */

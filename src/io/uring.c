@@ -4,9 +4,10 @@
  *
  * Each loop has one ring. Each operation in flight has a slot, whose index is its user_data.
  * Operations beyond ops_max wait in a list, and both ring queues are larger than ops_max, so
- * neither can overflow. One lock guards the ring, slots and list; the waiter sleeps without it.
- * Submission is a separate system call before the wait, which is free because the disk works in the
- * meantime. Wake-ups complete an eventfd read that is always in the ring.
+ * neither can overflow. One lock guards the ring, slots and list; the thread in io_loop_wait does
+ * not hold it while asleep. Submitting and waiting are separate system calls. The extra call adds
+ * no latency, because the disk is already working by then. A read of an eventfd is always in the
+ * ring, so writing to that eventfd wakes the sleeping thread.
  *
  * Error handling:
  *   short transfer          reported; io/full_io.h resumes it at a block boundary
@@ -296,8 +297,8 @@ static void uring_submit(struct io_loop *base, struct io_op *op)
         loop->waiting_first = op;
     }
     loop->waiting_last = op;
-    /* A thread that is about to sleep sets is_waiting before it takes the lock. So either it
-     * submits this operation, or this thread sees the flag and does. */
+    /* The thread in io_loop_wait sets is_waiting before it takes the lock. So either that thread
+     * submits this operation, or this thread sees the flag and submits it here. */
     if (atomic_load(&base->is_waiting)) {
         flush(loop);
     }
@@ -452,7 +453,8 @@ static int ring_create(struct uring_loop *loop)
     ASSERT(*loop->ring.sq.kring_entries > loop->slot_count + 1);
     /* The completion queue cannot overflow. */
     ASSERT(*loop->ring.cq.kring_entries > loop->slot_count + 1);
-    /* Keep forked children from sharing the ring. Best effort: io/fork_guard.h also stops them. */
+    /* Keep forked children from sharing the ring. A failure is harmless, because io/fork_guard.h
+     * also keeps a child from using the parent's handles. */
     (void)io_uring_ring_dontfork(&loop->ring);
     return 0;
 }

@@ -5,7 +5,7 @@
 #include "kv/internal.h"
 #include "kv/replay.h"
 
-/* Records applied between two prunes, which free the versions that they replaced. */
+/* Number of records to apply between calls to kv_table_prune, which frees overwritten versions. */
 enum { PRUNE_INTERVAL = 256 };
 
 static enum pyr_err apply_record(struct kv_table *table,
@@ -17,8 +17,8 @@ static enum pyr_err apply_record(struct kv_table *table,
                                .is_deletion = record_is_null(record->value)};
     bool is_noop = change.is_deletion && !kv_table_newest(table, change.key);
     if (record_is_null(record->key) || is_noop) {
-        /* Nothing to apply: the record is an outbox event (no key), or a tombstone for a missing
-         * key. */
+        /* Nothing to apply: the record has no key (an event for the transactional outbox), or is a
+         * tombstone for a missing key. */
         return PYR_OK;
     }
     int64_t ttl_ms = 0;

@@ -77,9 +77,9 @@ static inline struct kv_entry *kv_slot_entry(uint64_t slot)
     return both.out;
 }
 
-/** Prefetch the value of @entry, assuming that its key is @key. In half of all entries the value
- * starts in the cache line after the header, and a reader would otherwise have to load the header
- * first to find it. */
+/** Prefetch the value of @entry, assuming that its key is @key. In half of all entries, the value
+ * starts in the cache line after the header. Using the length of @key finds the value without
+ * waiting for the header to load. */
 static inline void kv_prefetch_value(const struct kv_entry *entry, struct bytes key)
 {
     __builtin_prefetch(entry->data + key.count);
@@ -99,7 +99,7 @@ static inline uint64_t kv_tags_match(uint64_t tags, uint64_t hash)
     return (differs - KV_EACH_BYTE) & ~differs & KV_TAGS_HIGH;
 }
 
-/** Return the index of the first slot in @matches, which must not be 0. */
+/** Return the index of the first matching slot in @matches, a nonzero mask from kv_tags_match. */
 static inline uint32_t kv_first_match(uint64_t matches)
 {
     return (uint32_t)__builtin_ctzll(matches) / 8;

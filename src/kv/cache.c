@@ -83,8 +83,9 @@ static bool move_to_newest_page(struct kv_table *table,
     return true;
 }
 
-/* Examine the next entry of the oldest page, and return it if it should be evicted. With
- * @keeps_all, entries are only moved. Sets *@ret_is_page_done at the end of the page. */
+/* Examine the next entry of the oldest page, and return it if it should be evicted. If @keeps_all
+ * is true, nothing is evicted and entries are only moved to the newest page. Sets
+ * *@ret_is_page_done at the end of the page. */
 static const struct kv_entry *examine_next_entry(struct kv_table *table,
                                                  bool keeps_all,
                                                  bool *ret_is_page_done)

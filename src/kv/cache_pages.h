@@ -60,8 +60,9 @@ void kv_pages_free(struct kv_pages *pages, struct kv_entry *entry);
 /** Return whether memory is low enough that the cache should evict. */
 bool kv_pages_need_eviction(const struct kv_pages *pages);
 
-/** Return the next entry of the oldest full page; it may already have been freed. Returns NULL if
- * there is no full page, or at the end of the page, which then moves to the tail of the list. */
+/** Return the next entry of the oldest full page. The entry may already have been freed. Returns
+ * NULL if there is no full page. Also returns NULL at the end of the page, and then moves that page
+ * to the tail of the list. */
 struct kv_entry *kv_pages_scan_next(struct kv_pages *pages);
 
 /** Allocate and prefault @bytes of spare pages, like kv_pool_prefault. */

@@ -103,7 +103,8 @@ static inline struct kv_entry *kv_entry_previous(const struct kv_entry *entry)
     return older ? atomic_load_explicit(older, memory_order_acquire) : NULL;
 }
 
-/** Return the version of @entry, or KV_VERSION_NONE. */
+/** Return the version (log offset) of @entry, or KV_VERSION_NONE if its record is not appended
+ * yet. */
 static inline int64_t kv_entry_version(const struct kv_entry *entry)
 {
     return atomic_load_explicit(&entry->version, memory_order_acquire);
@@ -117,8 +118,8 @@ static inline uint64_t kv_load64(const uint8_t *data)
     return word;
 }
 
-/** Return whether @key is short (8 to 16 bytes), so that two possibly overlapping words cover
- * it. */
+/** Return whether @key is short: 8 to 16 bytes. A short key can be read with two 64-bit loads,
+ * which may overlap. */
 static inline bool kv_is_short(struct bytes key)
 {
     return key.count - sizeof(uint64_t) <= sizeof(uint64_t);

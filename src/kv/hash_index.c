@@ -43,8 +43,8 @@ static uint64_t encode_slot(uint64_t hash, const struct kv_entry *entry, uint64_
     return (hash & KV_HASH_MASK) | address | distance;
 }
 
-/* Insert @entry into the first bucket with a free slot, at most @distance_max buckets past its
- * home. */
+/* Insert @entry into the first bucket with a free slot, at most @distance_max buckets past the
+ * bucket that its key hashes to. */
 static bool subtable_insert(struct kv_bucket *subtable,
                             uint64_t hash,
                             const struct kv_entry *entry,
@@ -191,8 +191,8 @@ static bool grow_directory(struct kv_index *index)
     return true;
 }
 
-/* Copy one slot of @subtable into one of @halves, chosen by the hash bit after the first @depth.
- * Returns false if there is no free slot within the probe limit. */
+/* Copy one slot of @subtable into one of the two @halves. The half is chosen by the hash bit that
+ * follows the top @depth bits. Returns false if there is no free slot within the probe limit. */
 static bool copy_slot(const struct kv_bucket *subtable,
                       uint64_t at,
                       uint32_t slot,

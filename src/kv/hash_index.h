@@ -53,8 +53,8 @@ struct kv_index_iter {
     bool is_done;
 };
 
-/** Initialize an empty @index. Its memory comes from @pool and is freed with it. @pool and @epochs
- * must outlive the index. Returns false if out of memory. */
+/** Initialize an empty @index. The index allocates from @pool, and its memory is freed when the
+ * pool is. @pool and @epochs must outlive the index. Returns false if out of memory. */
 bool kv_index_init(struct kv_index *index, struct kv_pool *pool, struct kv_epochs *epochs);
 
 /** Insert @entry, whose key must not be in the index. Returns false, with no change, if out of

@@ -14,7 +14,7 @@
 /* State for resizing a cache toward a target hit rate; see cache.c. */
 struct kv_cache_tuner {
     uint32_t percent; /* Target hit rate; 0 disables resizing. */
-    /* Total eviction candidates examined, as of the last check of the cache hit rate. */
+    /* The table's `evicted` + `reinserted` count when the cache hit rate was last checked. */
     uint64_t examined;
     uint64_t hits; /* Hit and miss counts when resizing the cache was last considered. */
     uint64_t misses;
@@ -68,8 +68,8 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
                                                 const struct kv_entry *entry,
                                                 int64_t limit);
 
-/* Maximum allocations that rolling back one change queues for deferred freeing: the entry and
- * ordered index nodes. */
+/* Maximum number of allocations that the rollback of one change queues for deferred freeing: the
+ * entry itself, plus nodes of the ordered index. */
 #define KV_RETIRED_PER_CHANGE (1 + KV_ORDER_RETIRED_MAX)
 
 /** Count a cache lookup: a hit on @entry, or a miss if @entry is NULL. */

@@ -146,8 +146,8 @@ static void prefetch_rows(const struct kv_order_node *leaf, uint32_t row, bool i
     }
 }
 
-/* Set @ret_cursor to the first entry found when scanning from index @row of the B-tree leaf that
- * @path ends in. The scan continues into adjacent leaves if needed. */
+/* Set @ret_cursor to the first entry found by a scan that starts at index @row of the last B-tree
+ * node in @path, a leaf. The scan continues into adjacent leaves if needed. */
 static void seek_from_path(struct path *path,
                            uint32_t row,
                            bool is_backward,
@@ -210,8 +210,9 @@ void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool 
 
 /* -- Insertion -- */
 
-/* State of a copy-on-write update: its allocations, to free on failure, and the replacement for the
- * current node (a copy, plus a right sibling if the node was split). */
+/* State of a copy-on-write update of the B-tree. It lists the allocations to free if the update
+ * fails. It also holds the replacement for the current node: a copy, plus a right sibling if the
+ * node was split. */
 struct update {
     struct kv_order *order;
     void *allocated[3 * LEVELS_MAX];
@@ -224,7 +225,8 @@ struct update {
     struct separator *separator; /* After a split, the key that separates the two nodes. */
 };
 
-/* The contents of a B-tree node being built. One extra row fits, before the node is split. */
+/* The contents of a B-tree node being built. It has space for one extra row, so that a node can
+ * overflow before it is split. */
 struct content {
     uint32_t count;
     uint16_t level;
@@ -331,7 +333,8 @@ static uint32_t leaf_content(const struct kv_order_node *leaf,
     return at;
 }
 
-/* Fill @content with the rows of @node, replacing child @row with the two halves of its split. */
+/* Fill @content with the rows of the inner node @node. The child at @row has been split, so replace
+ * it with the two halves in @update. */
 static void node_content(const struct kv_order_node *node,
                          uint32_t row,
                          const struct update *update,
@@ -350,8 +353,8 @@ static void node_content(const struct kv_order_node *node,
     }
 }
 
-/* Replace the node at @depth of @path with @node. The old nodes from there down are freed once no
- * reader can reference them. */
+/* Replace the node at @depth of @path with @node. The nodes of @path at @depth and below are freed
+ * once no reader can reference them. */
 static void install(struct kv_order *order,
                     const struct path *path,
                     uint32_t depth,

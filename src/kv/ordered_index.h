@@ -61,8 +61,9 @@ enum kv_seek_mode {
     KV_SEEK_BEFORE,
 };
 
-/** Initialize an empty @order. Its memory comes from @pool and is freed with it. @pool and @epochs
- * must outlive the index. Returns false if out of memory. */
+/** Initialize the empty ordered index @order. The index allocates from @pool, and its memory is
+ * freed when the pool is. @pool and @epochs must outlive the index. Returns false if out of
+ * memory. */
 bool kv_order_init(struct kv_order *order, struct kv_pool *pool, struct kv_epochs *epochs);
 
 /** Insert @entry, whose key must not be in the index. Returns false, with no change, if out of

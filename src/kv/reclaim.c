@@ -5,7 +5,7 @@
 #include "base/mutant.h"
 
 /* Allocations are 16-byte aligned, so the low bit of a pointer that awaits freeing is used as a
- * tag: if set, it must be freed with kv_pages_free. */
+ * tag. If the bit is set, the allocation must be freed with kv_pages_free. */
 enum { PAGED_TAG = 1 };
 
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages)

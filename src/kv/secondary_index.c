@@ -8,7 +8,7 @@
 #define SECONDARY_KEY_BYTES_MAX (KV_FIELD_BYTES_MAX + KV_KEY_BYTES_MAX)
 
 /* Build a secondary index key in @out: the indexed field of @value, followed by the primary @key.
- * Store the field's length in @head. Returns NULL data if @value has no such field. */
+ * Store the field's length in @head. If @value has no such field, the result's `data` is NULL. */
 static struct bytes make_key(const struct kv_secondary *secondary,
                              struct bytes key,
                              struct bytes value,

@@ -24,7 +24,8 @@
 
 struct kv_secondary {
     struct kv_field field;
-    /* The index entries. Each value is the length of the indexed field within the entry's key. */
+    /* The table that holds the index. An entry's key is the indexed field followed by the primary
+     * key, and its value is the length of that field. */
     struct kv_table *table;
     uint8_t *scratch; /* Scratch space for building two secondary index keys. */
 };

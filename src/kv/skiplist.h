@@ -17,7 +17,7 @@
  *   KV-1  Entries are sorted by key in ascending memcmp order. If one key is a prefix of another,
  *         the shorter key comes first.
  *   KV-2  A call that fails leaves the map unchanged.
- *   KV-3  A table's `bytes` counter is the total size of all its entries, and never exceeds
+ *   KV-3  A map's `bytes` counter is the total size of all its entries, and never exceeds
  *         `bytes_max`.
  *
  * Reference: W. Pugh, "Skip lists: a probabilistic alternative to balanced trees", 1990.

@@ -29,7 +29,7 @@ struct kv_free {
 
 /* The header of a slab, or of one large object. */
 struct kv_slab {
-    /* Link in the size class's list of non-full slabs, or in the large list. */
+    /* Link in the size class's list of non-full slabs, or in the list of large objects. */
     struct kv_slab *next;
     struct kv_slab *prev;
     struct kv_free *free; /* Free list of objects. */

@@ -50,10 +50,12 @@ struct kv_snapshot_position {
 /* The snapshot file header. */
 struct kv_snapshot_header {
     struct kv_snapshot_position position;
-    uint64_t seed;     /* The table's hash seed, which determines the order of the keys. */
-    uint64_t entries;  /* Total number of entries. */
-    int64_t bytes;     /* File size. */
-    uint64_t checksum; /* Checksum of the last block, which is chained over all blocks. */
+    uint64_t seed;    /* The table's hash seed, which determines the order of the keys. */
+    uint64_t entries; /* Total number of entries. */
+    int64_t bytes;    /* File size. */
+    /* Checksum of the last block. Each block's checksum is seeded with the previous one, so this
+     * covers all blocks. */
+    uint64_t checksum;
 };
 
 /* Writes a snapshot. All fields except offset and bytes are private. */

@@ -154,8 +154,8 @@ enum pyr_err kv_snapshot_reader_open(struct kv_snapshot_reader *reader,
     return PYR_OK;
 }
 
-/* Read the block at @position into *@buffer, growing the buffer if needed. Verifies that its
- * checksum chains from *@checksum, and then updates *@checksum. */
+/* Read the block at @position into *@buffer, growing the buffer if needed. Verify the block's
+ * checksum, which is seeded with the previous block's (*@checksum), and store it in *@checksum. */
 static enum pyr_err block_read(const struct kv_snapshot_reader *reader,
                                int64_t position,
                                uint64_t *checksum,

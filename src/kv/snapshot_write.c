@@ -254,7 +254,7 @@ void kv_snapshot_writer_close(struct kv_snapshot_writer *writer)
     io_free(writer->io, writer->block.data);
     io_close(writer->io, writer->file);
     if (writer->temp_path[0] != '\0') {
-        /* If this fails, the next open removes the file. */
+        /* If the removal fails, the next kv_snapshot_writer_open removes the file. */
         (void)!io_remove(writer->io, writer->temp_path);
     }
     *writer = (struct kv_snapshot_writer){0};

@@ -141,8 +141,8 @@ static enum pyr_err check_change(const struct kv_table *table,
     return PYR_OK;
 }
 
-/* Reserve space in the queues for deferred freeing, so that confirming or rolling back one more
- * tentative write cannot fail. */
+/* Reserve space in the queues for deferred freeing, so that one more staged write can be confirmed
+ * or rolled back without failing. */
 static bool reserve(struct kv_table *table)
 {
     ASSERT(table->staged < UINT32_MAX / KV_RETIRED_PER_CHANGE / 2);
@@ -324,9 +324,9 @@ void kv_table_publish(struct kv_table *table, int64_t offset_end)
     }
 }
 
-/* Return the log offset below which overwritten values can be freed: that of the oldest snapshot
- * being read, or else the end of the visible writes. A secondary index uses the offset of its
- * primary table, because its readers hold a snapshot of that table too. */
+/* Return the log offset below which overwritten values can be freed. This is the offset of the
+ * oldest snapshot that a reader holds, or `visible_end` if there is none. A secondary index uses
+ * its primary table's offset, because readers of the index also hold a snapshot of that table. */
 static int64_t prune_horizon(const struct kv_table *pruned_table)
 {
     const struct kv_table *table = pruned_table->primary ? pruned_table->primary : pruned_table;
@@ -462,8 +462,8 @@ static __attribute__((noinline)) const struct kv_entry *get_slow(const struct kv
 }
 
 /* The fast path handles the common case: the reader's reclamation epoch is current, the key is
- * short and in the first matching slot, and the entry needs no further checks. It makes no calls,
- * so two lookups fit in the CPU's out-of-order window (kv/bucket.h). */
+ * short and in the first matching slot, and is_plain() holds for the entry. This path makes no
+ * function calls, so the CPU can overlap two consecutive lookups (see kv/bucket.h). */
 const struct kv_entry *kv_table_get(const struct kv_table *table,
                                     struct kv_reader_slot *slot,
                                     struct bytes key)
@@ -479,8 +479,8 @@ const struct kv_entry *kv_table_get(const struct kv_table *table,
     return get_slow(table, slot, key);
 }
 
-/* Makes separate passes over @keys for hashes, buckets and entries, so that their CPU cache misses
- * overlap. */
+/* Makes three passes over @keys: to prefetch their buckets, to prefetch their entries, and to do
+ * the lookups. The CPU cache misses of different keys then overlap. */
 size_t kv_table_get_group(const struct kv_table *table,
                           struct kv_reader_slot *slot,
                           const struct bytes *keys,

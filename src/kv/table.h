@@ -201,7 +201,8 @@ void kv_table_remove_reader(struct kv_table *table, struct kv_reader_slot *slot)
  * offset. Until kv_table_unpin, the key versions that the snapshot needs are not freed. */
 int64_t kv_table_pin(struct kv_table *table, struct kv_reader_slot *slot);
 
-/** Pin the reader to the same offset as @other, a pinned reader of this table or of its primary. */
+/** Give the reader in @slot a snapshot at the same log offset as @other. @other must hold a
+ * snapshot of this table or, for a secondary index, of its primary table. */
 void kv_table_pin_same(struct kv_table *table,
                        struct kv_reader_slot *slot,
                        const struct kv_reader_slot *other);

@@ -6,9 +6,10 @@
 #include "partition/shard/shard.h"
 
 enum {
-    /* Bytes read from a segment by one scan. The first batch almost always has the record. */
+    /* Bytes read from a segment by one scan. The record being searched for is almost always in the
+     * first batch. */
     SCAN_BYTES = 64 * 1024,
-    /* How often a search takes a new view because its segment was deleted or rewritten. */
+    /* Maximum number of retries when the segment being searched is deleted or rewritten. */
     RETRIES_MAX = 8,
 };
 
@@ -59,7 +60,8 @@ bool time_search_next(struct time_search *search)
                                   &search->error) == PYR_OK;
 }
 
-/* Look for the record in @batch, which is exactly one batch. */
+/* Look in @batch, which is exactly one batch, for the first record at or after the wanted
+ * timestamp. */
 static enum pyr_err scan_records(struct time_search *search, struct bytes batch)
 {
     struct kv_replay replay;
@@ -78,7 +80,8 @@ static enum pyr_err scan_records(struct time_search *search, struct bytes batch)
     return kv_replay_end(&replay, &offset_end, &search->error);
 }
 
-/* Look for the record in @batches, which end at @offset_next. */
+/* Look in @batches for the first record at or after the wanted timestamp. The batches end at
+ * @offset_next. */
 static void scan_batches(struct time_search *search, struct bytes batches, int64_t offset_next)
 {
     struct batch_header header;

@@ -20,9 +20,10 @@
 #include "partition/log/partition.h"
 
 struct time_search {
-    /* The result, once time_search_next() has returned false. `offset` is then a record offset
-     * (partition/log/offsets.h): that of the record, or the high watermark if none was found.
-     * During the search, and after an error, it is the raw offset that the search has reached. */
+    /* These fields hold the result once time_search_next() has returned false. `offset` is then the
+     * record offset (partition/log/offsets.h) of the record found, or the high watermark if there
+     * is none. During the search, and after an error, `offset` is the raw log offset that the
+     * search has reached. */
     struct pyr_error error;
     bool is_found;
     int64_t offset;
@@ -31,8 +32,10 @@ struct time_search {
     struct partition *partition; /* This and the following fields are private. */
     struct io *io;
     int64_t wanted_ms;
-    int64_t record_start;   /* The log start. */
-    int64_t internal_count; /* Internal entries before the batch being scanned. */
+    int64_t record_start; /* The log start. */
+    /* Internal log entries (record/control.h) before the batch being scanned. They have no record
+     * offset. */
+    int64_t internal_count;
     uint32_t retries;
     struct partition_view view;
 };
@@ -43,8 +46,8 @@ void time_search_begin(struct time_search *search,
                        struct partition *partition,
                        int64_t timestamp_ms);
 
-/** Choose the next part of the log, on the shard's thread. Returns false when the search is over;
- * it then holds no resources. */
+/** Choose the next part of the log to scan. Call this on the shard's thread. Returns false when the
+ * search is over; @search then needs no cleanup. */
 bool time_search_next(struct time_search *search);
 
 /** Scan the chosen part of the log, on any thread. Blocks. */

@@ -40,7 +40,7 @@ struct ack {
     int64_t offset; /* Offset of the first record; -1 if only the count is known. */
 };
 
-/* Records of one stream that were acknowledged at consecutive offsets. */
+/* Records that one writer appended to one partition, acknowledged at consecutive offsets. */
 struct ack_range {
     uint64_t sequence;
     uint64_t sequence_end;

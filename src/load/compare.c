@@ -78,7 +78,8 @@ enum figure_kind {
 
 struct figure {
     const char *name;
-    const char *field; /* The JSON field; for FIGURE_TIME, inside latency_ns. */
+    /* Name of the JSON field. For FIGURE_TIME, the field is in the "latency_ns" object. */
+    const char *field;
     enum figure_kind kind;
     bool can_fail; /* KPT-1 */
 };
@@ -98,7 +99,8 @@ static const char *const roles[] = {"append", "read"};
 
 #define COUNT_OF(list) (sizeof(list) / sizeof *(list))
 
-/* Return the value of @figure for @role, or a negative number if it is absent. */
+/* Return the metric @figure (such as records/s) of the writers or readers (@role) in the saved
+ * result @kept, or a negative number if it is absent. */
 static double figure_value(const struct saved_result *kept,
                            const char *role,
                            const struct figure *figure)

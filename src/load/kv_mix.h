@@ -45,7 +45,7 @@ struct load_generator {
     enum load_skew skew;
     uint64_t keys; /* The initial number of keys. */
     double zeta;   /* The sum of all Zipf weights. */
-    double eta;    /* A constant derived from zeta; see Gray et al. */
+    double eta;    /* The constant eta of the Zipf generator by Gray et al. */
 };
 
 /** All mixes, terminated by an entry without a name. */

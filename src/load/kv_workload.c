@@ -56,7 +56,8 @@ static uint64_t now_ns(void)
     return (uint64_t)now.tv_sec * NS_PER_SECOND + (uint64_t)now.tv_nsec;
 }
 
-/* Return a write of a random value to key @number. The key's bytes are stored in @key. */
+/* Build a write operation that stores a random value under key @number. The key's bytes are stored
+ * in @key. */
 static struct pyr_kv_write write_of(const struct kv_workload *workload,
                                     struct prng *prng,
                                     uint64_t number,

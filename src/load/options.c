@@ -476,7 +476,7 @@ enum pyr_err load_options_validate(struct load_options *options,
     }
     options->record_bytes = options->sizes.bytes_max;
     apply_defaults(options);
-    /* This ignores the per-record overhead; the library checks the exact size. */
+    /* The batch size check below ignores per-record overhead; the library checks the exact size. */
     bool is_appending = options->mode != LOAD_MODE_READ;
     if (is_appending && options->record_bytes * options->batch > BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,

@@ -12,8 +12,9 @@
 
 #include "base/err.h"
 
-/** Apply the preset at @path to @store and @table, leaving other fields unchanged. Return
- * PYR_ERR_INVALID with the key or the position of a syntax error. */
+/** Apply the preset file at @path to @store and @table. Fields that the file does not set are
+ * unchanged. If the file is invalid, return PYR_ERR_INVALID; the message names the bad key or the
+ * position of the syntax error. */
 MUST_CHECK enum pyr_err load_preset_read(const char *path,
                                          struct pyr_store_options *store,
                                          struct pyr_kv_options *table,

@@ -28,10 +28,12 @@ void report_text(const struct load_report *report);
 /** Print @report to @out as one JSON object on one line. */
 void report_json(const struct load_report *report, FILE *out);
 
-/** Print @report to @out as CSV: a header, then one row per second and role. */
+/** Print @report to @out as CSV: a header, then for each second one row per role (writers,
+ * readers). */
 void report_csv(const struct load_report *report, FILE *out);
 
-/** Print the throughput and latency lines of one role, each prefixed with @indent. */
+/** Print the throughput and latency lines for the writers or the readers, each prefixed with
+ * @indent. */
 void report_tally(const struct load_totals *tally, const char *indent);
 
 /** Print a bar chart of the throughput over time. */

@@ -176,7 +176,7 @@ static void sample_close(struct load_totals *tally)
     }
 }
 
-/* Finish the current second of @tally at @now_ns. */
+/* End the current one-second measurement interval of @tally at @now_ns. */
 static void second_close(struct load_totals *tally, uint64_t now_ns)
 {
     ASSERT(now_ns >= tally->second_begin_ns);
@@ -225,7 +225,8 @@ static void lane_collect(struct load_lane *lane, struct load_totals *tally)
     lock_release(&lane->lock);
 }
 
-/* Start measuring. With a warm-up, start at @now_ns and discard earlier measurements. */
+/* Start the measurement period of @tally. If @has_warmup, it starts at @now_ns and the warm-up
+ * measurements are discarded. Otherwise it starts at @start_ns. */
 static void tally_begin(struct load_totals *tally,
                         uint64_t start_ns,
                         bool has_warmup,

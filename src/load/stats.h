@@ -3,9 +3,8 @@
  * Statistics that the worker threads record and the reporting thread collects.
  *
  *   writer 0 --> lane 0 --\
- *   writer 1 --> lane 1 ----> load_stats_collect, five times a second --> totals and per-second
- *   samples
- *   reader 0 --> lane 2 --/
+ *   writer 1 --> lane 1 ----> load_stats_collect --> totals and per-second samples
+ *   reader 0 --> lane 2 --/   (five times a second)
  *
  * A lane holds one thread's counters, under a lock that only the reporter competes for. The
  * statistics are in shared memory with robust locks, so they survive when the crash demo kills its
@@ -120,8 +119,8 @@ void load_stats_fail(struct load_stats *stats, const struct pyr_error *error);
 /** Return whether a failure was recorded, and if so, copy it to *@ret_error. */
 bool load_stats_failure(struct load_stats *stats, struct pyr_error *ret_error);
 
-/** Add the measurements since the last call to @result. Measurements before @warm_until_ns are
- * discarded. */
+/** Add to @result the measurements taken since the last call. Measurements before @warm_until_ns
+ * are discarded. */
 void load_stats_collect(struct load_stats *stats,
                         struct load_result *result,
                         uint64_t now_ns,

@@ -16,7 +16,8 @@
 /* Describes the store or cluster under test, for the report. */
 struct target_description {
     char place[256]; /* The target's location and storage settings. */
-    /* When an append is acknowledged, such as "once the record is on stable storage". */
+    /* Report text that says when the target acknowledges an append, such as "once the record is on
+     * stable storage". */
     char acknowledged[160];
     char sync[24]; /* The policy, as --sync names it. */
 };
@@ -58,8 +59,8 @@ struct target_ops {
                            struct target_append *ret_append,
                            struct pyr_error *reterr);
 
-    /** Wait up to @timeout_ns (negative: forever) for @append, which must be the oldest of its
-     * lane. Return PYR_ERR_TIMEOUT, possibly early, if it is not acknowledged yet. */
+    /** Wait up to @timeout_ns (negative: forever) for @append, which must be its writer's oldest
+     * append in flight. Return PYR_ERR_TIMEOUT, possibly early, if it is not acknowledged yet. */
     enum pyr_err (*wait)(struct load_target *target,
                          struct target_append *append,
                          int64_t timeout_ns,
@@ -68,14 +69,14 @@ struct target_ops {
     /** Make all acknowledged records of @partition readable. */
     enum pyr_err (*sync)(struct load_target *target, uint32_t partition, struct pyr_error *reterr);
 
-    /** Return the start and commit offsets of @partition. */
+    /** Return the log start offset and the committed end offset of @partition. */
     enum pyr_err (*bounds)(struct load_target *target,
                            uint32_t partition,
                            struct target_bounds *ret_bounds,
                            struct pyr_error *reterr);
 
-    /** Open a reader of @partition. PYR_READ_FIRST reads the existing records, and PYR_READ_END
-     * follows new ones. */
+    /** Open a reader of @partition. If @place is PYR_READ_FIRST, the reader starts at the first
+     * record. If it is PYR_READ_END, the reader sees only new records. */
     enum pyr_err (*reader_open)(struct load_target *target,
                                 uint32_t partition,
                                 int64_t place,
@@ -104,7 +105,8 @@ struct load_target {
     const struct target_ops *ops;
     struct pyr_recovery recovery; /* Embedded stores only. */
     struct target_description description;
-    const atomic_bool *must_stop; /* When it becomes true, waits end soon. May be NULL. */
+    /* When this flag becomes true, blocked calls on the target return soon. May be NULL. */
+    const atomic_bool *must_stop;
 };
 
 /** Open the embedded store and its logs. @options must outlive the target, which the caller frees

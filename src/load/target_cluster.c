@@ -149,7 +149,8 @@ static enum pyr_err convert_error(struct cluster_target *cluster,
     if (!is_late) {
         return err_set(reterr, why->code, "%s", why->message);
     }
-    /* Not PYR_ERR_TIMEOUT, which the workers read as "still in flight". */
+    /* Do not return PYR_ERR_TIMEOUT: the workers take it to mean that the append is still in
+     * flight. */
     return err_set(
         reterr, PYR_ERR_BUSY,
         "no leader responded within %s; check pyralog cluster status and the nodes' logs",

@@ -10,7 +10,7 @@
 /* Check for a signal once per this many records. */
 enum { SIGNAL_RECORDS = 4096 };
 
-/* Record the description of a problem, if it is the first. */
+/* Store the description of a verification problem in @report. Only the first problem is kept. */
 static void record_problem(struct verify_report *report,
                            const struct load_options *options,
                            uint32_t partition,

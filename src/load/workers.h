@@ -47,7 +47,7 @@ struct load_workers {
 struct load_worker {
     struct load_workers *workers;
     struct load_lane *lane;
-    uint32_t number; /* Its index among the writers, or among the readers. */
+    uint32_t number; /* This worker's index among the writers, or among the readers. */
     struct prng prng;
     pthread_t thread;
     uint64_t round; /* Operations started. */
@@ -63,8 +63,8 @@ struct load_worker {
     uint64_t pending_end;
 };
 
-/** Open the target and create the workers. @options is completed from the target and must outlive
- * them. The caller must call workers_close(). */
+/** Open the target and create the workers. For a cluster, this sets the partition count in
+ * @options. @options must outlive the workers. The caller must call workers_close(). */
 MUST_CHECK enum pyr_err workers_open(struct load_options *options,
                                      struct load_stats *stats,
                                      struct load_workers *ret_workers,
@@ -76,7 +76,8 @@ void workers_start(struct load_workers *workers);
 /** Wait until all workers have exited. */
 void workers_join(struct load_workers *workers);
 
-/** Add the workers' counts of acknowledged records to @acks, without offsets. */
+/** Add to @acks how many records were acknowledged for each writer and partition. The offsets of
+ * the records are not recorded. */
 MUST_CHECK enum pyr_err workers_acks(const struct load_workers *workers,
                                      struct acks *acks,
                                      struct pyr_error *reterr);

@@ -88,7 +88,8 @@ static bool append_done(struct load_worker *worker, struct pending_append *pendi
     return true;
 }
 
-/* Handle a failed append, and count the @appends in flight as abandoned. */
+/* Handle a failed append. @appends is the number of appends in flight, which are counted as
+ * abandoned. */
 static void append_fail(struct load_worker *worker,
                         uint64_t appends,
                         uint32_t partition,

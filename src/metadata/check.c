@@ -39,7 +39,7 @@ static enum pyr_err check_topic(const struct metadata_image *meta,
     return PYR_OK;
 }
 
-/* Check the record in @entry and add its rows to @index. */
+/* Check the metadata record in @entry, and add the record's lookup keys to @index. */
 static enum pyr_err check_record(const struct metadata_image *meta,
                                  const struct kv_entry *entry,
                                  struct kv_map *index,

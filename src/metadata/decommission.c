@@ -105,7 +105,9 @@ enum pyr_err cluster_remove_drained_nodes(const struct controller_ctx *ctx,
 /* State while planning reassignments. */
 struct drain {
     const struct controller_ctx *ctx;
-    const bool *is_lost; /* Per node: whether it is lost. NULL if none is. */
+    /* Indexed by node id: true if the node has been unreachable for longer than replace_after_ns.
+     * NULL if no node has. */
+    const bool *is_lost;
     struct controller_result result;
     uint32_t assigned[EPOCH_NODES]; /* Replicas assigned to each node by this plan so far. */
 };
@@ -191,8 +193,8 @@ static bool add_move(struct drain *drain,
     return is_added;
 }
 
-/* Return the number of reassignments in progress. If the total reaches the limit, recount without
- * deleted topics, whose reassignments are stalled until the topic is restored. */
+/* Return the number of reassignments in progress. If there are DRAINING_MAX or more, recount
+ * without deleted topics, whose reassignments are stalled until the topic is restored. */
 static uint32_t moving_count(const struct metadata_image *meta)
 {
     uint32_t count = metadata_image_counts(meta).partitions_moving;

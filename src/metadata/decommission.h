@@ -28,8 +28,8 @@
 uint32_t cluster_active_node_count(const struct metadata_image *meta);
 
 /**
- * Mark @node as decommissioning or, with @cancel, cancel that. The result has no batch if nothing
- * changes.
+ * Mark @node as decommissioning or, if @cancel is true, remove that mark. If nothing changes,
+ * @ret_result has no batch to append.
  *
  * PYR_ERR_NOT_FOUND: no such node. PYR_ERR_CONDITION: too few nodes would remain (DRN-1).
  */
@@ -39,17 +39,17 @@ MUST_CHECK enum pyr_err cluster_node_decommission(const struct controller_ctx *c
                                                   struct controller_result *ret_result,
                                                   struct pyr_error *reterr);
 
-/** Plan the next reassignments away from decommissioning nodes and from the nodes flagged in
- * @is_lost (EPOCH_NODES elements, indexed by node id). The result has no batch if there is nothing
- * to do at present. */
+/** Plan the next reassignments that move replicas off decommissioning nodes and off the nodes
+ * flagged in @is_lost (EPOCH_NODES elements, indexed by node id). If there is nothing to do at
+ * present, @ret_result has no batch to append. */
 void cluster_drain_nodes(const struct controller_ctx *ctx,
                          const bool *is_lost,
                          struct controller_result *ret_result);
 
 /**
  * Add to @result the reassignments that bring the partitions of @topic to its replication factor.
- * New replicas are placed as described above. Replicas on unresponsive nodes are removed first,
- * then those at the end of the list.
+ * New replicas are placed by the rules at the top of this file. Replicas on unresponsive nodes are
+ * removed first, then those at the end of the partition's replica list.
  *
  * PYR_ERR_INVALID: not enough nodes. PYR_ERR_BUSY: a partition already has too many replicas being
  * removed.

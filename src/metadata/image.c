@@ -158,7 +158,8 @@ static enum pyr_err replace(struct metadata_image *meta,
     return err;
 }
 
-/* Drop excess request results (kept to deduplicate retries), in case the log never deletes them. */
+/* Drop the oldest stored request results, which deduplicate retries, if there are far too many.
+ * This bounds memory in case the metadata log has no tombstones for them. */
 static enum pyr_err expire_requests(struct metadata_image *meta, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;

@@ -7,7 +7,7 @@
  * lookup or a range scan:
  *
  *     records                                 index
- *     topic 9c41..      "orders", 3 of 3      name     "orders"          -> 9c41..
+ *     topic 9c41..      "orders", settings    name     "orders"          -> 9c41..
  *     partition 9c41..5 nodes 2, 7, 4         hosted   node 2, 9c41.., 5 (likewise 7 and 4)
  *                                             copyset  {2, 4, 7}         -> 18 partitions
  *
@@ -99,7 +99,7 @@ bool metadata_image_producer_block(const struct metadata_image *meta,
                                    struct node_id id,
                                    struct cluster_producer_block *ret_block);
 
-/** Return the lowest producer id that is above all blocks. */
+/** Return the lowest producer id above all the blocks of ids that nodes have been given. */
 int64_t metadata_image_producer_ids_end(const struct metadata_image *meta);
 
 /** Find topic @id, in any state. */
@@ -152,17 +152,17 @@ bool metadata_image_next_node(const struct metadata_image *meta, struct cluster_
 bool metadata_image_next_request(const struct metadata_image *meta,
                                  struct cluster_request *request);
 
-/** Advance @topic to the next active topic by name. Start with a zeroed struct, or after any
- * name. */
+/** Advance @topic to the next active topic in name order. Start with a zeroed struct, or set `name`
+ * to start after that name. */
 bool metadata_image_next_topic(const struct metadata_image *meta, struct cluster_topic *topic);
 
-/** Advance @partition to the next partition of its topic. Start with the topic set and the number
- * -1. */
+/** Advance @partition to the next partition of its topic. Before the first call, set `topic`, and
+ * set `number` to -1. */
 bool metadata_image_next_partition(const struct metadata_image *meta,
                                    struct cluster_partition *partition);
 
-/** Advance @partition to the next partition that node @id hosts under any storage id, including
- * those of deleted topics. Start with a zeroed struct. */
+/** Advance @partition to the next partition that has a replica on node @id. The replica's storage
+ * id is ignored, and partitions of deleted topics are included. Start with a zeroed struct. */
 bool metadata_image_next_hosted(const struct metadata_image *meta,
                                 struct node_id id,
                                 struct cluster_partition *partition);

@@ -36,7 +36,7 @@ static int32_t host_count(const struct cluster_partition *partition)
            (partition->is_reassignment_done ? 0 : partition->removed_count);
 }
 
-/* Return the index key that links @partition to the node of its replica @index. Removed replicas
+/* Return the index key that says which node hosts replica @index of @partition. Removed replicas
  * are numbered after the current ones. */
 static struct index_key hosted_key(const struct cluster_partition *partition, int32_t index)
 {
@@ -109,7 +109,8 @@ static struct index_key request_key(const struct cluster_request *request)
     return key;
 }
 
-/* Add @change to the partition count of the copyset of @partition, and delete the row at 0. */
+/* Add @change to the number of partitions that have the same set of nodes (copyset) as @partition.
+ * Delete the index row when the count reaches 0. */
 static enum pyr_err count_copyset(struct kv_map *index,
                                   const struct cluster_partition *partition,
                                   int32_t change,

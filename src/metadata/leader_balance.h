@@ -42,7 +42,7 @@ struct balance_candidate {
     bool is_caught_up; /* The preferred leader's replica is caught up, or nearly so. */
 };
 
-/* All fields are private except `moves` and `moves_failed`. */
+/* State of the leader balancer. All fields are private except `moves` and `moves_failed`. */
 struct balance {
     struct balance_timing timing;
     /* Indexed by node id: when the node came up, or 0 if it is down. */

@@ -9,8 +9,8 @@
 /* Maximum number of partitions that one metadata batch reassigns to a node's new disk. */
 enum { DISK_REASSIGNMENTS_MAX = 2000 };
 
-/* Build a result that contains @record, or an empty result if the metadata already has it
- * (@is_known). */
+/* Build a controller result whose batch contains @record. If @is_known, the metadata already has
+ * the record, and the batch is left empty. */
 static enum pyr_err build_result(const struct controller_ctx *ctx,
                                  const struct metadata_record *record,
                                  bool is_known,
@@ -53,8 +53,8 @@ enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
     return build_result(ctx, &record, is_known, ret_result, reterr);
 }
 
-/* Update the replica of @partition on @node to the node's current storage id. Returns false if it
- * was already current. */
+/* Set the storage id of @partition's replica on @node to the node's current storage id. Returns
+ * false if nothing changed. */
 static bool update_replica_storage(struct cluster_partition *partition,
                                    const struct cluster_node *node)
 {
@@ -162,9 +162,9 @@ enum pyr_err cluster_allocate_producer_ids(const struct controller_ctx *ctx,
     bool is_known = metadata_image_producer_block(ctx->meta, node, &known) && known.nonce == nonce;
     int64_t first = metadata_image_producer_ids_end(ctx->meta);
 
-    /* The metadata log forgets blocks if it is restored from a backup or loses a forced election,
-     * while their producers may still be running. A block therefore starts no lower than a number
-     * derived from the wall clock, which is above the forgotten blocks. */
+    /* The metadata log can lose blocks of producer ids when it is restored from a backup or after a
+     * forced election. Producers may still be using those ids. A new block therefore starts no
+     * lower than a number derived from the wall clock, which is above all lost blocks. */
     if (wall_ms * PRODUCER_BLOCK_IDS > first && !MUTANT(producers_from_zero)) {
         first = wall_ms * PRODUCER_BLOCK_IDS;
     }

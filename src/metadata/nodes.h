@@ -18,7 +18,8 @@
 #include "metadata/topics.h"
 
 /**
- * Record the cluster's identity. The result has no batch if it is already recorded.
+ * Record the cluster's identity in the metadata log. If the identity is already recorded,
+ * @ret_result has no batch to append.
  *
  * PYR_ERR_FOREIGN: the log belongs to a different cluster. PYR_ERR_INVALID: the id is missing, or
  * the name is empty or too long.
@@ -28,15 +29,16 @@ MUST_CHECK enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
                                           struct controller_result *ret_result,
                                           struct pyr_error *reterr);
 
-/** Register @node. The result has no batch if its record is up to date. Fails with PYR_ERR_INVALID
- * if a field is out of range. */
+/** Register @node. If the node's metadata record is already up to date, @ret_result has no batch to
+ * append. Fails with PYR_ERR_INVALID if a field is out of range. */
 MUST_CHECK enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
                                               const struct cluster_node *node,
                                               struct controller_result *ret_result,
                                               struct pyr_error *reterr);
 
-/** Give @node the next block of producer ids, for its request @nonce. The result has no batch if
- * that request already has its block. @wall_ms is the time on the wall clock. */
+/** Give @node the next block of producer ids. @nonce identifies the node's request: if it is a
+ * retry that already got a block, @ret_result has no batch to append. @wall_ms is the current
+ * wall-clock time. */
 MUST_CHECK enum pyr_err cluster_allocate_producer_ids(const struct controller_ctx *ctx,
                                                       struct node_id node,
                                                       uint64_t nonce,

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The controller's housekeeping: purging deleted topics, expiring stored request results, and
- * marking partitions as opened.
+ * The controller's housekeeping: purging deleted topics and expiring stored request results.
  */
 #include "base/assert.h"
 #include "metadata/topics.h"

@@ -5,8 +5,9 @@
 
 #include "base/assert.h"
 
-/* A new copyset is created for load balancing only if it beats the best existing copyset by more
- * than this many replicas. Smaller differences arise by chance. */
+/* A new copyset (a set of nodes that share a partition) is created for load balancing only if its
+ * nodes host fewer replicas than those of the best existing copyset, by more than this many.
+ * Smaller differences arise by chance. */
 #define SLACK_REPLICAS 8
 
 /* Marks the end of a linked list of copysets (replica sets). */
@@ -189,10 +190,17 @@ void placement_add_copyset(struct placement *placement, const struct cluster_cop
     }
 }
 
-/* Return the cost of adding node @index to the replica set @choice, or UINT64_MAX if it is not
- * allowed. In order of priority, prefer a less used rack, a node that shares data with too few
- * others, a node that shares none with the chosen ones, and a lower load. Ties are broken at
- * random. */
+/*
+ * Return the cost of adding node @index to the replica set @choice, or UINT64_MAX if it is not
+ * allowed. In order of priority, the cost is lower for a node that:
+ *
+ *   1. is in a rack with fewer members of @choice;
+ *   2. shares partitions with fewer nodes than the scatter width (only if @wants_partners);
+ *   3. shares partitions with fewer members of @choice (only if @wants_partners);
+ *   4. hosts fewer replicas.
+ *
+ * Ties are broken at random.
+ */
 static uint64_t member_cost(const struct placement *placement,
                             const struct choice *choice,
                             int32_t index,
@@ -251,8 +259,8 @@ static struct choice make_copyset(const struct placement *placement,
     return choice;
 }
 
-/* Return whether the replica set @choice pairs its first node with a node that it does not share a
- * partition with yet. */
+/* Return whether the replica set @choice contains a new partner for its first node. Two nodes are
+ * partners if they already share a replica set. */
 static bool has_new_partner(const struct placement *placement, const struct choice *choice)
 {
     bool has_new = false;
@@ -313,7 +321,7 @@ static struct choice choose_copyset(struct placement *placement, struct prng *pr
     uint64_t least =
         (uint64_t)placement->nodes[first].load.replicas * (uint64_t)placement->replica_count;
     if (has_old && total_replicas(placement, &old) <= least + SLACK_REPLICAS) {
-        return old; /* Reuse the existing replica set: no other could be much less loaded. */
+        return old; /* No other replica set could be much less loaded, so reuse this one. */
     }
     struct choice new = make_copyset(placement, prng, first, false);
     if (has_old &&

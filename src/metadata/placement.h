@@ -58,8 +58,8 @@ void placement_add_node(struct placement *placement,
 void placement_add_copyset(struct placement *placement, const struct cluster_copyset *copyset);
 
 /**
- * Choose the nodes of the next partition and add it to their load. @ret_nodes receives one node per
- * replica, with the preferred leader first.
+ * Choose the nodes for the next partition, and count the partition in those nodes' load.
+ * @ret_nodes receives one node per replica, with the preferred leader first.
  *
  * PYR_ERR_INVALID: there are fewer nodes than replicas.
  */

@@ -34,8 +34,9 @@ const struct replica_id *cluster_partition_replica_on(const struct cluster_parti
 
 /* -- Starting a reassignment -- */
 
-/* Return the identity of the replica on @node after reassignment number @move. It is new unless the
- * node still has its replica of @before on the same disk. */
+/* Return the identity of the replica on @node after reassignment number @move. If the node still
+ * has its replica of the partition @before on the same disk, that replica keeps its identity.
+ * Otherwise the identity is new. */
 static struct replica_id replica_identity(const struct cluster_partition *before,
                                           const struct cluster_node *node,
                                           uint32_t move)

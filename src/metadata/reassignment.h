@@ -61,12 +61,13 @@ MUST_CHECK enum pyr_err cluster_partition_check_reassignment(
     struct pyr_error *reterr);
 
 /**
- * Start the reassignment @move, provided that the partition's reassignment count is still @moves.
- * The result has no batch if the partition already has these replicas.
+ * Start the reassignment @move. @moves must equal the partition's `reassignments` counter, which
+ * detects a concurrent reassignment. If the partition already has the requested replicas,
+ * @ret_result has no batch to append.
  *
- * PYR_ERR_NOT_FOUND: no active topic has that log. PYR_ERR_INVALID: the node list is invalid.
- * PYR_ERR_CONDITION: the partition was reassigned concurrently. PYR_ERR_BUSY: too many nodes are
- * unresponsive (see struct controller_ctx).
+ * PYR_ERR_NOT_FOUND: no active topic has the log @move->log. PYR_ERR_INVALID: the node list is
+ * invalid. PYR_ERR_CONDITION: the partition was reassigned concurrently. PYR_ERR_BUSY: too many
+ * nodes are unresponsive (see struct controller_ctx).
  */
 MUST_CHECK enum pyr_err cluster_partition_reassign(const struct controller_ctx *ctx,
                                                    const struct cluster_reassignment *move,
@@ -88,9 +89,9 @@ MUST_CHECK enum pyr_err cluster_complete_reassignments(
     struct controller_result *ret_result,
     struct pyr_error *reterr);
 
-/** Return the identity under which node @self hosts @partition, or did until the last reassignment;
- * NULL if neither. The result points into @partition. Sets *@ret_is_obsolete if the node's replica
- * is no longer needed. */
+/** Return the replica of @partition on node @self: a current replica, or one that the latest
+ * reassignment removed. Return NULL if there is neither. The result points into @partition. Sets
+ * *@ret_is_obsolete if the node's replica is no longer needed. */
 const struct replica_id *cluster_partition_replica_on(const struct cluster_partition *partition,
                                                       struct node_id self,
                                                       bool *ret_is_obsolete);

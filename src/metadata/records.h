@@ -98,7 +98,8 @@ enum cluster_topic_state {
     CLUSTER_TOPIC_PURGED = 3,  /* Its partition records are deleted, and its data may be removed. */
 };
 
-/* A topic's settings other than its quorums. 0 means "never" or the node's default. */
+/* A topic's settings other than its quorums. Depending on the field, 0 means "no limit" or "use the
+ * node's default". */
 struct cluster_settings {
     enum partition_policy policy;
     uint32_t interval_ms;         /* The sync interval of the `batch` and `os` policies. */
@@ -134,16 +135,15 @@ struct cluster_partition {
     struct topic_id topic;
     int32_t number;
     struct log_id log; /* Derived from the topic id and the partition number. */
-    /* The partition has committed a batch, so a replica with an empty log may no longer start as a
-     * voter. */
+    /* Unused: the record format reserves this flag, and it is always false. */
     bool is_opened;
     int32_t replica_count;
     struct replica_id replicas[REPLICATION_FACTOR_MAX]; /* The first is the preferred leader. */
 
-    /* The log's initial replicas, saved when `replicas` first changes. A replica whose log contains
-     * no configuration starts with these (partition/replica/replica.h). */
     /* Number of replicas in `initial`; 0 if the partition was never reassigned. */
     int32_t initial_count;
+    /* The log's initial replicas, saved when `replicas` first changes. A replica whose log contains
+     * no configuration starts with these (partition/replica/replica.h). */
     struct replica_id initial[REPLICATION_FACTOR_MAX];
 
     /* Reassignment state; see metadata/reassignment.h. */

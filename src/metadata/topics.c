@@ -148,7 +148,8 @@ static enum pyr_err check_settings(const struct cluster_settings *settings,
     return compaction_settings_check(&settings->compaction, reterr);
 }
 
-/* Replace zeros in @settings with the defaults. @cleanup is the default cleanup policy. */
+/* Replace zeros in the cleanup and compaction fields of @settings with the defaults. @cleanup is
+ * the default cleanup policy. */
 static void cleanup_defaults(struct cluster_settings *settings, enum pyr_cleanup cleanup)
 {
     if (settings->cleanup == PYR_CLEANUP_DEFAULT) {
@@ -191,7 +192,7 @@ static struct cluster_topic topic_with_defaults(const struct cluster_create_requ
     return topic;
 }
 
-/* Check the partition limits for @topic, @new_count of whose partitions are new. */
+/* Check the partition limits for @topic. @new_count is the number of partitions being added. */
 static enum pyr_err check_partitions(const struct controller_ctx *ctx,
                                      const struct cluster_topic *topic,
                                      int32_t new_count,
@@ -368,7 +369,8 @@ static bool is_changed(int32_t wanted, int32_t before)
     return wanted != 0 && wanted != before;
 }
 
-/* Apply the settings in @wanted to @topic, keeping those that a request cannot specify. */
+/* Apply the settings in @wanted to @topic. segment_age_ms is kept, because a request cannot specify
+ * it. */
 static enum pyr_err alter_settings(struct cluster_topic *topic,
                                    const struct cluster_alter_request *wanted,
                                    struct pyr_error *reterr)

@@ -49,9 +49,9 @@ struct controller_ctx {
     struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */
 };
 
-/* A request to create a topic. Zero fields select the defaults: N is 3 or the number of nodes if
- * lower, W and R are majorities, there is one partition, and the sync interval is the standard
- * one. */
+/* A request to create a topic. Zero fields select the defaults: a replication factor of 3 (or the
+ * number of nodes, if lower), majority write and read quorums, one partition, and a sync interval
+ * of SYNC_INTERVAL_MS_DEFAULT. */
 struct cluster_create_request {
     struct request_id request;
     const char *name;

@@ -22,16 +22,16 @@ struct applier {
     /** Apply @batches, which are whole batches starting at the offset that `end` returned. They are
      * valid only during the call. */
     void (*apply)(void *ctx, struct bytes batches);
-    /** Discard the state and resume at @offset, the log start offset, because tombstones that the
-     * state needs may have been deleted or purged (CMP-1). */
+    /** Discard the state machine's state and resume at @offset, the log start offset. Called when
+     * the log may have lost tombstones that were not applied yet (CMP-1). */
     void (*reset)(void *ctx, int64_t offset);
     int64_t cleaned_to; /* See partition_view_continue(). */
     bool is_reading;    /* A segment read is in progress. */
     uint64_t retry_ns;  /* Earliest retry after a failed read. */
 };
 
-/** Apply the committed batches that are cached. For others, start a segment read, which wakes the
- * partition when it completes. */
+/** Apply the committed batches that are in the cache. If the next batch is not cached, start a
+ * segment read. The partition is woken when that read completes. */
 void applier_step(struct applier *applier);
 
 #endif /* NODE_APPLIER_H */

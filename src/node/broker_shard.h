@@ -116,7 +116,7 @@ struct broker_node {
     const char *cluster_name;
     const char *client_address;
     const char *rack;
-    const struct seed_node *seeds; /* cluster_nodes, including this node, sorted by id. */
+    const struct seed_node *seeds; /* The `cluster_nodes` setting, with this node, sorted by id. */
     uint32_t seed_count;
 
     /* Defaults for new topics. Zeros select the defaults of metadata/topics.h. */
@@ -165,8 +165,9 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker);
 /** Encode the peer handshake (WIRE_HELLO) into @out. Return its size, or 0 if it does not fit. */
 size_t broker_handshake(const struct broker_node *node, struct bytes_mut out);
 
-/** Handle an untrusted @frame from a peer and take ownership of it. The host delivers handshakes to
- * all shards, and other frames to the frame's shard number modulo the shard count. */
+/** Handle an untrusted @frame from a peer and take ownership of it. The caller must deliver a
+ * handshake to every shard. Any other frame goes to one shard: the frame's shard number modulo the
+ * shard count. */
 void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame *frame);
 
 /** Handle an untrusted client request and take ownership of @frame. Requests that are not about a
@@ -181,7 +182,7 @@ void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg);
 /** Free an undelivered inter-shard message. */
 void shard_msg_free(struct broker_shard *broker, struct shard_msg *msg);
 
-/** Return the storage shard, which @broker owns. */
+/** Return the struct shard (the WAL and the logs that share it) that @broker owns. */
 struct shard *broker_storage_shard(struct broker_shard *broker);
 
 /** Add this shard's replicas and peers to the statistics snapshot being built in @slot. */

@@ -528,8 +528,9 @@ static void hosted_read_done(struct log_read *log)
     io_free(io, read);
 }
 
-/* Start the oldest waiting reads. Without a limit, a flood of fetches would allocate a buffer for
- * each, and would delay the segment writes that share the job pool. */
+/* Start the oldest waiting segment reads, up to SEGMENT_READ_JOBS_MAX at a time. Without that
+ * limit, a flood of fetches would allocate one buffer each and delay the segment writes that share
+ * the job pool. */
 static void start_read_jobs(struct broker_shard *broker)
 {
     while (broker->reads_first && broker->read_job_count < SEGMENT_READ_JOBS_MAX) {

@@ -165,7 +165,8 @@ enum pyr_err identity_start(const struct dir *dir,
     if (err == PYR_OK) {
         identity.node = self;
         identity.incarnation++; /* NID-2 */
-        /* For a single-node cluster that grows, bootstrap_step() sets this later (FRM-3). */
+        /* If a formed single-node cluster is growing, bootstrap_step() sets has_peers later
+         * (FRM-3). */
         identity.has_peers |= nodes > 1 && identity.state != IDENTITY_FORMED;
         err = identity_save(dir, &identity, reterr);
     }

@@ -59,7 +59,7 @@ struct request {
             /* End offset of the writes that the leader had acknowledged before fsync when this
              * fetch arrived. */
             int64_t relaxed_ack_end;
-            /* The requested read consistency is ensured, so the fetch may return records. */
+            /* True once the fetch's consistency level is satisfied, so it may return records. */
             bool is_allowed;
         } fetch;
 
@@ -97,8 +97,8 @@ struct hosted_partition {
     struct replica *replica;
     bool is_leaving; /* The topic was deleted, so the replica is to be closed. */
 
-    /* Up-to-date cluster metadata, seen since this node started, confirms that the node hosts the
-     * partition. */
+    /* True once this node, since it started, has seen up-to-date cluster metadata that assigns the
+     * partition to it. */
     bool is_confirmed;
 
     /* Set while the partition is on the active list, which is polled in every step. */
@@ -127,7 +127,9 @@ struct hosted_partition {
     bool has_failed;  /* The replica's failure has been logged. */
     uint64_t repairs; /* Repairs logged so far. */
     uint64_t failed_repairs;
-    uint64_t installs; /* Installs of compacted segments logged so far. */
+    /* How many installs of compacted segments copied from other replicas have been reported in the
+     * node's log. */
+    uint64_t installs;
     /* Whether the replica was in crash recovery when its status was last logged. */
     bool is_recovering;
     uint64_t leader_ns; /* When the leader last changed. */
@@ -198,9 +200,11 @@ struct backlog {
     struct request_queue queues[BACKLOG_QUEUES];
     uint32_t counts[BACKLOG_QUEUES];
     uint32_t count;
-    uint32_t turn;         /* The queue that was served last. */
-    uint64_t slice_end_ns; /* 0 until the first read of an event loop iteration. */
-    bool is_behind;        /* The time slice ended before the work did. */
+    uint32_t turn; /* The queue that was served last. */
+    /* When this event loop iteration's time slice for serving reads ends; 0 until its first
+     * read. */
+    uint64_t slice_end_ns;
+    bool is_behind; /* The time slice ended before the work did. */
 };
 
 struct broker_shard {
@@ -239,10 +243,11 @@ struct broker_shard {
     struct hosted_read *reads_first; /* The queue of reads that wait for the job pool. */
     struct hosted_read *reads_last;
 
-    uint64_t heartbeat_ns;       /* When the next heartbeat is due. */
-    uint64_t heartbeat_progress; /* The shard's progress counter at the last heartbeat. */
-    uint64_t late_ns;            /* When a peer last sent a late heartbeat or reconnected. */
-    uint64_t lead_ns;            /* Time of the next preferred leader check. */
+    uint64_t heartbeat_ns; /* When the next heartbeat is due. */
+    /* Value of shard_progress() at the last heartbeat; used to detect an idle shard. */
+    uint64_t heartbeat_progress;
+    uint64_t late_ns; /* When a peer last sent a late heartbeat or reconnected. */
+    uint64_t lead_ns; /* Time of the next preferred leader check. */
     struct balance *balance;
     struct groups *groups; /* Consumer group state of each local `__offsets` partition. */
     uint64_t groups_ns;    /* Earliest consumer group deadline on this shard. */
@@ -416,8 +421,9 @@ MUST_CHECK enum pyr_err hosted_append(struct hosted_partition *hosted,
 /** Return the current leader, or node 0 if it is unknown. */
 struct node_id hosted_leader(const struct hosted_partition *hosted);
 
-/** Return when @request must stop waiting on @hosted. That is before its deadline if the replica
- * knows no leader: this node may be cut off while the others have elected one. */
+/** Return when @request must stop waiting on @hosted. If the replica knows no leader, this is
+ * earlier than the request's deadline, because this node may be cut off while the others have
+ * elected one. */
 uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct request *request);
 
 /** Return whether @hosted is its log's only voter and is still waiting for the cluster metadata to
@@ -463,8 +469,8 @@ void control_request_start(struct hosted_partition *hosted, struct request *requ
 /** Start handling a FETCH request. */
 void fetch_start(struct hosted_partition *hosted, struct request *request);
 
-/** Respond to the fetches that are ready. Return whether any needs polling, as opposed to waiting
- * for a commit or timer. */
+/** Respond to the waiting fetches that are ready. Return true if this function must be called again
+ * soon, or false if the remaining fetches only wait for a commit or a timer. */
 bool fetch_poll(struct hosted_partition *hosted);
 
 /** Fail all parked fetches with @error. */

@@ -118,7 +118,8 @@ void handle_force_reconfigure(struct hosted_partition *hosted,
         request_fail(hosted->broker, request, &error, (struct node_id){0});
         return;
     }
-    /* The replica cannot tell how many of the entries that it lacks are internal entries. */
+    /* `missing` counts records and internal entries (control batches) together: the replica cannot
+     * tell them apart in a part of the log that it does not have. */
     char text[128];
     (void)snprintf(text, sizeof text,
                    missing > 0 ? "%" PRId64 " log entries (records and internal entries) are known "
@@ -148,7 +149,8 @@ void hosted_transfer_leadership(struct hosted_partition *hosted)
     }
 }
 
-/* Fill @ret_row and return true if this node leads the log but is not its preferred leader. */
+/* If this node has led the log for LEADERSHIP_MIN_NS and another voter is the preferred leader,
+ * fill @ret_row and return true. */
 static bool get_balance_candidate(struct hosted_partition *hosted,
                                   struct balance_candidate *ret_row)
 {

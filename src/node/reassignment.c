@@ -123,8 +123,9 @@ static bool transfer_if_removed(struct hosted_partition *hosted)
     return true;
 }
 
-/* Advance the reassignment if this node leads. Return whether it counts toward CHANGES_MAX: it made
- * progress or is catching up a learner. */
+/* Advance the reassignment of @hosted if this node is its leader. Return true if the reassignment
+ * made progress or is waiting for a learner to catch up; only then does it count toward the
+ * concurrency limit, CHANGES_MAX. */
 static bool advance_reassignment(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;

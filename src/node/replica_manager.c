@@ -118,8 +118,9 @@ static bool is_being_removed(const struct broker_shard *broker, const struct log
     return deleted != NULL;
 }
 
-/* Remove any local replica from an earlier assignment. Sets *@ret_is_due to false if @msg is
- * outdated or premature. */
+/* Before starting the replica that @msg describes, remove any local replica left from an earlier
+ * assignment. Sets *@ret_is_due to false if the replica must not be started: @msg is outdated, or
+ * this node's metadata has not caught up yet. */
 static enum pyr_err prepare_assignment(struct broker_shard *broker,
                                        const struct shard_msg *msg,
                                        bool *ret_is_due,
@@ -376,8 +377,8 @@ static bool is_transferring(const struct hosted_partition *hosted)
            replica_consensus(hosted->replica)->set.member_count > 1;
 }
 
-/* During shutdown, close the replicas that have no leadership to hand over, or all if time is up
- * (@is_late). Return whether reads in progress kept any open. */
+/* During shutdown, close the replicas that have no leadership to hand over, or all replicas if time
+ * is up (@is_late). Return true if a replica stayed open because it has reads in progress. */
 static bool close_replicas(struct broker_shard *broker, bool is_late)
 {
     bool has_busy = false;

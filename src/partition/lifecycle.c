@@ -219,8 +219,8 @@ enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
     }
     if (err == PYR_OK && shard->is_checkpoint_requested) {
         err = wal_checkpoint_result(shard->wal, reterr);
-        /* The checkpoint is still pending. If the WAL reports no error, there was no memory to
-         * start it. */
+        /* The requested checkpoint has not completed. If the WAL reports no error, the checkpoint
+         * could not start for lack of memory. */
         err =
             err != PYR_OK ? err : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a checkpoint");
     }

@@ -74,7 +74,8 @@ MUST_CHECK enum pyr_err shard_create_log_finish(struct log_load *creation,
 /** Return the log @name, open or not, or NULL if it does not exist. The shard owns the result. */
 const struct partition *shard_partition_find(struct shard *shard, const char *name);
 
-/** Release @partition so that it can be opened again. */
+/** Mark @partition as no longer open, so that it can be opened again. If it was deleted while open,
+ * it is unloaded. */
 void shard_partition_release(struct partition *partition);
 
 /**

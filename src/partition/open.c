@@ -124,7 +124,8 @@ static bool create_log_job(struct log_load *opening)
     ASSERT(!opening->partition);
 
     opening->err = log_create_dir(opening->shard, &opening->state, &opening->error);
-    /* Use ctx as a flag: it is NULL if the directory already existed. */
+    /* `ctx` serves as a flag: non-NULL means that a failed creation must remove the directory. It
+     * is NULL if the directory already existed. */
     opening->ctx = opening->err == PYR_ERR_EXISTS ? NULL : opening;
     return opening->err == PYR_OK;
 }
@@ -211,7 +212,7 @@ static enum pyr_err log_begin_epoch(struct partition *partition, struct pyr_erro
     return PYR_OK;
 }
 
-/* Check that @options match the kind and identity of the existing log. */
+/* Check that @options match the existing log: whether it is replicated and, if so, its log id. */
 static enum pyr_err options_check(struct partition *partition,
                                   const struct partition_options *options,
                                   struct pyr_error *reterr)

@@ -49,8 +49,8 @@ static int64_t commit_quorum_offset(const struct quorum_set *set, const int64_t 
     return lowest;
 }
 
-/* Return the highest offset that is durable on a commit quorum of @half, which has three voters.
- * This is the common case, and it takes only three comparisons. */
+/* Return the highest offset that is durable on a commit quorum of @half, a configuration with three
+ * voters. This common case takes only three comparisons. */
 static int64_t durable_of_three(const struct quorum_half *half, const int64_t *durable_ends)
 {
     int64_t first = durable_ends[half->members[0]];

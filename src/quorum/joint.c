@@ -51,8 +51,8 @@ static void add_half(struct quorum_set *set, const struct quorum_config *config)
     }
     if (MUTANT(learner_counts) && config->learner_count > 0) {
         half.members[half.voter_count++] = (uint8_t)find_or_add_voter(set, &config->learners[0]);
-        /* Adjust the quorum sizes too, so that this deliberate bug must be caught by its effects
-         * rather than by an assertion. */
+        /* This block is a deliberate bug for mutation testing. Adjust the quorum sizes too, so that
+         * tests must catch it by its effects rather than by an assertion. */
         half.lease++;
         half.check_quorum++;
     }

@@ -57,10 +57,12 @@
 /* The quorum settings of a topic. All functions below except quorum_rules_check require valid
  * settings. */
 struct quorum_rules {
-    int32_t voter_count;   /* N: from 1 to QUORUM_VOTERS_MAX. */
-    int32_t write_quorum;  /* W: from 1 to N. */
-    int32_t read_quorum;   /* R: from 1 to N. */
-    bool unclean_election; /* If W + R <= N, a majority elects, which can lose records. */
+    int32_t voter_count;  /* N: from 1 to QUORUM_VOTERS_MAX. */
+    int32_t write_quorum; /* W: from 1 to N. */
+    int32_t read_quorum;  /* R: from 1 to N. */
+    /* If true and W + R <= N, a majority can elect a leader, which can lose acknowledged
+     * records. */
+    bool unclean_election;
 };
 
 /**
@@ -91,7 +93,7 @@ bool quorum_reads_allowed(const struct quorum_rules *rules);
 /** If W + R <= N, append to @text which guarantees the topic gives up, and return true. */
 bool quorum_put_warning(const struct quorum_rules *rules, struct strbuf *text);
 
-/** Return how many voters must respond to a pre-vote. E of them must grant it. */
+/** Return how many voters must respond to a pre-vote. An election quorum of them must grant it. */
 int32_t quorum_prevote(const struct quorum_rules *rules);
 
 /** Return how many voters, including the leader, must confirm a lease. */

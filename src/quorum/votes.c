@@ -92,7 +92,8 @@ static enum quorum_decision decide_half(struct quorum_tally tally,
     return is_enough ? QUORUM_DECISION_YES : QUORUM_DECISION_OPEN;
 }
 
-/* Combine the results of two configurations: the worse one wins. */
+/* Combine the results of the two configurations of a joint consensus. NO takes precedence, then
+ * STUCK, OPEN and YES. */
 static enum quorum_decision combine_decisions(enum quorum_decision left, enum quorum_decision right)
 {
     static const enum quorum_decision worst_first[] = {

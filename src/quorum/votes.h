@@ -98,7 +98,7 @@ enum quorum_decision quorum_decide_prevote(const struct quorum_set *set,
 enum quorum_decision quorum_decide_election(const struct quorum_set *set,
                                             const enum quorum_response *responses);
 
-/** Return whether the responses prove that an entry was never committed and may be dropped. */
+/** Decide whether @responses prove that an entry was never committed and may be dropped. */
 enum quorum_decision quorum_decide_absence(const struct quorum_set *set,
                                            const enum quorum_response *responses);
 
@@ -108,9 +108,10 @@ bool quorum_all_responded(const struct quorum_set *set, const enum quorum_respon
 /**
  * Return whether enough voters have responded for a restarted replica to participate again.
  *
- * It needs max(E, W) voters of each configuration, so that they intersect every quorum it may have
- * been part of before its disk was rolled back. Any response counts, including its own. With more
- * than one voter, max(E, W) > 1, so at least one response comes from another replica.
+ * The replica needs max(E, W) voters of each configuration, where E is the election quorum. That
+ * many intersect every quorum that it may have been part of before its disk lost writes. Any
+ * response counts, including its own. With more than one voter, max(E, W) > 1, so at least one
+ * response comes from another replica.
  */
 bool quorum_enough_responded(const struct quorum_set *set, const enum quorum_response *responses);
 

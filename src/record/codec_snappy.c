@@ -149,8 +149,8 @@ static size_t snappy_encode_workspace_bytes(void)
     return snappy_max_compressed_length(JAVA_BLOCK_BYTES);
 }
 
-/* Write the Java format. Each block passes through @workspace, because libsnappy demands an output
- * buffer for the worst case. */
+/* Compress @records in the snappy-java stream format. Each block passes through @workspace, because
+ * libsnappy requires an output buffer of the worst-case size. */
 static size_t java_compress(struct bytes records, struct bytes_mut workspace, struct bytes_mut out)
 {
     if (out.count < JAVA_HEADER_BYTES) {

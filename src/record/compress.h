@@ -46,7 +46,7 @@ bool compress_is_built_in(enum batch_codec codec);
 /** Return the workspace size that compress_encode needs. */
 size_t compress_encode_workspace_bytes(void);
 
-/** Return the workspace size that compress_decode needs for @codec, which may be 0. */
+/** Return the workspace size that compress_decode needs for @codec. The size may be 0. */
 size_t compress_decode_workspace_bytes(enum batch_codec codec);
 
 /** Return the worst-case output size of compress_encode for @bytes of input. */

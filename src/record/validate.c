@@ -91,7 +91,7 @@ enum pyr_err batch_validate_records(const struct batch_validation *validation,
         records.data = out.data;
         err = compress_decode(codec, validation->records, workspace, out, &records.count, reterr);
     }
-    /* The cleaner may have to store the records uncompressed (segment/compact_filter.c). */
+    /* Compaction may have to store the records uncompressed (segment/compact_filter.c). */
     size_t bytes = BATCH_HEADER_BYTES + records.count;
     if (err == PYR_OK && validation->is_compacted && bytes > BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,

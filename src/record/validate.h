@@ -23,7 +23,7 @@
 struct batch_validation {
     struct batch_header header;
     struct bytes records; /* Possibly compressed. */
-    size_t scratch_bytes; /* The memory needed for decompression; 0 if there is none. */
+    size_t scratch_bytes; /* Memory needed for decompression; 0 if none is needed. */
     /* An upper bound on the work of decompression: the decompressed size in bytes, plus a charge
      * for each input byte. 0 if the batch is not compressed. */
     size_t cost;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The candidate role: pre-vote and election.
+ * The candidate role: pre-vote and election. E is the size of an election quorum, and W the size of
+ * a write quorum.
  *
  *     1. On an election timeout, send PREVOTE to all voters.
  *     2. When max(E, W) have responded and E would grant, durably promise the next epoch.

@@ -448,9 +448,9 @@ bool consensus_accepts_proposals(const struct consensus *consensus)
            consensus->successor == QUORUM_NO_MEMBER;
 }
 
-/* Return the latest time confirmed by a lease quorum, counting the leader itself as of @own_ns.
- * Returns 0 if there is none, if this replica is not leader, or if its epoch-start batch is not yet
- * committed. */
+/* Return the latest time at which enough voters for a lease had confirmed this leader. The leader
+ * counts as having confirmed itself at @own_ns. Returns 0 if there is no such time, if this replica
+ * is not the leader, or if its epoch-start batch is not yet committed. */
 static uint64_t confirmed_since_ns(const struct consensus *consensus, uint64_t own_ns)
 {
     bool is_established = consensus->role == CONSENSUS_LEADER &&

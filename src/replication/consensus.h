@@ -83,7 +83,8 @@ enum consensus_role {
 
 ASSERT_STATIC(CONSENSUS_PEERS_MAX <= 32, "a peer bitmask must fit in 32 bits");
 
-/* Peer indexes reserved for two senders that are in no locally known configuration; see peers.c. */
+/* Two extra peer indexes for senders that are not members of any configuration known to this
+ * replica; see peers.c. */
 #define CONSENSUS_NON_MEMBER_LEADER CONSENSUS_PEERS_MAX
 #define CONSENSUS_NON_MEMBER_SENDER (CONSENSUS_PEERS_MAX + 1)
 
@@ -112,7 +113,8 @@ struct consensus_start {
     uint64_t now_ns;
     /* The log end before a damaged tail was dropped. Its end is 0 if nothing was lost. */
     struct quorum_position previous_log_end;
-    /* Ask the peers whether the disk was rolled back before participating; see rollback_check.c. */
+    /* If true, ask the peers at startup whether this replica's disk was rolled back, before taking
+     * part in consensus; see rollback_check.c. */
     bool checks_rollback;
     /* The cluster has other nodes, whether or not they are members of this log. */
     bool has_other_nodes;
@@ -141,8 +143,8 @@ enum consensus_event_kind {
     CONSENSUS_EVENT_SENT,
     /* The log up to `offset_end` and the promised epoch `epoch` are durable. */
     CONSENSUS_EVENT_DURABLE,
-    /* The log up to `offset_end` may be acknowledged before fsync: after a crash, the replica will
-     * know that it may have lost those records. */
+    /* The replica may acknowledge its log up to `offset_end` before fsync. This is safe because,
+     * after a crash, the replica will detect that it may have lost those records. */
     CONSENSUS_EVENT_BUFFERED,
     /* A heartbeat arrived from the leader of `epoch`, whose commit offset is `committed`. */
     CONSENSUS_EVENT_HEARTBEAT,
@@ -270,7 +272,8 @@ struct consensus {
     int64_t config_end;
     int32_t number;  /* This replica's voter index; QUORUM_NO_MEMBER if it is not a voter. */
     bool is_removed; /* A voter reported that a configuration without this replica is committed. */
-    /* The last CONFIG event listed this storage id under a different node id. */
+    /* The last CONFIG event listed this replica's storage id (its disk) under a different node
+     * id. */
     bool has_node_id_mismatch;
     int32_t peer; /* This replica's peer index; QUORUM_NO_MEMBER if it is in no configuration. */
     /* Peers are the voters, by their index in `set`, followed by the learners. */
@@ -288,7 +291,7 @@ struct consensus {
      * has been deleted. */
     struct quorum_position log_start;
     /* The leader has compacted its batches below this offset, so it cannot send them as appends.
-     * The driver keeps this field up to date. */
+     * The caller of consensus_step keeps this field up to date. */
     int64_t compacted_end;
     int64_t durable;  /* The log is durable up to this offset. */
     int64_t buffered; /* Batches below this offset may be acknowledged before they are synced. */
@@ -317,7 +320,7 @@ struct consensus {
     struct node_id rivals[QUORUM_VOTERS_MAX];
     int32_t rival_count;
     struct quorum_position
-        /* The local log end when non-voting candidates were found to have longer logs. */
+        /* The local log end at the time `rivals` was recorded. */
         rivals_ahead_of;
 
     /* Rollback check after startup; see rollback_check.c. */
@@ -423,8 +426,8 @@ struct consensus {
  * arrays of @start must outlive the replica. */
 void consensus_init(struct consensus *consensus, const struct consensus_start *start);
 
-/** Process @event. The resulting effects are in replica->effects until the next step of any replica
- * that shares that array. */
+/** Process @event. The resulting effects are in consensus->effects until the next step of any
+ * replica that shares that array. */
 void consensus_step(struct consensus *consensus, const struct consensus_event *event);
 
 /**
@@ -485,7 +488,7 @@ uint32_t consensus_awaited_voters(const struct consensus *consensus);
  * of its own epoch up to there. */
 int64_t consensus_quorum_buffered_offset(const struct consensus *consensus);
 
-/** Return the offset up to which the leader knows that voter @number has its log, at least in
+/** Return the offset up to which voter @number is known to have the leader's log, at least in
  * memory. */
 int64_t consensus_voter_buffered_offset(const struct consensus *consensus, int32_t number);
 
@@ -500,7 +503,8 @@ void consensus_move_progress(struct consensus *consensus,
  * about the outcome of an append there. */
 void consensus_set_log_start(struct consensus *consensus, struct quorum_position log_start);
 
-/** Report that the last reset of the log installed segments that begin at @log_start. */
+/** Set the log start to @log_start, after this replica's log was replaced with segments copied from
+ * a peer. */
 static inline void consensus_set_installed_start(struct consensus *consensus,
                                                  struct quorum_position log_start)
 {

@@ -89,8 +89,8 @@ void force_reconfigure_record_candidate(struct consensus *consensus,
     }
 }
 
-/* Return a non-voter whose log is ahead of ours and that @request does not name, or node 0 if there
- * is none. */
+/* Return a non-voter that has a log ahead of the local one and is not named in @request. Returns
+ * node 0 if there is none. */
 static struct node_id find_rival(const struct consensus *consensus,
                                  const struct consensus_force_request *request)
 {
@@ -105,8 +105,8 @@ static struct node_id find_rival(const struct consensus *consensus,
     return (struct node_id){0};
 }
 
-/* Set *@ret_lost to the voters on the nodes of @request that do not respond. During a membership
- * change, one node may have two voters with different storage ids. */
+/* Set *@ret_lost to a bitmask of the unresponsive voters on the nodes that @request names. During a
+ * membership change, one node may have two voters with different storage ids. */
 static enum pyr_err find_lost_voters(const struct consensus *consensus,
                                      const struct consensus_force_request *request,
                                      uint32_t *ret_lost,

@@ -202,13 +202,13 @@ void rollback_check_record_report(struct consensus *consensus,
                                   const struct consensus_message *message,
                                   int32_t member);
 
-/** Return the epoch of the batch before @reported.end in the log of the leader of @reported.epoch,
- * or EPOCH_NONE if this replica cannot determine it. */
+/** Return the epoch of the batch that ends at @reported.end in the log of the replica that led
+ * @reported.epoch. Returns EPOCH_NONE if this replica cannot determine it. */
 int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
                                         struct quorum_position reported);
 
-/** Record the log end @log that @member reported during its own or this replica's rollback
- * check. */
+/** Record @log, the log end that peer @member reported during a startup check for lost data. Either
+ * the peer or this replica may be running that check. */
 void rollback_check_record_peer_log(struct consensus *consensus,
                                     int32_t member,
                                     struct quorum_position log);
@@ -220,13 +220,13 @@ void rollback_check_record_peer_log(struct consensus *consensus,
 struct quorum_position rollback_check_advertised_position(const struct consensus *consensus);
 
 /** Return the log position to report to a quorum read. This replica may have lost committed
- * records, so use the highest of its log end, its peers' log ends at startup, and its log end
- * before any damaged tail was dropped. */
+ * records, so the result is the highest of three positions: the local log end, the highest log end
+ * that a peer reported at startup, and the local log end before a damaged tail was dropped. */
 struct quorum_position rollback_check_read_position(const struct consensus *consensus);
 
-/** Return whether a candidate whose log ends at @log must not be elected yet. That is the case if a
- * peer reported a longer log shortly after startup, or if this replica had, or may have had, more
- * before it restarted. */
+/** Return whether a candidate whose log ends at @log must not be elected yet. That is the case if
+ * this replica has just started and a peer reported a longer log than @log. It is also the case if
+ * this replica's own log was, or may have been, longer than @log before the restart. */
 bool rollback_check_blocks_election(const struct consensus *consensus,
                                     struct quorum_position log,
                                     uint64_t now_ns);
@@ -249,7 +249,8 @@ void recovering_reset_voters(struct consensus *consensus);
  * whether it needed any of them. */
 bool recovering_exclude_voters(struct consensus *consensus, uint32_t lost);
 
-/** After a crash that may have lost unsynced records, ask the awaited voters for their log ends. */
+/** Ask for the log ends of the voters in consensus_awaited_voters(), while recovering from a crash
+ * that may have lost unsynced records. */
 void recovering_tick(struct consensus *consensus, uint64_t now_ns);
 
 /** Handle the log end reported by @member, if this replica needs it to recover from a crash. */
@@ -261,8 +262,8 @@ void recovering_on_response(struct consensus *consensus,
  * its crash. */
 bool recovering_blocks_election(const struct consensus *consensus, struct quorum_position log);
 
-/** Return an upper bound on the position that this log ever reached, not counting records known to
- * be lost everywhere. */
+/** Return the highest position that this replica's log may ever have reached. Records that every
+ * replica is known to have lost do not count. */
 struct quorum_position recovering_upper_bound(const struct consensus *consensus);
 
 /* -- force_reconfigure.c -- */

@@ -73,10 +73,13 @@ struct consensus_batches {
 /* INSTALL_SNAPSHOT: the position from which the leader can send appends. Everything below it was
  * committed, and has been deleted or compacted. */
 struct consensus_install_snapshot {
-    struct quorum_position position; /* That offset, and the epoch of the batch before it. */
-    uint64_t digest;                 /* Digest of all batches before the log start offset. */
-    int64_t internal_count;          /* Internal entries before it; see partition/log/offsets.h. */
-    int64_t committed;               /* The leader's commit offset. */
+    /* The offset from which the leader can send appends, and the epoch of the batch before that
+     * offset. */
+    struct quorum_position position;
+    uint64_t digest; /* Digest of all batches before the log start offset. */
+    /* Internal entries before the log start; see partition/log/offsets.h. */
+    int64_t internal_count;
+    int64_t committed; /* The leader's commit offset. */
 };
 
 enum consensus_outcome {
@@ -84,7 +87,7 @@ enum consensus_outcome {
     /* The follower's log matches the leader's just before the batches (Raft's consistency
      * check). */
     CONSENSUS_OUTCOME_MATCHED,
-    /* The follower does not have the position that precedes the batches. */
+    /* The follower's log does not match the leader's just before the batches. */
     CONSENSUS_OUTCOME_DIVERGED,
     /* The follower does not know whether its log matches up to the commit offset; the leader must
      * probe it with an empty APPEND. */
@@ -96,8 +99,8 @@ struct consensus_append_response {
     enum consensus_outcome outcome;
     int64_t position; /* The start offset of the APPEND being responded to. */
     int64_t durable;  /* If matched: the offset up to which the log matches and is durable. */
-    /* If the logs match: the offset that the follower acknowledges before fsync, above `durable`;
-     * or 0. */
+    /* If the logs match: the offset up to which the follower acknowledges batches that it has not
+     * synced yet. Either greater than `durable`, or 0. */
     int64_t buffered;
     /* If the logs diverge: the follower's highest epoch that does not exceed the one in the
      * request, and the offset at which that epoch ends. */
@@ -143,7 +146,7 @@ struct consensus_repair {
     bool is_copy;
 
     /* The remaining fields are set only in a response. */
-    bool is_compacted;  /* The range is compacted, so it has no batches for a repair in place. */
+    bool is_compacted;  /* The responder has compacted the range; only a copy gets batches. */
     uint32_t checksum;  /* For a copy: CRC32C of the payload. */
     int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
     int64_t purged_to;
@@ -154,8 +157,8 @@ struct consensus_message {
     enum consensus_message_kind kind;
     int32_t epoch; /* The epoch that the sender campaigns for, leads, follows or responds to. */
     int32_t promised_epoch; /* The sender's durable promised epoch. */
-    /* End offset of the sender's newest configuration batch, or QUORUM_END_UNKNOWN if it cannot
-     * read it. */
+    /* End offset of the sender's newest configuration batch, or QUORUM_END_UNKNOWN if the sender
+     * cannot read that batch. */
     int64_t config_end;
 
     union {

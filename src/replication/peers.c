@@ -222,7 +222,8 @@ static bool remains_peer(const struct consensus *consensus, const struct replica
 }
 
 /* Reset the leader's replication state at index @peer for a new peer. If that index holds the state
- * of a replica that is still a peer, first move it to an unused index; one always exists. */
+ * of a replica that is still a peer, first move that state to an unused index. There is always an
+ * unused index. */
 static void init_row(struct consensus *consensus, struct row_owners *owners, int32_t peer)
 {
     int32_t free = peer;
@@ -302,7 +303,8 @@ static struct quorum_position find_reported(const struct row_owners *owners,
 void peers_change(struct consensus *consensus, const struct consensus_event *event)
 {
     ASSERT(event->config);
-    /* Only a follower's log can end before the new configuration's offset, after a log reset. */
+    /* The new configuration's batch can lie past the log end only on a follower whose log was
+     * reset. */
     ASSERT(event->offset_end <= consensus->epochs.offset_end ||
            consensus->role != CONSENSUS_LEADER);
     ASSERT(consensus->role != CONSENSUS_CANDIDATE);

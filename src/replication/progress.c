@@ -300,9 +300,9 @@ static void on_diverged(struct consensus *consensus,
     probe_from(progress, next > matched ? next : matched, now_ns);
 }
 
-/* Probe a restarted follower whose log has not been compared with the leader's yet. Until then it
- * cannot advance its commit offset, and an idle partition sends no APPEND. No probe is needed if a
- * message is already in flight. */
+/* Probe a restarted follower whose log has not been compared with the leader's yet. The follower
+ * cannot advance its commit offset before that comparison, and an idle partition sends no APPEND
+ * that would trigger it. No probe is needed if a message is already in flight. */
 static void on_match_unknown(struct consensus *consensus, int32_t member, uint64_t now_ns)
 {
     struct consensus_progress *progress = &consensus->progress[member];

@@ -123,8 +123,8 @@ void quorum_read_on_get_log_end(struct consensus *consensus,
     ASSERT(consensus->role != CONSENSUS_STOPPED);
 
     struct quorum_position log = rollback_check_read_position(consensus);
-    /* The request comes from a peer's startup check for lost data. Respond with a log position that
-     * some replica really holds. */
+    /* The request comes from a peer that is checking at startup whether it lost data. Respond with
+     * a position that some replica's log is known to reach. */
     if (event->message->as.log_end.number == ROLLBACK_CHECK_REQUEST) {
         log = rollback_check_advertised_position(consensus);
         rollback_check_record_peer_log(consensus, member, event->message->as.log_end.log);

@@ -47,8 +47,8 @@ void recovering_start(struct consensus *consensus)
 }
 
 /* Return a bitmask of the voters on the node that led recovering_epoch, or 0 if that node has been
- * removed. If it has, this log holds the configuration that removed it, and so also every record
- * that the former leader acknowledged before fsync. */
+ * removed. In that case the local log holds the configuration that removed the node, and therefore
+ * every record that the former leader acknowledged before fsync. */
 static uint32_t former_leader_mask(const struct consensus *consensus)
 {
     ASSERT(epoch_is_valid(consensus->recovering_epoch));
@@ -109,7 +109,8 @@ static bool must_query_all(const struct consensus *consensus)
     return (former_leader & ~skipped_voters(consensus)) == 0;
 }
 
-/* Return a bitmask of the voters whose response is needed. */
+/* Return a bitmask of the voters that must report their log end before crash recovery can
+ * finish. */
 static uint32_t required_voters(const struct consensus *consensus)
 {
     uint32_t all = (UINT32_C(1) << consensus->set.member_count) - 1;

@@ -27,8 +27,9 @@
  * If all nodes lose power at once and one disk drops its last writes, no peer may remember the
  * pair. But the replicas that counted on that disk have the records themselves. So responses also
  * carry the peer's log end, and for LONGEST_LOG_WAIT_TIMEOUTS timeouts after startup the replica
- * votes for no log that is behind the highest one. That replica then becomes leader and restores
- * the records; after that time it is presumed lost. The same position is reported to quorum reads.
+ * votes for no log that is behind the highest one. The peer with that log then becomes leader and
+ * restores the records. If it has not done so by the end of the wait, it is presumed lost. That
+ * highest log end is also reported to quorum reads.
  * Learners and removed replicas cannot become leader, so they report only their commit offset.
  *
  * During the check, the replica accepts no batches and writes nothing to the WAL. Otherwise another
@@ -79,12 +80,12 @@ void rollback_check_start(struct consensus *consensus, uint64_t now_ns)
     ASSERT(consensus->role == CONSENSUS_FOLLOWER);
     ASSERT(consensus->promised_epoch == consensus->promised_epoch_durable);
 
-    /* Check even an empty log, which may have lost everything, and even a sole voter, whose
-     * configuration may be stale. */
+    /* Run the check for lost data even if the log is empty, since it may have lost everything. Run
+     * it even on a sole voter, whose configuration may be stale. */
     consensus->is_checking_rollback = true;
     int64_t end = consensus->epochs.offset_end;
-    /* Treat records that recovery dropped as corrupt as if still present: that loss is already
-     * known, and must not look like a disk restored to an older state. */
+    /* Count the corrupt records that recovery dropped as still present. That loss is already known,
+     * and must not look like a disk that was restored to an older state. */
     end = consensus->previous_log_end.end > end ? consensus->previous_log_end.end : end;
     consensus->state_at_start =
         (struct quorum_position){.epoch = consensus->promised_epoch, .end = end};
@@ -194,8 +195,8 @@ bool rollback_check_blocks_election(const struct consensus *consensus,
     return is_behind || is_missing || recovering_blocks_election(consensus, log);
 }
 
-/* Return whether this replica may campaign after the startup check for lost data. During the check
- * its voter set includes removed voters, and it may be one of them. */
+/* Return whether this replica may campaign after the startup check for lost data. During the check,
+ * the voter set also includes removed voters, and this replica may be one of those. */
 static bool will_campaign(const struct consensus *consensus)
 {
     const struct quorum_half *last = &consensus->set.halves[consensus->set.half_count - 1];

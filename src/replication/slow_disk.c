@@ -52,7 +52,8 @@ void slow_disk_on_ack(struct consensus_progress *progress, int64_t durable, uint
     progress->timed_end = 0;
 }
 
-/* Return the best successor, or QUORUM_NO_MEMBER if no voter qualifies. */
+/* Return the best voter to transfer leadership to: the one that acknowledges fastest, among those
+ * that are alive and have all committed records. Returns QUORUM_NO_MEMBER if there is none. */
 static int32_t best_successor(const struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);

@@ -50,8 +50,9 @@ MUST_CHECK enum pyr_err segment_chain_step(const struct segment_info *info,
 /**
  * Check the first batch in @data like segment_chain_step, and add it to the end of @info.
  *
- * @ret_entry is the digest entry due before the batch (kind 0 if none). The caller stores it in
- * slot shape->entry_count and then calls segment_info_count_entry.
+ * If the .digest file needs a new entry before this batch, @ret_entry receives that entry;
+ * otherwise its kind is 0. The caller stores the entry in slot info->entry_count and then calls
+ * segment_info_count_entry.
  */
 MUST_CHECK enum pyr_err segment_info_add_batch(struct segment_info *info,
                                                struct bytes data,
@@ -60,8 +61,8 @@ MUST_CHECK enum pyr_err segment_info_add_batch(struct segment_info *info,
                                                struct segment_batch *ret_batch,
                                                const char **ret_why);
 
-/** Update the entry counts in @info for the digest entry @entry. Returns whether it also needs a
- * .timeindex entry. */
+/** Update the entry counts in @info for the .digest entry @entry. Returns whether a matching
+ * .timeindex entry must be written too. */
 bool segment_info_count_entry(struct segment_info *info, const struct digest_entry *entry);
 
 /** Return the END entry, which closes the .digest file of the segment that @info describes. */

@@ -253,8 +253,8 @@ static enum pyr_err collect_history(struct segment_compact *compact,
     return history.err;
 }
 
-/* Copy the pre-compaction digests from an already compacted segment, except the one at its end.
- * Replicas use them to compare their logs. */
+/* Copy the running hashes that an already compacted segment keeps from before compaction, except
+ * the hash at the segment's end. Replicas use these hashes to compare their logs. */
 static enum pyr_err copy_history(struct segment_compact *compact, const struct segment_view *view)
 {
     ASSERT(view->info.is_cleaned);
@@ -456,7 +456,8 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
 {
     ASSERT(compact->err == PYR_OK);
 
-    /* The map is allocated here, because clearing it would hold up the log's thread. */
+    /* Allocate the key-to-offset map in the background job, because zeroing it would stall the
+     * log's thread. */
     struct segment_rewrite *rewrite = &compact->rewrite;
     if (!rewrite->map.rows &&
         offset_map_init(&rewrite->map, compact->io, compact->options.map_bytes,
@@ -616,8 +617,8 @@ static enum segment_compact_step next_group(struct segment_compact *compact)
     return SEGMENT_COMPACT_RUN;
 }
 
-/* Keep the files of the segments being compacted open, so that new readers can share them. Wait for
- * earlier readers that still need to open them by name. */
+/* Keep the files of the segments being compacted open, so that new readers can share the handles.
+ * Wait for earlier readers that still need to open those files by name. */
 static enum segment_compact_step next_open(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);
@@ -707,7 +708,8 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
     if (compact->err != PYR_OK) {
         compact->phase = PHASE_FAILED;
     }
-    /* When a compaction phase ends without work to run, start the next; try up to 3 phases. */
+    /* If a compaction phase ends with no job to run, start the next phase. Try at most 3 phases per
+     * call. */
     for (int passed = 0; passed < 3 && step == SEGMENT_COMPACT_WAIT; passed++) {
         enum phase phase = compact->phase;
         switch (phase) {

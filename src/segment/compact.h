@@ -37,14 +37,16 @@ struct segment_compact_options {
     int64_t keyless_end; /* Drop keyless records below this offset; 0 drops none. */
     uint64_t map_bytes;  /* Memory for the offset map. */
     uint64_t seed;       /* Random seed for the map's hash. */
-    bool is_forced;      /* Filter the clean range even if there is no dirty segment. */
+    /* If true, compact the already compacted segments again, even if no segment is dirty. */
+    bool is_forced;
 };
 
 /* How much of a log awaits compaction. The active segment counts as neither clean nor dirty. */
 struct segment_dirty {
     uint64_t clean_bytes;
     uint64_t bytes;
-    int64_t since_ms; /* The log's clock at the start of the first dirty segment. */
+    /* The log's clock (partition/log/clock.c) at the start of the first uncompacted segment. */
+    int64_t since_ms;
 };
 
 struct segment_compact_report {
@@ -63,15 +65,15 @@ struct segment_compact_report {
 /* The caller's next action. */
 enum segment_compact_step {
     SEGMENT_COMPACT_RUN, /* Call segment_compact_run. */
-    /* A reader has yet to open the segment files to be replaced; try again later. */
+    /* A reader still needs to open segment files that compaction would replace. Try again later. */
     SEGMENT_COMPACT_WAIT,
     SEGMENT_COMPACT_DONE, /* The report is final. */
     /* See segment_compact_error. Segments that were already replaced stay compacted. */
     SEGMENT_COMPACT_FAILED,
 };
 
-/** Measure the segments of @log that end at or below @offset_clean, and the later ones up to
- * @offset_limit. */
+/** Add up the sizes of the clean and the dirty segments of @log. Clean (already compacted) segments
+ * end at or below @offset_clean. Dirty ones are the later segments, up to @offset_limit. */
 struct segment_dirty segment_compact_dirty(const struct segment_log *log,
                                            int64_t offset_clean,
                                            int64_t offset_limit);
@@ -86,7 +88,8 @@ MUST_CHECK enum pyr_err segment_compact_create(struct segment_log *log,
 /** Apply the result of the last step and prepare the next one. */
 enum segment_compact_step segment_compact_next(struct segment_compact *compact);
 
-/** Read and decompress about @bytes. Blocks; may run on any thread. */
+/** Run one compaction step, which reads and decompresses about @bytes bytes. Blocks; may run on any
+ * thread. */
 void segment_compact_run(struct segment_compact *compact, uint64_t bytes);
 
 /** Return the statistics so far. */

@@ -88,8 +88,8 @@ static bool records_are_valid(const struct batch_header *header, struct bytes re
     return record_iter_end(&walk, NULL) == PYR_OK;
 }
 
-/* Decode the verified batch @data. *@ret_records holds the decompressed records until the next
- * call, unless *@ret_must_keep says that the batch must be kept unchanged. */
+/* Decode the verified batch @data. *@ret_must_keep is set if compaction must keep the batch
+ * unchanged. Otherwise *@ret_records holds the decompressed records, valid until the next call. */
 static enum pyr_err decode_batch(struct segment_rewrite *rewrite,
                                  struct bytes data,
                                  struct batch_header *ret_header,
@@ -109,7 +109,8 @@ static enum pyr_err decode_batch(struct segment_rewrite *rewrite,
     if (err != PYR_OK) {
         return err;
     }
-    /* What remains of a larger batch might fit in a batch neither compressed nor uncompressed. */
+    /* If the decompressed records exceed the batch size limit, keep the batch unchanged. The
+     * records that survive filtering might not fit in one batch, even if compressed. */
     is_readable = is_readable && ret_records->count <= BATCH_BYTES_MAX - BATCH_HEADER_BYTES &&
                   records_are_valid(ret_header, *ret_records);
     *ret_must_keep = !is_readable;

@@ -44,9 +44,9 @@ MUST_CHECK enum pyr_err digest_index_floor(const struct digest_index *points,
                                            struct digest_range *ret_range,
                                            struct pyr_error *reterr);
 
-/** Find the first digest index entry at or after @position, or the segment's end. *@slot is the
- * entry number to search from (0 if unknown), and receives the one found. Starting too high yields
- * a later entry. */
+/** Find the first .digest entry at or after @position, or else the segment's end. On input, *@slot
+ * is the entry number to search from (0 if unknown); earlier entries are not considered. On output,
+ * it is the number of the entry found. */
 MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
                                              uint32_t position,
                                              uint32_t *slot,
@@ -55,8 +55,8 @@ MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
 
 /* Result of digest_index_restore. */
 struct segment_restored {
-    /* The segment's metadata, rebuilt from the valid .digest entries below the offset limit, except
-     * the last of them. */
+    /* The segment's metadata, rebuilt from the valid .digest entries below `offset_limit`. The last
+     * of those entries is left out; see digest_index_restore. */
     struct segment_info shape;
     uint32_t slots; /* Slots in the file. */
     bool is_valid;  /* All entries read were valid and in order. */

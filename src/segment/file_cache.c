@@ -145,7 +145,8 @@ uint8_t *file_cache_acquire_buffer(struct file_cache *files)
     if (files->buffer_count > 0) {
         return files->buffers[--files->buffer_count];
     }
-    /* With a huge page, a write is one contiguous DMA segment instead of hundreds. */
+    /* Backed by a huge page, the buffer is physically contiguous, so a write needs one DMA transfer
+     * segment instead of hundreds. */
     size_t bytes = files->direct_buffer_bytes;
     if (bytes < IO_LARGE_PAGE_BYTES / 2) {
         return io_alloc_raw(files->io, bytes, BLOCK_BYTES);

@@ -79,8 +79,9 @@ void segment_handle_acquire(struct segment_handle *handle);
  * Thread-safe. */
 void segment_handle_release(struct segment_handle *handle);
 
-/** Return a new reference to the cached handle of @segment, or NULL if none is cached, it maps
- * fewer than @map_bytes, or @is_writable is set and it is read-only. */
+/** Return a new reference to the cached handle of @segment. Returns NULL if no handle is cached, if
+ * the handle maps fewer than @map_bytes bytes, or if @is_writable is set and the handle is
+ * read-only. */
 struct segment_handle *file_cache_get(struct file_cache *files,
                                       struct segment *segment,
                                       uint32_t map_bytes,

@@ -61,8 +61,8 @@ enum {
     SEGMENT_TIME_ENTRY_BYTES = 12,
     SEGMENT_DIGEST_HEADER_BYTES = 64,
     DIGEST_ENTRY_BYTES = 68,
-    /* Position in the .digest file of two copies of the .log's partial last block, which repair a
-     * torn write. */
+    /* Position in the .digest file of the two backups of the .log's last, partly filled block.
+     * Recovery uses them to repair a torn write. */
     SEGMENT_TAIL_AT = 4096,
     SEGMENT_TAIL_BYTES = 8192, /* Size of each saved copy of the .log's partial last block. */
     DIGEST_ENTRIES_AT = 20480, /* Position of the second and later entries. */

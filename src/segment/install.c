@@ -215,8 +215,9 @@ void segment_install_deinit(struct segment_install *install)
     *install = (struct segment_install){0};
 }
 
-/* Write the entries that a compacted segment keeps from before compaction: one for each of its
- * epochs, starting with number @epoch_first of the manifest, and one for its @end. */
+/* Write the .digest entries that describe a compacted segment as it was before compaction. There is
+ * one entry per epoch in the segment, starting at index @epoch_first of the manifest's epochs, and
+ * a final entry for @end. */
 static enum pyr_err history_write(struct segment_install *install,
                                   uint32_t epoch_first,
                                   struct digest_entry end)
@@ -303,8 +304,8 @@ static enum pyr_err seal_below(struct segment_install *install, int64_t offset)
     return PYR_OK;
 }
 
-/* Stage the first batch of *@batches, which follows *@internal_count internal entries, and advance
- * both past it. */
+/* Write the first batch of *@batches to the staged segments, and advance *@batches past it.
+ * *@internal_count is the number of internal entries before the batch, and is advanced too. */
 static enum pyr_err batch_write(struct segment_install *install,
                                 struct bytes *batches,
                                 int64_t *internal_count)
@@ -351,7 +352,7 @@ enum pyr_err segment_install_write(struct segment_install *install,
     while (err == PYR_OK && batches.count > 0) {
         err = batch_write(install, &batches, &internal_count);
     }
-    /* The writer may still refer to the caller's memory. */
+    /* Flush before returning, because the writer may still point into the caller's @batches. */
     if (err == PYR_OK && install->writer.info) {
         err = segment_writer_flush(&install->writer, NULL);
     }
@@ -443,14 +444,16 @@ enum pyr_err segment_install_apply(struct segment_install *install,
     log->epoch_count = replaces_all ? manifest->epoch_count : log->epoch_count;
     log->epochs_dirty = true;
     log->cleaned_end = end;
-    log->pre_reset_count = 0; /* segment_install_finish deletes those files too. */
+    /* segment_install_finish also deletes the segments left over from a log reset. */
+    log->pre_reset_count = 0;
     if (log->synced.offset <= end) {
         log->synced = segment_end_of(&log->rows[manifest->segment_count - 1]->info);
     }
     return PYR_OK;
 }
 
-/* Delete the files of the segments below the end of @manifest that it does not list. */
+/* Delete the files of every segment that lies below the end of @manifest and is not listed in
+ * @manifest. */
 static enum pyr_err old_segments_remove(struct io *io,
                                         const char *dir,
                                         const struct segment_manifest *manifest,

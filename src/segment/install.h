@@ -40,9 +40,9 @@ struct segment_manifest {
     uint64_t entry_number; /* The log's last WAL entry before the commit. */
 };
 
-/** Encode a manifest of the segments of @log from the one that holds @offset_start up to
- * @offset_end, where a segment must end, followed by @suffix. The caller must free the result with
- * io_free. Its data is NULL if memory is short. */
+/** Encode a manifest that lists segments of @log, and append @suffix to it. The list starts with
+ * the segment that holds @offset_start and ends at @offset_end, which must be a segment boundary.
+ * The caller must free the result with io_free. The result's `data` is NULL if out of memory. */
 struct bytes_mut segment_manifest_encode(const struct segment_log *log,
                                          int64_t offset_start,
                                          int64_t record_start,
@@ -56,7 +56,8 @@ MUST_CHECK bool segment_manifest_decode(struct bytes data, struct segment_manife
 /** Return the epoch of the batch that was written at @offset. */
 int32_t segment_manifest_epoch(const struct segment_manifest *manifest, int64_t offset);
 
-/* An install in progress. Callers may access only `manifest`. */
+/* State of a segment install, which replaces a log's segments with copies from another replica.
+ * Callers may access only `manifest`. */
 struct segment_install {
     struct io *io;
     const char *dir; /* Owned by the log. */
@@ -74,11 +75,12 @@ MUST_CHECK bool segment_install_init(struct segment_install *install,
                                      const struct segment_log *log,
                                      const struct segment_manifest *manifest);
 
-/** Free the memory of @install, which may be zeroed. */
+/** Free the memory of @install. An all-zero @install is allowed. */
 void segment_install_deinit(struct segment_install *install);
 
-/** Stage the untrusted @batches, which follow @internal_count internal entries and are the last
- * ones below @offset_next. After an error the install can only be discarded. Blocks; any thread. */
+/** Write the untrusted @batches to the staged segments. @internal_count is the number of internal
+ * entries before them, and no other batch lies between them and @offset_next. After an error the
+ * install can only be discarded. Blocks; any thread. */
 MUST_CHECK enum pyr_err segment_install_write(struct segment_install *install,
                                               struct bytes batches,
                                               int64_t internal_count,
@@ -96,16 +98,17 @@ MUST_CHECK enum pyr_err segment_install_apply(struct segment_install *install,
                                               struct segment_log *log,
                                               struct pyr_error *reterr);
 
-/** Complete the committed install in @dir, from any interrupted step. *@ret_manifest receives its
- * manifest, of which only the numbers remain valid. Returns PYR_ERR_NOT_FOUND if there is no such
- * install. Blocks; any thread. */
+/** Complete the committed segment install in @dir, at whichever step it was interrupted.
+ * *@ret_manifest receives the install's manifest; its `data` field is no longer valid. Returns
+ * PYR_ERR_NOT_FOUND if there is no such install. Blocks; any thread. */
 MUST_CHECK enum pyr_err segment_install_finish(struct io *io,
                                                const char *dir,
                                                struct segment_manifest *ret_manifest,
                                                struct pyr_error *reterr);
 
-/** Durably remove install.state from @dir. This ends a finished install, or revokes the commit of
- * one that was not applied. Blocks; any thread. */
+/** Durably remove the file install.state from @dir. For a finished segment install, this is the
+ * last step. For one that was committed but not applied, this cancels the install. Blocks; any
+ * thread. */
 MUST_CHECK enum pyr_err segment_install_forget(struct io *io,
                                                const char *dir,
                                                struct pyr_error *reterr);

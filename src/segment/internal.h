@@ -91,8 +91,8 @@ void segment_log_replace(struct segment_log *log,
 
 struct segment_removal;
 
-/** Plan the removal of the segments left over from before a log reset, if the log start offset has
- * passed them. */
+/** Plan the removal of the segments left over from before a log reset. Returns false if there are
+ * none, or if the log start offset has not passed them yet. */
 bool segment_pre_reset_removal_plan(struct segment_log *log, struct segment_removal *job);
 
 /** Fill @ret_view with a snapshot of @segment that another thread can read. */
@@ -109,8 +109,8 @@ void segment_log_truncate_epochs(struct segment_log *log, int64_t offset);
 /** Trim the front of the epoch table to the new log start @offset. */
 void segment_log_trim_epochs(struct segment_log *log, int64_t offset);
 
-/** Return the end of the segment that @shape describes. Its digest is that of the original batches,
- * even after compaction. */
+/** Return the end position of the segment that @shape describes. The running hash (digest) in the
+ * result covers the batches as they were appended, even if the segment was compacted since. */
 struct segment_end segment_end_of(const struct segment_info *shape);
 
 /** Free @log and its segments, which must have no views. */
@@ -119,7 +119,8 @@ void segment_log_free(struct segment_log *log);
 /** Return an error if the log has failed (SEG-6), else PYR_OK. */
 MUST_CHECK enum pyr_err segment_log_check(const struct segment_log *log, struct pyr_error *reterr);
 
-/** Mark the log as failed (SEG-6), unless @err is a full disk or out of memory. */
+/** Mark the log as failed (SEG-6), unless @err is PYR_OK, PYR_ERR_DISK_FULL, PYR_ERR_NO_MEMORY or
+ * PYR_ERR_INVALID. */
 void segment_log_record_error(struct segment_log *log, enum pyr_err err);
 
 /** Copy the error of a job to the caller's @reterr (may be NULL). */

@@ -52,7 +52,8 @@ struct segment_log_options {
     struct log_id log;        /* The expected log id. */
     /* Maximum segment size. 0 or a value above SEGMENT_BYTES_MAX means SEGMENT_BYTES_MAX. */
     int64_t segment_bytes_max;
-    /* Age at which a segment rolls, by the time passed with each append; 0: unlimited. */
+    /* Age at which a segment rolls, measured by the clock_ms argument of segment_append_plan. 0
+     * means unlimited. */
     int64_t segment_age_max_ms;
     bool use_mmap; /* Read through mmap. */
     /* Optional SIGBUS protection for reads of mapped files; must outlive the log. */
@@ -74,7 +75,7 @@ struct recovery_point {
     /* The time to assign to batches whose index entries have to be rebuilt. It is 0 for a
      * replicated log, which stores its times as internal entries. */
     int64_t clock_ms;
-    bool has_empty_segment; /* The log was rolled at offset_end, so keep the segment there. */
+    bool has_empty_segment; /* A new segment was started at offset_end; keep it, even if empty. */
     /* If a sealed segment's .log file is short or missing, extend it to its expected size, so that
      * it can be repaired from another replica. */
     bool may_repair;
@@ -115,8 +116,8 @@ struct segment_end {
     int64_t internal_count; /* Internal entries before `offset`. */
 };
 
-/** Durably create a log directory and its metadata file. The parent must exist. Blocks. Returns
- * PYR_ERR_EXISTS if the directory does. */
+/** Durably create a log directory and its metadata file. The parent directory must exist. Blocks.
+ * Returns PYR_ERR_EXISTS if the log directory already exists. */
 MUST_CHECK enum pyr_err segment_log_create(struct io *io,
                                            const char *dir,
                                            const struct segment_metadata *metadata,
@@ -204,14 +205,17 @@ int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset);
  * @offset. */
 struct segment_end segment_log_base(const struct segment_log *log, int64_t offset);
 
-/** Implement partition_record_offset() for a raw @offset that is not in the write cache. */
+/** Convert the raw @offset, which also counts internal entries, to the record offset that users
+ * see. partition_record_offset() calls this for offsets that are not in the write cache. */
 int64_t segment_log_record_offset(const struct segment_log *log, int64_t offset);
 
-/** Implement partition_raw_floor() for a @record_offset that is not in the write cache. */
+/** Return a raw offset (one that also counts internal entries) at or before the record at
+ * @record_offset, in the same segment. partition_raw_floor() calls this for records that are not in
+ * the write cache. */
 int64_t segment_log_raw_floor(const struct segment_log *log, int64_t record_offset);
 
-/** Check whether segment_log_reset may be called now. Returns PYR_ERR_BUSY during a job,
- * PYR_ERR_NO_MEMORY or PYR_ERR_FAILED. */
+/** Return PYR_OK if segment_log_reset may be called now. Otherwise returns PYR_ERR_BUSY (another
+ * operation on the log is in progress), PYR_ERR_NO_MEMORY or PYR_ERR_FAILED. */
 MUST_CHECK enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *reterr);
 
 /**
@@ -270,8 +274,8 @@ MUST_CHECK enum pyr_err segment_append_plan(struct segment_log *log,
 void segment_append_run(struct segment_append *job);
 
 /** Apply the append's result. On failure the log end is unchanged. PYR_ERR_DISK_FULL and
- * PYR_ERR_NO_MEMORY are retryable; other errors are permanent (SEG-6). PYR_ERR_INVALID means that
- * the batches do not continue the log. */
+ * PYR_ERR_NO_MEMORY are retryable. PYR_ERR_INVALID means that the batches do not continue the log.
+ * Other errors are permanent (SEG-6). */
 MUST_CHECK enum pyr_err segment_append_apply(struct segment_log *log,
                                              struct segment_append *job,
                                              struct pyr_error *reterr);
@@ -289,10 +293,11 @@ struct segment_prepare {
 /** Plan to preallocate the next segment file. Returns false if none is needed. */
 bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job);
 
-/** Create and preallocate the file. Blocks; any thread. */
+/** Create and preallocate the next segment's file. Blocks; any thread. */
 void segment_prepare_run(struct segment_prepare *job);
 
-/** Apply the result. Failure is harmless: the append creates the file instead. */
+/** Update @log after @job has preallocated the next segment's file. If the job failed, the append
+ * that needs the file creates it instead. */
 void segment_prepare_apply(struct segment_log *log, struct segment_prepare *job);
 
 /* -- Sync -- */
@@ -364,8 +369,8 @@ MUST_CHECK enum pyr_err segment_truncate_plan(struct segment_log *log,
 /** Truncate and sync the files. Blocks; any thread. */
 void segment_truncate_run(struct segment_truncate *job);
 
-/** Update the log end, synced end and epoch table. PYR_ERR_INVALID means that the offset was inside
- * a batch and nothing changed; other errors are permanent (SEG-6). */
+/** Update the log end, synced end and epoch table after the truncation @job. PYR_ERR_INVALID means
+ * that the offset was inside a batch and nothing changed; other errors are permanent (SEG-6). */
 MUST_CHECK enum pyr_err segment_truncate_apply(struct segment_log *log,
                                                struct segment_truncate *job,
                                                struct pyr_error *reterr);

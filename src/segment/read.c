@@ -71,8 +71,9 @@ static bool is_zero_copy(const struct segment_view *view)
     return view->handle->log_map && !view->guard;
 }
 
-/* Return whether to copy @count bytes at @position from the mapping. If not, a system call reads
- * them, and reports a short file or that the read would block. */
+/* Return whether the @count bytes at @position can be copied from the memory-mapped .log file. If
+ * not, the caller uses a read system call, which can report that the file is too short or that the
+ * read would block. */
 static bool is_mapped(const struct segment_view *view, uint32_t position, size_t count)
 {
     const struct segment_handle *handle = view->handle;

@@ -36,7 +36,8 @@ struct segment_read {
     bool is_record_offset;
     int64_t offset_end; /* Return only batches that end at or below this; INT64_MAX for all. */
     size_t bytes_max;   /* Size limit; at least one batch is always returned. */
-    /* Read buffer; unused by mmap without a guard. The result may start anywhere in it. */
+    /* Read buffer. A read through mmap uses it only if the log has a segment_guard. The returned
+     * batches may start anywhere in the buffer. */
     struct bytes_mut buffer;
     struct segment_cursor *cursor; /* Optional. */
 };
@@ -49,7 +50,7 @@ struct segment_run {
     int64_t record_next;    /* The record offset to read next. */
     uint32_t batches;
     uint32_t records;    /* Record count, according to the batch headers. */
-    size_t bytes_needed; /* Buffer size required, with PYR_ERR_TOO_LARGE. */
+    size_t bytes_needed; /* Required buffer size; set if the read returns PYR_ERR_TOO_LARGE. */
     /* If `data` is in a mapping, a reference that the caller must release; else NULL. */
     struct segment_handle *handle;
 };

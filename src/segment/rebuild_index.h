@@ -21,7 +21,7 @@ struct segment_rebuild {
     /* Entries of the existing .digest file below this offset need not be rebuilt. */
     int64_t offset_trusted;
     int64_t offset_end;     /* Valid batches must reach this offset. */
-    int64_t clock_ms;       /* Rebuilt entries get this log time, or a later one. */
+    int64_t clock_ms;       /* Minimum value of `clock_ms` in the rebuilt .digest entries. */
     bool may_scan_past_end; /* Continue past offset_end while batches are valid. */
     /* The segment is closed to appends: also write the final .digest entry, trim the files and sync
      * them. */
@@ -30,9 +30,10 @@ struct segment_rebuild {
     uint64_t batches; /* Out: batches scanned. */
     uint64_t records;
     uint64_t bytes_scanned;
-    uint64_t bytes_trailing; /* Out: bytes after the last valid batch, unless only preallocated. */
-    uint32_t rebuilt;        /* Out: index files that were missing or wrong. */
-    char why[96];            /* Out: why the scan stopped early, or empty. */
+    /* Out: bytes after the last valid batch; 0 if they are only preallocated space. */
+    uint64_t bytes_trailing;
+    uint32_t rebuilt; /* Out: index files that were missing or wrong. */
+    char why[96];     /* Out: why the scan stopped early, or empty. */
 };
 
 /**
@@ -55,8 +56,9 @@ enum segment_status {
 /**
  * Check a segment's file sizes and first and last index entries, without reading its batches.
  *
- * *@ret_info receives all metadata if *@ret_status is GOOD, the identity and start if it is
- * UNSEALED, and the .digest's values for a compacted segment whose .log has the wrong size.
+ * If *@ret_status is GOOD, *@ret_info receives all of the segment's metadata. If it is UNSEALED,
+ * only the identity and start are set. For a compacted segment whose .log has the wrong size,
+ * *@ret_info receives the values stored in the .digest file.
  */
 MUST_CHECK enum pyr_err segment_probe(struct io *io,
                                       const char *dir,

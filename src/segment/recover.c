@@ -625,7 +625,9 @@ static enum pyr_err check_ends(struct recovery *recovery)
 struct epoch_visit {
     struct digest_visitor visit;
     struct segment_log *log;
-    bool must_be_complete; /* Replicas need every epoch to find where their logs diverge. */
+    /* If true, a corrupt epoch entry is an error. Replicas need every epoch to find where their
+     * logs diverge. */
+    bool must_be_complete;
     enum pyr_err err;
 };
 
@@ -676,7 +678,9 @@ static enum pyr_err visit_history(struct segment_log *log,
         if (count == sizeof data && digest_entry_get(data, &shape->identity, slot, &point)) {
             visit_epoch(&epochs->visit, &point);
         } else if (epochs->must_be_complete && !MUTANT(damaged_epoch_skipped)) {
-            return PYR_ERR_CORRUPT; /* Compaction may have removed every batch of that epoch. */
+            /* Compaction may have removed every batch of the corrupt entry's epoch, so the entry
+             * cannot be rebuilt. */
+            return PYR_ERR_CORRUPT;
         }
     }
     return PYR_OK;

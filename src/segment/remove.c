@@ -270,8 +270,8 @@ static enum pyr_err swap_end(struct io *io,
     if (err != PYR_OK) {
         return err;
     }
-    /* The compacted .log has not been renamed into place yet, so ignore `status` and check only the
-     * new .digest. */
+    /* `status` compares the .digest with the .log, but the compacted .log is not in place yet. So
+     * check only `shape`, which comes from the new .digest. */
     if (!shape.is_cleaned || shape.end.offset <= shape.identity.offset_base) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64
@@ -347,8 +347,8 @@ static bool has_log_file(const struct io_entries *entries, size_t place, int64_t
     return false;
 }
 
-/* Create an empty .log for each .digest below the recovery point that has none. Such a .log was
- * lost, not deleted: deletion only happens below the log start offset. */
+/* Create an empty .log for each segment below the recovery point that has a .digest file but no
+ * .log. Such a .log was lost, not deleted: deletion only happens below the log start offset. */
 static enum pyr_err recreate_missing_logs(struct io *io,
                                           const char *dir,
                                           const struct recovery_point *claim,

@@ -36,7 +36,8 @@ MUST_CHECK enum pyr_err segment_swap_finish(struct io *io,
                                             int64_t offset_end,
                                             struct pyr_error *reterr);
 
-/** Commit to a swap by durably renaming the synced .log.cleaned to .log.swap. */
+/** Durably rename the synced compaction output from .log.cleaned to .log.swap. This is the commit
+ * point for replacing the input segments. */
 MUST_CHECK enum pyr_err segment_swap_commit(struct io *io,
                                             const char *dir,
                                             int64_t offset_base,
@@ -60,9 +61,9 @@ struct segment_bases {
     size_t count;
 };
 
-/** Clean up the directory of @log after a crash: finish swaps, delete temporary files and
- * quarantine unknown ones. If @recovery_point allows repair, recreates a missing .log as an empty
- * file. Lists the remaining segments in *@ret_bases. */
+/** Clean up the directory of @log after a crash: finish replacing segments with their compacted
+ * versions, delete temporary files and quarantine unknown ones. If @recovery_point allows repair,
+ * recreates a missing .log as an empty file. Lists the remaining segments in *@ret_bases. */
 MUST_CHECK enum pyr_err segment_dir_cleanup(const struct segment_log *log,
                                             const struct recovery_point *recovery_point,
                                             struct segment_report *report,
@@ -97,8 +98,9 @@ struct segment_retention {
 int64_t segment_retention_start(const struct segment_log *log,
                                 const struct segment_retention *retention);
 
-/** Return the log clock time at which the first segment past @offset_start becomes older than
- * @age_max_ms, or INT64_MAX if it is the last segment or has no time. */
+/** Return the time, on the log's clock, at which the oldest segment that ends after @offset_start
+ * becomes older than @age_max_ms. Returns INT64_MAX if that segment is the log's last one or has no
+ * recorded time. */
 int64_t segment_retention_due_ms(const struct segment_log *log,
                                  int64_t offset_start,
                                  int64_t age_max_ms);
@@ -113,11 +115,12 @@ int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base);
  * conflicting job is running. */
 bool segment_removal_plan(struct segment_log *log, struct segment_removal *job);
 
-/** Rename the files to *.deleted or, on the second run, unlink them. Blocks; any thread. */
+/** Run one of the two passes of a removal: the first renames the segment files to *.deleted, and
+ * the second unlinks them. Blocks; any thread. */
 void segment_removal_run(struct segment_removal *job);
 
-/** Record that the job has renamed the segment files to *.deleted. After the grace period, run the
- * job again to unlink them; otherwise recovery does it. */
+/** Record that @job has renamed the segment files to *.deleted. After the grace period, the caller
+ * runs the job again to unlink the files. Otherwise recovery unlinks them at the next startup. */
 MUST_CHECK enum pyr_err segment_removal_apply(struct segment_log *log,
                                               struct segment_removal *job,
                                               struct pyr_error *reterr);

@@ -17,7 +17,8 @@
 #include "segment/read.h"
 #include "segment/rebuild_index.h"
 
-/* Largest range from a digest entry to the end of a block, unless entries are corrupt. */
+/* Maximum size of a range to repair, from a .digest entry to the end of a disk block. Only corrupt
+ * entries can make a range larger. */
 #define RANGE_BYTES_MAX ((size_t)BATCH_BYTES_MAX + (size_t)4 * BLOCK_BYTES)
 
 enum pyr_err segment_repair_find(struct segment_view *view,

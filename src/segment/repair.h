@@ -24,7 +24,8 @@
 struct segment_repair {
     struct digest_entry before;
     struct digest_entry after;
-    /* Write only up to here, which excludes the active segment's last block. */
+    /* Byte position in the .log at which the repair stops writing. The active segment's last,
+     * partly filled block is never written. */
     uint32_t position_end;
 };
 
@@ -43,9 +44,9 @@ MUST_CHECK enum pyr_err segment_repair_write(struct segment_view *view,
                                              struct bytes batches,
                                              struct pyr_error *reterr);
 
-/** Return whether the last disk block before @end, in a segment that is not open, matches its
- * digest. If so, recovery must not overwrite it with its torn-write backup, which may predate a
- * repair. */
+/** Return whether the last disk block before @end matches the hash in the .digest file. The segment
+ * is not open. If the block matches, recovery must not restore it from the backup copy kept against
+ * torn writes, because that copy may predate a repair. */
 bool segment_tail_is_intact(struct io *io,
                             const char *dir,
                             const struct segment_identity *identity,

@@ -13,8 +13,8 @@
 #include "segment/internal.h"
 #include "segment/remove.h"
 
-/* Return the earliest retention timestamp among the segments of @log. Segments that have none are
- * assumed to be no older. */
+/* Return the earliest time that the log's clock recorded at the end of a segment, or INT64_MAX if
+ * there is none. Retention also uses this time for segments that have no recorded time. */
 static int64_t first_clock_ms(const struct segment_log *log)
 {
     for (size_t index = 0; index < log->count; index++) {

@@ -43,7 +43,7 @@ MUST_CHECK enum pyr_err segment_scrub_init(struct segment_scrub *scrub,
                                            struct io *io,
                                            size_t read_bytes);
 
-/** Free the buffers of @scrub, which may be zeroed. No step may be in progress. */
+/** Free the buffers of @scrub. An all-zero @scrub is allowed. No step may be in progress. */
 void segment_scrub_deinit(struct segment_scrub *scrub, struct io *io);
 
 /** Start scrubbing @log at @offset, or at its first segment if that is later. */

@@ -24,8 +24,8 @@ MUST_CHECK enum pyr_err segment_tail_save(struct io *io,
                                           uint32_t sequence,
                                           struct pyr_error *reterr);
 
-/** Restore the last, partial block of the .log from its backup copy number @sequence % 2, if that
- * copy is valid and differs. Sets *@ret_changed if it wrote. Blocks. */
+/** Restore the last, partly filled block of the .log from backup slot @sequence % 2, if that backup
+ * is valid and differs from the block. Sets *@ret_changed if the .log was written. Blocks. */
 MUST_CHECK enum pyr_err segment_tail_restore(struct io *io,
                                              const char *dir,
                                              const struct segment_identity *identity,
@@ -33,7 +33,8 @@ MUST_CHECK enum pyr_err segment_tail_restore(struct io *io,
                                              bool *ret_changed,
                                              struct pyr_error *reterr);
 
-/** Get the sequence number of the newest valid copy, or 0 if there is none. Blocks. */
+/** Get the sequence number of the newest valid backup of the .log's last block, or 0 if there is
+ * none. Blocks. */
 MUST_CHECK enum pyr_err segment_tail_last_sequence(struct io *io,
                                                    const char *dir,
                                                    const struct segment_identity *identity,

@@ -27,7 +27,7 @@ struct segment_verify_result {
     uint64_t bytes;
     uint64_t bytes_trailing; /* Bytes after the last valid batch of the last segment. */
     int64_t offset_start;    /* Base of the first segment. */
-    int64_t offset_end;      /* Bytes after the last valid batch of the last segment. */
+    int64_t offset_end;      /* Offset at which the log ends. */
     uint64_t digest;         /* Digest at offset_end. */
     uint64_t unknown;        /* Unrecognized files. */
     uint64_t unfinished;     /* Leftovers of interrupted jobs, which recovery cleans up. */

@@ -35,8 +35,8 @@ struct segment_writer {
     int64_t bytes_max;
 };
 
-/** Initialize @writer at the end of @info, which it updates until it is closed. @suffix is added
- * to the file names. */
+/** Initialize @writer to append to the segment that @info describes. The writer keeps @info up to
+ * date until it is closed. @suffix is added to the file names. */
 MUST_CHECK enum pyr_err segment_writer_open(struct segment_writer *writer,
                                             struct io *io,
                                             const char *dir,
@@ -55,8 +55,9 @@ void segment_writer_set_direct(struct segment_writer *writer,
                                struct io_file *direct,
                                struct bytes_mut buffer);
 
-/** Create the segment's files with the header and START entry. The .log is created only if the
- * writer writes it and none was supplied. */
+/** Create the segment's files, and write the header and START entry of the .digest file. Skip the
+ * .log file if this writer writes only indexes, or if the caller supplied one with
+ * segment_writer_set_file. */
 MUST_CHECK enum pyr_err segment_writer_create_files(struct segment_writer *writer,
                                                     struct pyr_error *reterr);
 

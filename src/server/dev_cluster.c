@@ -92,8 +92,9 @@ static void ports_release(struct dev_cluster *dev_cluster)
     }
 }
 
-/* Reserve the range at @port with a named socket, so that two clusters starting at once do not both
- * pick it. Return -1 if it is taken. */
+/* Reserve the port range that starts at @port by binding an abstract Unix socket named after the
+ * port. This keeps two clusters that start at once from picking the same range. Return the socket,
+ * or -1 if the range is taken. */
 static int lock_port_range(int64_t port)
 {
     struct sockaddr_un name = {.sun_family = AF_UNIX};

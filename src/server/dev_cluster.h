@@ -23,8 +23,9 @@ struct dev_cluster_options {
     const char *dir; /* Created if missing. */
     /* Configuration file for all nodes; may be NULL. Its ids, paths and addresses are ignored. */
     const char *file;
-    int64_t nodes;                  /* 1 to DEV_CLUSTER_NODES_MAX. */
-    int64_t port;                   /* First port; 0 selects PORT_CLIENTS or any free range. */
+    int64_t nodes; /* 1 to DEV_CLUSTER_NODES_MAX. */
+    /* First port; 0: PORT_CLIENTS if it is free, or else any free range. */
+    int64_t port;
     const char *const *assignments; /* "key=value" overrides for all nodes. */
     size_t assignment_count;
     void *ctx; /* Passed to `failed`. */

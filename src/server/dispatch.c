@@ -12,8 +12,8 @@
 /* Buffer sizes for encoding and decoding a handshake. */
 enum { HANDSHAKE_BYTES = 2048, DECODE_BYTES = 256 };
 
-/* Rejections further apart than this are separate incidents, because this node reconnects to a peer
- * much more often. */
+/* Handshake rejections that are further apart than this count as separate incidents. While a peer
+ * keeps rejecting this node, reconnection attempts come at much shorter intervals. */
 #define REJECTION_GAP_NS (NS_PER_MS * 3 * TRANSPORT_RETRY_MS_MAX_DEFAULT)
 
 ASSERT_STATIC(NETWORK_BYTES_MIN / 8 * TRANSPORT_CLIENT_EIGHTHS / 4 * 3 > FRAME_BYTES_MAX,
@@ -35,7 +35,8 @@ static struct network_peer *peer_of(struct network *network, struct node_id node
     return &network->peers[index];
 }
 
-/* Count a connection from @sender, unless a process with another data directory has its id. */
+/* Count a new connection from @sender. Fail if a process with a different data directory is already
+ * connected under the same node id. */
 static enum pyr_err claim_node_id(struct network *network,
                                   const struct frame_sender *sender,
                                   struct pyr_error *reterr)
@@ -161,8 +162,9 @@ static enum pyr_err on_handshake(void *ctx,
     return PYR_OK;
 }
 
-/* Handle a rejection by @node because this node's id is in use, and exit if the rejections go on. A
- * node that has joined the cluster never exits: the other process is more likely the mistake. */
+/* Called when peer @node rejects the handshake because another process uses this node's id. Exit if
+ * the rejections last longer than SERVER_DUPLICATE_ID_MS. A node that has already joined the
+ * cluster never exits, because the other process is more likely the misconfigured one. */
 static void on_id_in_use(struct network *network, struct node_id node, const char *reason)
 {
     struct network_peer *peer = peer_of(network, node);

@@ -27,7 +27,8 @@
 /* The state for detecting duplicate node ids, for one configured node. */
 struct network_peer {
     uint32_t connection_count; /* Established connections from that node. */
-    struct storage_id storage; /* The data directory of the process that opened them. */
+    /* ID of the data directory of the process that opened those connections. */
+    struct storage_id storage;
     /* Start and end of the latest series of "node id is in use" rejections from that node. */
     uint64_t rejected_first_ns;
     uint64_t rejected_last_ns;
@@ -67,7 +68,8 @@ void network_stop(struct network *network);
 /** Free the transport. A zeroed @network is allowed. */
 void network_close(struct network *network);
 
-/** Return the host callbacks for the shards, valid as long as @network. */
+/** Return the callbacks through which shards send frames, post messages to each other and log
+ * events. They are valid as long as @network. */
 struct broker_env network_broker_env(struct network *network);
 
 #endif /* SERVER_DISPATCH_H */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A page that does not fit its buffer is rendered again into one twice as large. Each page lives
- * until its client has read it, so their total size is limited; beyond the limit, the response is
- * 503.
+ * If an HTTP response body does not fit its buffer, it is rendered again into a buffer twice as
+ * large. A body stays in memory until the client has read it, so the total size of all bodies is
+ * limited. Beyond that limit, the server responds with 503.
  */
 #include "server/http.h"
 
@@ -57,8 +57,8 @@ static void connections_remove(struct http *http, const struct MHD_Connection *c
     http->connection_count = count;
 }
 
-/* Make @connection the most recently active one. If that takes the last slot, close the least
- * recently active one, so that slow clients cannot lock out health checks. */
+/* Mark @connection as the most recently active. If the connection table is then full, close the
+ * least recently active connection, so that slow clients cannot lock out health checks. */
 static void connections_touch(struct http *http, struct MHD_Connection *connection)
 {
     connections_remove(http, connection);

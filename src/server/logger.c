@@ -44,7 +44,8 @@ struct logger_line {
 /* Rate limiter state of one event. */
 struct logger_event {
     _Atomic(const char *) name;
-    _Atomic uint64_t second; /* Current second in the upper half, line count in the lower. */
+    /* Upper 32 bits: the current second. Lower 32 bits: lines logged in that second. */
+    _Atomic uint64_t second;
     _Atomic uint64_t suppressed;
 };
 

@@ -67,7 +67,9 @@ struct logger_options {
     enum logger_level level; /* Minimum level to write. */
     enum logger_format format;
     int64_t node; /* Node id shown in each line; 0 omits it. */
-    int sink;     /* If above 0 and `file` is empty, used instead of stderr. Not closed. */
+    /* A file descriptor to use instead of stderr, if above 0 and `file` is empty. The logger does
+     * not close it. */
+    int sink;
 };
 
 /** Open the log and start its thread. The caller must call logger_close. */

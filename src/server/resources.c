@@ -100,7 +100,8 @@ static uint64_t group_bound(const struct controller *controller, const char *dir
     return bound * 1000000 / period;
 }
 
-/* Return the lowest limit of @controller that applies to this process. */
+/* Return the lowest limit that the cgroup controller @controller sets on this process, checking the
+ * process's cgroup and all its ancestors. */
 static uint64_t controller_bound(const struct controller *controller, const char *root)
 {
     char groups[SMALL_FILE_BYTES];

@@ -26,8 +26,8 @@ struct host {
     uint64_t files_max; /* Limit on open files. */
 };
 
-/** Detect the limits from the file system at @root ("" for the real one). Unreadable limits are
- * ignored. Blocks briefly. */
+/** Detect this process's memory, CPU and open-file limits. @root is prepended to the /proc and /sys
+ * paths; pass "" for the real ones. Unreadable limits are ignored. Blocks briefly. */
 struct host host_detect(const char *root);
 
 /** Raise the soft limit on open files to the hard limit, and return the resulting limit. */

@@ -75,8 +75,8 @@ const char *server_health(const struct server *server)
     return NULL;
 }
 
-/* A lack of network memory is reported here but not to the service manager's watchdog, because
- * a client could otherwise make systemd kill the node. */
+/* The HTTP health check. It reports a lack of network memory, which the systemd watchdog
+ * deliberately ignores: a client could otherwise make systemd kill the node. */
 static const char *get_health(void *ctx)
 {
     const struct server *server = ctx;
@@ -208,7 +208,8 @@ static uint32_t shards_wanted(const struct server *server)
     return usual < STORE_SHARDS_MAX ? usual : STORE_SHARDS_MAX;
 }
 
-/* Open the data directory, reshard it if needed, and increment the incarnation. */
+/* Open the data directory, reshard it if needed, and increment the node's incarnation (its count of
+ * process starts). */
 static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
 {
     const struct config_node *config = &server->options.config->node;

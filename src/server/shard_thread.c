@@ -13,8 +13,9 @@
 /* An idle thread wakes this often to show that it is alive and to publish statistics. */
 #define IDLE_NS UINT64_C(1000000000)
 
-/* While a WAL write is in progress, sockets are read only this often. That is one or two writes on
- * a fast disk, and short enough that a slow disk does not delay fetches. */
+/* While the WAL cannot start another write, sockets are read only at this interval, so that
+ * requests are batched. The interval lasts as long as one or two writes on a fast disk, and is
+ * short enough that a slow disk does not delay fetches. */
 #define GATHER_NS UINT64_C(200000)
 
 /* -- Mailboxes -- */

@@ -50,8 +50,9 @@ struct worker_options {
     void *ctx; /* Passed to the callbacks, which run on the shard thread. */
     /** Called after each event loop iteration, to flush outgoing frames. */
     void (*after_iteration)(void *ctx);
-    /** Called to make the shard thread read the sockets itself. Returns a descriptor to poll,
-     * calling `receive` when it is readable, or -1 to leave the reads to the transport. */
+    /** Called to make the shard thread read the sockets itself. Returns a descriptor; the shard
+     * thread calls `receive` whenever that descriptor is readable. Returns -1 to leave the reads to
+     * the transport. */
     int (*receive_begin)(void *ctx);
     /** Read the sockets and post the frames to their shard. Return false if the transport's own
      * thread has resumed reading them. */

@@ -151,7 +151,7 @@ static const struct stats_peer *link_in(const struct stats_snapshot *view, uint3
     return index < view->peer_count ? &view->peers[index] : NULL;
 }
 
-/* Return the first shard's statistics that include peer @node, or NULL. */
+/* Return the statistics for peer @node from the first shard that has any, or NULL. */
 static const struct stats_peer *link_find(const struct endpoint_snapshot *snapshot, uint32_t node)
 {
     const struct stats_peer *link = NULL;

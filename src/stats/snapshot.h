@@ -110,14 +110,16 @@ struct stats_partition {
     bool is_recovering; /* The replica may have lost acknowledged, unsynced records in a crash. */
     bool has_digest;
     int32_t epoch;
-    uint32_t leader;       /* Node id; 0 if unknown. */
-    int64_t start;         /* Log start offset. */
-    int64_t commit;        /* High watermark. */
-    int64_t end;           /* Log end offset. */
-    uint64_t bytes;        /* Size on disk. */
-    uint64_t quarantined;  /* Number of quarantined files. */
-    int64_t digest_offset; /* A raw offset, because the hash covers internal entries too. */
-    uint64_t digest;       /* Hash of all batches before digest_offset; equal on every replica. */
+    uint32_t leader;      /* Node id; 0 if unknown. */
+    int64_t start;        /* Log start offset. */
+    int64_t commit;       /* High watermark. */
+    int64_t end;          /* Log end offset. */
+    uint64_t bytes;       /* Size on disk. */
+    uint64_t quarantined; /* Number of quarantined files. */
+    /* Offset up to which `digest` is computed. Unlike record offsets, it also counts internal
+     * entries, because the hash covers them. */
+    int64_t digest_offset;
+    uint64_t digest; /* Hash of all batches before digest_offset; equal on every replica. */
     uint32_t follower_count;
     struct stats_follower followers[QUORUM_MEMBERS_MAX]; /* Set only on the leader. */
 };

@@ -35,7 +35,7 @@
 struct connection;
 
 enum pool_share_kind {
-    POOL_SENT,      /* Frames for nodes. Limited only by the pool's total. */
+    POOL_SENT,      /* Frames sent to other nodes. Limited only by the pool's total. */
     POOL_RECEIVED,  /* Frames from nodes. */
     POOL_REQUESTS,  /* Frames from clients. */
     POOL_RESPONSES, /* Frames for clients. */
@@ -46,15 +46,17 @@ struct pool_share {
     uint64_t bytes_max;
     uint64_t large_bytes_max; /* The limit for buffers above TRANSPORT_LARGE_BYTES. */
     _Atomic uint64_t bytes;   /* Total size of the buffers in use. Not counted for POOL_SENT. */
-    _Atomic bool was_refused; /* An allocation failed. The housekeeper clears this. */
+    /* An allocation failed. Cleared by the transport's background thread. */
+    _Atomic bool was_refused;
 };
 
 /* A buffer with its private fields. The data follows the struct. */
 struct pool_buffer {
     alignas(POOL_ALIGNMENT) struct transport_buffer shared;
     struct pool *pool;
-    struct connection *origin; /* Connection whose receive window it counts against, or NULL. */
-    struct pool_buffer *next;  /* Free list link. */
+    /* The connection whose receive window this buffer counts against, or NULL. */
+    struct connection *origin;
+    struct pool_buffer *next; /* Free list link. */
     _Atomic uint32_t ref_count;
     uint32_t bytes; /* Size charged to the pool. */
     uint32_t class; /* Size class; POOL_CLASSES for an oversized buffer, which is not cached. */
@@ -96,7 +98,8 @@ struct transport_buffer *pool_acquire_provisional(struct pool *pool,
                                                   size_t count,
                                                   uint64_t bytes_max);
 
-/** Stop counting @buffer as provisional, if it was. The caller must hold the only reference. */
+/** Stop counting @buffer against the limit of pool_acquire_provisional, if it came from that
+ * function. The caller must hold the only reference. */
 void pool_confirm(struct transport_buffer *buffer);
 
 /** Return whether more than seven eighths of @share are in use. */

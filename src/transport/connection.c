@@ -100,8 +100,8 @@ static void connection_finish(struct connection *connection)
 }
 
 /* Clear *@activity (is_reading or is_writing) and release the lock. If @connection is now closed
- * and idle, finalize it: here if @may_call allows callbacks, otherwise on the transport's
- * background thread. */
+ * and idle, it must be finalized, which runs callbacks. Do that on this thread if @may_call is
+ * true, and otherwise on the transport's background thread. */
 static void connection_end_activity(struct connection *connection, bool *activity, bool may_call)
 {
     ASSERT(*activity); /* CON-2 */
@@ -613,7 +613,9 @@ void connection_open(struct connection *connection,
     stream_address(&connection->stream, connection->address, sizeof connection->address);
     frame_reader_init(&connection->reader, &transport->pool, options->kind == TRANSPORT_CLIENT);
     connection->opened_ns = 0;
-    connection->frame_count++; /* The previous connection may have ended within a frame. */
+    /* Skip a frame number: the previous connection in this slot may have ended in the middle of a
+     * frame. */
+    connection->frame_count++;
     connection->partial_frame = 0;
 
     connection_lock(connection);

@@ -52,9 +52,9 @@ enum connection_state {
 
 /* The progress of a client in sending one request, or in reading one batch of responses. */
 struct transfer {
-    uint64_t number; /* Changes with each transfer; 0 if there is none. */
+    uint64_t number; /* Identifies the transfer in progress; 0 if there is none. */
     uint64_t start_ns;
-    uint64_t progress_ns;    /* When it last advanced by TRANSPORT_PROGRESS_BYTES. */
+    uint64_t progress_ns;    /* When the transfer last advanced by TRANSPORT_PROGRESS_BYTES. */
     uint64_t progress_bytes; /* The connection's byte count at that time. */
 };
 
@@ -84,10 +84,12 @@ struct connection {
     _Atomic enum connection_state state;
     bool is_reading;
     bool is_writing;
-    bool is_starved;   /* Reading waits for memory or for on_frame; the housekeeper retries. */
-    bool is_lingering; /* Input is read and dropped after an error frame. */
-    bool has_sent;     /* A frame has been queued since it opened. */
-    bool is_finishing; /* A thread is releasing the closed connection's resources. */
+    /* Reading is paused until memory is free or on_frame can take a postponed frame. The
+     * transport's background thread retries. */
+    bool is_starved;
+    bool is_lingering;        /* An error frame was queued; further input is read and dropped. */
+    bool has_sent;            /* A frame has been queued since it opened. */
+    bool is_finishing;        /* A thread is releasing the closed connection's resources. */
     uint64_t bytes_in_flight; /* Bytes in `batch`. */
     uint64_t batch_count;     /* How often `batch` has been filled. */
     struct send_queue send_queue;
@@ -110,7 +112,8 @@ struct connection {
     uint64_t read_ns;
     uint64_t written_ns;
     uint64_t write_progress_ns; /* Last time that writing made progress or was not needed. */
-    uint64_t fed_ns;            /* Last time that reading advanced or was not waiting. */
+    /* Last time that a read completed or the connection was not waiting for memory. */
+    uint64_t fed_ns;
     struct transfer request;
     struct transfer response;
     uint64_t ending_ns; /* Approximate time at which the connection entered CONNECTION_ENDING. */
@@ -124,7 +127,7 @@ struct connection_options {
     struct stream_socket socket; /* Ownership passes to the connection. */
     /* First frame to send, or NULL. The connection takes its own reference. */
     struct transport_buffer *handshake;
-    /* If set, the connection is never established, and is closed with connection_reject. */
+    /* If set, the connection is never established: connection_reject closes it with this error. */
     const struct pyr_error *refusal;
     bool may_linger; /* Passed to connection_reject. */
 };
@@ -141,8 +144,9 @@ void connection_open(struct connection *connection,
                      uint64_t id,
                      const struct connection_options *options);
 
-/** Send @frame if @connection still has @id. If @may_defer, defer the write to connection_flush
- * unless enough is queued for a full write. Errors are those of transport_send_on. */
+/** Send @frame, unless @connection has been reused and its ID is no longer @id. If @may_defer,
+ * leave the write to connection_flush unless enough is queued for a full write. Errors are those of
+ * transport_send_on. */
 MUST_CHECK enum pyr_err connection_send(struct connection *connection,
                                         uint64_t id,
                                         enum transport_priority priority,
@@ -159,14 +163,16 @@ void connection_close(struct connection *connection,
                       const char *reason,
                       bool is_immediate);
 
-/** Close @connection for @error if it still has @id, and first send the error to a client.
- * Unless @may_linger, the close is immediate and the error frame may be lost. */
+/** Close @connection because of @error, unless it has been reused and its ID is no longer @id. If
+ * the other end is a client, send it the error first. Unless @may_linger, the close is immediate
+ * and the error frame may be lost. */
 void connection_reject(struct connection *connection,
                        uint64_t id,
                        const struct pyr_error *error,
                        bool may_linger);
 
-/** Return the unsent bytes of @connection, or 0 if it no longer has @id. */
+/** Return the number of unsent bytes of @connection, or 0 if it has been reused and its ID is no
+ * longer @id. */
 uint64_t connection_bytes_queued(struct connection *connection, uint64_t id);
 
 /** Return @bytes to the receive window, and resume reading if enough is free. */

@@ -7,7 +7,7 @@
 #include "base/endian.h"
 #include "transport/buffer_pool.h"
 
-/* Minimum size of a buffer that grows, and the factor by which it grows. */
+/* Minimum size of a receive buffer that grows as a frame arrives, and its growth factor. */
 #define GROWTH_BYTES_MIN 128
 #define GROWTH_FACTOR    4
 
@@ -33,7 +33,8 @@ void frame_reader_deinit(struct frame_reader *frame_reader)
     frame_reader_init(frame_reader, frame_reader->pool, frame_reader->is_client);
 }
 
-/* Return the limit for provisional buffers that leaves space for a frame of the maximum size. */
+/* Return how much memory may be allocated for bytes that clients have not sent yet. The limit
+ * leaves space for one frame of the maximum size. */
 static uint64_t growth_bytes_max(const struct pool *pool)
 {
     uint64_t share = pool->shares[POOL_REQUESTS].large_bytes_max;
@@ -41,8 +42,9 @@ static uint64_t growth_bytes_max(const struct pool *pool)
     return share > reserve ? share - reserve : 0;
 }
 
-/* Acquire a buffer for @count bytes that have not arrived yet. For clients, such buffers may use
- * half of the limit for provisional buffers, which leaves the other half for growing buffers. */
+/* Acquire a buffer for @count bytes that have not arrived yet. For client connections, such buffers
+ * may use only half of growth_bytes_max(). The other half is kept for buffers that start small and
+ * grow as data arrives. */
 static struct transport_buffer *acquire_ahead(struct frame_reader *inbox, size_t count)
 {
     return inbox->is_client
@@ -58,8 +60,8 @@ static struct bytes_mut read_buffer_of(struct frame_reader *inbox)
     return (struct bytes_mut){inbox->small, sizeof inbox->small};
 }
 
-/* Switch between the small and the large read buffer. Only part of a frame's length prefix may
- * still be buffered. */
+/* Switch between the small and the large read buffer as needed. The buffer must be empty, except
+ * for an incomplete length prefix of the next frame. */
 static void read_buffer_adapt(struct frame_reader *inbox)
 {
     uint32_t count = inbox->end - inbox->first;
@@ -121,8 +123,8 @@ void frame_reader_advance(struct frame_reader *frame_reader, size_t count)
     ASSERT(frame_reader->end <= read_buffer_of(frame_reader).count); /* INB-1 */
 }
 
-/* Acquire a buffer for the current frame, of which @arrived bytes have been received. The buffer
- * fits the whole frame, or else is larger than @arrived. */
+/* Acquire a buffer for the current frame, of which @arrived bytes have been received. If memory is
+ * short, the buffer may be smaller than the frame, but it is always larger than @arrived. */
 static struct transport_buffer *frame_acquire(struct frame_reader *inbox, uint32_t arrived)
 {
     uint32_t bytes = inbox->frame_bytes;

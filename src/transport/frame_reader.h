@@ -40,7 +40,8 @@ struct frame_reader {
     struct pool *pool;
     bool is_client;                 /* The other end is a client. */
     struct transport_buffer *frame; /* The partly received frame, or NULL. */
-    uint32_t frame_bytes;           /* Its announced size. The buffer may still be smaller. */
+    /* Announced size of `frame`, whose buffer may still be smaller. */
+    uint32_t frame_bytes;
     uint32_t frame_filled;          /* Bytes of the partial frame received so far. */
     uint32_t first;                 /* Start of the unparsed bytes in the read buffer. */
     uint32_t end;                   /* End of the unparsed bytes. */
@@ -67,7 +68,7 @@ void frame_reader_deinit(struct frame_reader *frame_reader);
 uint32_t frame_reader_spans(struct frame_reader *frame_reader,
                             struct bytes_mut spans[FRAME_READER_SPANS_MAX]);
 
-/** Record that @count bytes were read into the spans. */
+/** Record that @count bytes were read into the buffers that frame_reader_spans returned. */
 void frame_reader_advance(struct frame_reader *frame_reader, size_t count);
 
 /** Return the next complete frame in *@ret_frame; the caller must release it. If it exceeds

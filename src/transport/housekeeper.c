@@ -76,7 +76,8 @@ static uint64_t progress_span_ns(const struct transport *transport)
     return transport->limits.idle_ms * (uint64_t)NS_PER_MS / TRANSPORT_PROGRESS_PER_IDLE;
 }
 
-/* Record the progress of transfer @number. @bytes is the connection's total in that direction. */
+/* Record the progress of the request or response numbered @number. @bytes is the total that the
+ * connection has received or sent, respectively. */
 static void transfer_update(struct transfer *transfer,
                             uint64_t number,
                             uint64_t bytes,
@@ -92,7 +93,8 @@ static void transfer_update(struct transfer *transfer,
     }
 }
 
-/* Fail if @transfer, whose memory comes from @share, is too slow. */
+/* Return PYR_ERR_TIMEOUT if the client is too slow at @transfer (sending a request or reading
+ * responses). @share is the part of the buffer pool that the transfer uses. */
 static enum pyr_err transfer_check(const struct transport *transport,
                                    const struct transfer *transfer,
                                    enum pool_share_kind share,
@@ -122,7 +124,7 @@ enum pyr_err connection_check_speed(struct connection *connection,
                                     struct pyr_error *reterr)
 {
     const struct transport *transport = connection->transport;
-    /* It is not the client's fault if the node does not read. */
+    /* Time during which this node has paused reading does not count against the client. */
     bool is_paused = !connection->is_reading || connection->is_starved;
 
     transfer_update(&connection->request, is_paused ? 0 : atomic_load(&connection->partial_frame),
@@ -156,7 +158,7 @@ void transport_check_connections(struct transport *transport, uint64_t now_ns)
             transport->short_until_ns[share] = now_ns + 2 * progress_span_ns(transport);
         }
     }
-    /* Start at a random connection, so that the same ones do not always get the free memory. */
+    /* Start at a random connection, so that all connections get a fair chance at freed memory. */
     uint32_t first = slot_count > 0 ? (uint32_t)prng_below(&transport->prng, slot_count) : 0;
     bool is_stalled = false;
     for (uint32_t i = 0; i < slot_count; i++) {

@@ -24,7 +24,8 @@
 
 #define CONNECTION_INDEX_BITS 16
 
-/* Connections that are being refused are counted in open_counts after the last transport_kind. */
+/* Index in open_counts for connections that are being refused. It follows the transport_kind
+ * values. */
 #define COUNT_REFUSED (TRANSPORT_SERVER + 1)
 
 /* One attempt to connect. */
@@ -121,7 +122,8 @@ struct transport {
 
     /* Used only by the housekeeper. */
     struct prng prng;
-    /* After a failed allocation, slow clients of that share are disconnected until this time. */
+    /* For each part of the buffer pool: memory counts as short until this time, because an
+     * allocation failed. Meanwhile, slow clients that use that part are disconnected. */
     uint64_t short_until_ns[POOL_SHARES];
 
     pthread_mutex_t lock;
@@ -191,13 +193,14 @@ MUST_CHECK enum pyr_err dial_start(struct dial *dial,
  * `ops` is NULL. Blocks; must not be called on a backend thread. */
 struct stream_socket dial_end(struct dial *dial);
 
-/** Advance every peer link and return the next due time. Housekeeper only. */
+/** Start or finish connection attempts to peers as needed, and return the time at which to call
+ * again. Only the transport's background thread may call this. */
 uint64_t links_step(struct transport *transport, uint64_t now_ns);
 
 /** Record that @node has connected to us, so that its link retries immediately. Thread-safe. */
 void link_on_peer_connected(struct transport *transport, struct node_id node);
 
-/** Abandon all connection attempts. The housekeeper must have exited. */
+/** Abandon all connection attempts. The transport's background thread must have exited. */
 void links_stop(struct transport *transport);
 
 /** Free the links. Their connections must be closed. */
@@ -212,7 +215,8 @@ void transport_check_connections(struct transport *transport, uint64_t now_ns);
 /** Close both listeners and wait for their callbacks to finish. */
 void listeners_close(struct transport *transport);
 
-/** Restart accepting on listeners whose accept failed. Housekeeper only. */
+/** Restart accepting on listeners whose accept failed. Only the transport's background thread may
+ * call this. */
 void listeners_resume(struct transport *transport);
 
 #endif /* TRANSPORT_INTERNAL_H */

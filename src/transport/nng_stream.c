@@ -261,7 +261,7 @@ static enum pyr_err listen_at(struct stream_listener *listener,
         error = nng_stream_listener_alloc(&listener->nng, url_for_nng(url, buffer));
     }
     if (error == 0) {
-        /* Each option applies to only some stream types. */
+        /* Ignore errors: each option applies only to TCP or only to Unix sockets. */
         (void)nng_stream_listener_set_bool(listener->nng, NNG_OPT_TCP_NODELAY, true);
         (void)nng_stream_listener_set_int(listener->nng, NNG_OPT_IPC_PERMISSIONS, 0600);
         error = nng_stream_listener_listen(listener->nng);

@@ -31,8 +31,8 @@ struct poller {
     struct watch wake; /* An eventfd that only interrupts epoll_wait. */
     pthread_t thread;
     _Atomic bool is_stopping;
-    /* The polling thread is asleep or about to be, so queuing a watch must also write the
-     * eventfd. */
+    /* The polling thread is asleep or about to be, so a thread that queues work for it must also
+     * wake it through the eventfd. */
     _Atomic bool is_asleep;
     _Atomic(struct watch *) kicked;
 
@@ -207,7 +207,8 @@ static void poller_serve_kicks(struct poller *poller)
     }
 }
 
-/* Wait for events, without sleeping if watches are queued. Return the event count. */
+/* Wait for epoll events and return their count. Do not sleep if a socket is already queued for
+ * service in poller->kicked. */
 static uint32_t poller_wait(struct poller *poller, struct epoll_event *events, bool may_sleep)
 {
     atomic_store(&poller->is_asleep, true);
@@ -270,8 +271,8 @@ bool poller_poll_once(struct poller *poller)
     bool is_borrowed = poller->is_borrowed;
     if (is_borrowed) {
         poller_serve(poller, false);
-        /* Another thread is polling on behalf of the poller thread. From here on, new work must
-         * wake it. */
+        /* The caller is polling in place of the poller thread and is about to sleep. From here on,
+         * new work must wake the caller. */
         atomic_store(&poller->is_asleep, true);
         if (atomic_load(&poller->kicked)) {
             poller_wake(poller);

@@ -46,7 +46,8 @@ enum watch_direction {
 struct watch {
     struct poller *poller;
     int fd;
-    /* Perform the wanted operation. Call watch_want again to continue. */
+    /* Called when the socket is ready for the operation requested with watch_want. Each watch_want
+     * requests one call. */
     void (*ready)(struct watch *watch, enum watch_direction direction);
 
     _Atomic uint32_t state;
@@ -94,8 +95,9 @@ void watch_want(struct watch *watch, enum watch_direction direction);
  * during the call is not lost. Return the old flags, to be passed to watch_tried. */
 uint32_t watch_try(struct watch *watch, enum watch_direction direction);
 
-/** Report a read or write that did not block. The socket is marked ready again if the whole buffer
- * was transferred (@is_all) or @previous_state shows a hangup. */
+/** Call after a read or write that did not block. @previous_state is the result of watch_try. Mark
+ * the socket ready again if the whole buffer was transferred (@is_all), or if @previous_state shows
+ * a hangup after a read. */
 void watch_tried(struct watch *watch,
                  enum watch_direction direction,
                  uint32_t previous_state,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A connection attempt is shared by its thread and its dialer. The last to release it frees it.
+ * A struct socket_attempt is reference-counted. The connecting thread and the stream_dialer that
+ * awaits the result each hold a reference.
  */
 #include "transport/socket_dial.h"
 
@@ -158,7 +159,8 @@ static void *attempt_run(void *arg)
 enum pyr_err socket_dial(struct stream_dialer *dialer, const char *url)
 {
     pthread_t thread;
-    /* Not io_alloc: the io may be destroyed before the resolver returns. */
+    /* Use calloc instead of io_alloc: the struct io may be destroyed before name resolution
+     * returns. */
     struct socket_attempt *attempt = calloc(1, sizeof *attempt);
     if (!attempt) {
         return PYR_ERR_NO_MEMORY;

@@ -138,7 +138,7 @@ static void write_some(struct stream *stream, const struct bytes *spans, uint32_
     watch_want(&stream->watch, WATCH_OUT);
 }
 
-/* The resulting epoll events complete any pending operations. */
+/* Shut down the socket. This triggers epoll events that complete any pending read or write. */
 static void close_socket(struct stream *stream)
 {
     int result = shutdown(stream->stream_socket.fd, SHUT_RDWR);

@@ -120,8 +120,9 @@ static uint32_t host_of(const struct stream_socket *socket)
     return checksum_crc32c(0, (struct bytes){(const uint8_t *)address, count}) | 1U;
 }
 
-/* If one address other than @host has more than half of the client connections, choose its newest
- * one to free a slot, and return its ID. Otherwise return 0. Called under the lock. */
+/* If one IP address other than @host has more than half of the client connections, choose the
+ * newest connection from that address for eviction, and return the connection's ID. Otherwise
+ * return 0. The caller must hold the transport's lock. */
 static uint64_t slot_evict(struct transport *transport, uint32_t host)
 {
     uint32_t majority = 0;
@@ -158,8 +159,10 @@ struct admission {
     struct connection *connection; /* NULL: close the socket without an error frame. */
     uint64_t id;
     uint64_t evicted; /* ID of a connection that must be closed to free a slot, or 0. */
-    bool is_refused;  /* The client is above the limit, and must be told so. */
-    bool may_linger;  /* There are enough spare slots to let it read the error. */
+    bool is_refused;  /* The connection limit is reached; send the client an error. */
+    /* Enough slots are free to keep a refused connection open until the client has read the
+     * error. */
+    bool may_linger;
 };
 
 /* Find a slot for a connection of @kind. @host identifies a client's address. */

@@ -95,7 +95,7 @@ struct transport_buffer {
  */
 struct transport_buffer *transport_buffer_acquire(struct transport *transport, size_t count);
 
-/** Allocate a buffer like transport_buffer_acquire, from the share for responses to clients. */
+/** Like transport_buffer_acquire, but use the memory reserved for responses to clients. */
 struct transport_buffer *transport_buffer_acquire_response(struct transport *transport,
                                                            size_t count);
 
@@ -129,7 +129,8 @@ struct transport_callbacks {
                                  struct node_id *ret_node,
                                  struct pyr_error *reterr);
 
-    /* A connection is established. For PEER_IN this follows the handshake. */
+    /* Called when a connection is established; for an incoming peer connection, after the
+     * handshake. */
     void (*on_open)(void *ctx, const struct transport_from *from);
 
     /* A frame has arrived. The callee owns @frame and releases it when the request is done. */
@@ -151,10 +152,13 @@ struct transport_callbacks {
 /* Zero selects the default from base/limits.h. */
 struct transport_limits {
     uint64_t buffer_bytes_max; /* Limit for all buffers; buffer_pool.h explains its shares. */
-    uint64_t window_bytes; /* Unreleased received bytes per connection; one frame may exceed it. */
+    /* Limit per connection on received bytes that are not yet released. A single frame may exceed
+     * it. */
+    uint64_t window_bytes;
     /* Send queue limit per connection. A client that exceeds it is disconnected. */
     uint64_t pending_bytes_max;
-    uint32_t connections_max; /* Incoming connections, for peers and clients separately. */
+    /* Limit on incoming connections; peers and clients are counted separately. */
+    uint32_t connections_max;
     uint32_t frame_bytes_max; /* Maximum frame size, including the length prefix. */
     uint32_t idle_ms;         /* Idle timeout. */
     uint32_t retry_ms_min;    /* Initial reconnect backoff. */
@@ -276,14 +280,15 @@ void transport_reject(struct transport *transport,
                       struct connection_id connection,
                       const struct pyr_error *error);
 
-/** Return @frame to the transport from within on_frame, if the receiver cannot queue it now.
+/** Call from on_frame to hand @frame back to the transport if the receiver cannot queue it now.
  * Reading pauses, and on_frame is called with @frame again soon after any buffer is released. */
 void transport_postpone(struct transport_buffer *frame);
 
 /* -- Coalescing writes -- */
 
 /** Send like transport_send, but allow the write to be deferred until transport_flush, so that
- * small frames share a system call. A full write's worth is sent at once. */
+ * small frames share a system call. Once enough is queued to fill a write, it is sent without
+ * waiting. */
 MUST_CHECK enum pyr_err transport_send_deferred(struct transport *transport,
                                                 struct node_id node,
                                                 enum transport_priority priority,
@@ -305,9 +310,10 @@ bool transport_peer_is_gone(struct transport *transport, struct node_id node);
 
 /* -- Inline polling -- */
 
-/** Read plain sockets and run their callbacks on the caller's thread, which saves a thread switch
- * per frame. The caller must call transport_poll whenever the returned descriptor is readable.
- * Return -1 if the socket backend is not used or the transport is stopping. */
+/** Make the caller's thread read the socket backend's connections and run their callbacks, which
+ * saves a thread switch per frame. Return a descriptor; the caller must call transport_poll
+ * whenever it is readable. Return -1 if the socket backend is not used or the transport is
+ * stopping. */
 int transport_enable_inline_poll(struct transport *transport);
 
 /** Read and deliver available frames. Return false once the transport is stopping and no more calls
@@ -336,7 +342,7 @@ struct transport_counters {
     uint64_t peers_open;        /* Current incoming peer connections. */
     uint64_t clients_open;
     uint64_t accepted; /* Connections accepted by the listeners. */
-    uint64_t refused;  /* Rejected for the connection limit or a bad handshake. */
+    uint64_t refused;  /* Connections rejected for the connection limit or a bad handshake. */
     uint64_t frames_received;
     uint64_t bytes_received;
     uint64_t frames_sent;

@@ -441,7 +441,7 @@ void wal_prepare_abort(struct wal_prepare *prepare)
     prepare_path(prepare, ".new", path_new);
     io_close(prepare->io, prepare->file);
     prepare->file = NULL;
-    /* Best effort; the next startup removes it too. */
+    /* Ignore errors: the next startup also removes partly created files. */
     int ignored = io_remove(prepare->io, path_new);
     (void)ignored;
 }

@@ -43,7 +43,7 @@ enum wal_file_state {
     WAL_FILE_PREPARING, /* Being recycled by a job. */
     WAL_FILE_READY,     /* Preallocated and ready for use. */
     WAL_FILE_USED,      /* Being written, or holds data that replay needs. */
-    WAL_FILE_DAMAGED,   /* Bad headers or length; only during inspection. */
+    WAL_FILE_DAMAGED,   /* Has bad headers or length. Used only by offline inspection. */
 };
 
 struct wal_file {

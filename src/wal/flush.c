@@ -70,7 +70,8 @@ static void order_push(struct wal *wal, struct wal_flush *flush)
 
 /* -- Choosing the file and position of a WAL write -- */
 
-/* Return whether an entry of priority @class may go in this WAL file (the next, if @is_roll). */
+/* Return whether an entry of priority @class may be written to the current WAL file or, if
+ * @is_roll, to the next one. */
 static bool class_is_allowed(const struct wal *wal, enum wal_class class, bool is_roll)
 {
     if (!is_roll) {
@@ -144,8 +145,9 @@ static enum pyr_err find_space(struct wal *wal,
     ASSERT(bytes <= wal_file_capacity(&wal->identity));
 
     bool is_roll = bytes > space_left(wal, wal->active, wal->link.position, class);
-    /* Client data that would fit once the current WAL file is extended waits for that. If the disk
-     * is full, it goes to the next file, so that a checkpoint can recycle the current one. */
+    /* If client data would fit once the current WAL file is extended, wait for the extension. If
+     * the disk is full, write the data to the next file instead, so that a checkpoint can recycle
+     * the current one. */
     bool fits_once_grown = is_roll && bytes <= wal_file_left(&wal->identity, wal->link.position);
     bool can_grow = !wal->growth.is_disk_full && !wal->files.is_low_space;
     bool is_allowed = class_is_allowed(wal, class, is_roll);
@@ -339,8 +341,8 @@ static enum pyr_err gathering_open(struct wal *wal,
     return wal_flush_begin(wal, bytes, 0, class, &wal->gathering, reterr);
 }
 
-/* Keep a copy of @entry, which is not an append. The next flush repeats it, so that a repair can
- * recover it if this flush is damaged. */
+/* Keep a copy of @entry, which is not an append. The next WAL write includes the copy, so that a
+ * repair can recover the entry if the current write is damaged. */
 static void repeat_add(struct wal *wal, const struct wal_entry *entry)
 {
     struct wal_flush *flush = wal->gathering;

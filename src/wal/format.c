@@ -11,8 +11,8 @@
 #include "base/mutant.h"
 
 enum {
-    FILE_CHECKED_BYTES = 48,  /* The file header checksum covers the bytes before it. */
-    FLUSH_CHECKED_BYTES = 64, /* The flush header checksum covers the bytes before it. */
+    FILE_CHECKED_BYTES = 48,  /* Length of the file header, excluding its checksum. */
+    FLUSH_CHECKED_BYTES = 64, /* Length of the flush header, excluding its checksum. */
     ENTRY_CHECKED_FROM = 8,   /* Offset in a WAL entry where its checksummed bytes start. */
 };
 

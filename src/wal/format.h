@@ -103,7 +103,7 @@ struct wal_file_header {
     struct wal_identity identity;
     uint32_t slot;
     uint64_t generation; /* At least 1. */
-    uint64_t bytes;      /* Minimum length of the file; identity.file_bytes once fully grown. */
+    uint64_t bytes;      /* Minimum file length; grows up to identity.file_bytes. */
 };
 
 struct wal_flush_header {

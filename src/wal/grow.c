@@ -20,7 +20,8 @@
 
 #define RETRY_NS UINT64_C(100000000)
 
-/* Bounds how long one step competes with appends for the device. */
+/* Maximum bytes by which one job extends a WAL file. This limits how long the job competes with
+ * appends for the device. */
 #define STEP_BYTES_MAX (8 * MIB)
 
 static uint64_t smaller(uint64_t a, uint64_t b)

@@ -215,8 +215,8 @@ static void record_end(struct wal_inspect *inspect, enum pyr_err err, const stru
         err == PYR_ERR_CORRUPT ? error->message : inspect->replay.report.truncate_reason;
     (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", reason);
     char refusal[PYR_ERROR_MESSAGE_MAX];
-    /* True if replay gave no specific error. A specific error is more precise, so it is not
-     * overwritten. */
+    /* True if replay reported no error in a particular file. Only then is the reason replaced with
+     * the more general text from is_refused(). */
     bool is_silent = err == PYR_OK || !file;
     if (is_refused(inspect, file, refusal)) {
         inspect->end.is_corrupt = true;

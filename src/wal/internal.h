@@ -165,8 +165,8 @@ struct wal {
     uint32_t in_flight;
     /* The most recent WAL flush (one group-commit write) to be closed was empty. */
     bool is_last_empty;
-    /* Copies of non-append entries for the next flush to repeat: two alternating lists of
-     * WAL_STATE_ENTRIES_MAX. */
+    /* Copies of non-append entries, which the next WAL write repeats for redundancy. Holds two
+     * lists of WAL_STATE_ENTRIES_MAX entries, used alternately. */
     struct wal_repeat *repeats;
     /* Which of the two lists in `repeats` collects copies of the current WAL write's non-append
      * entries. */
@@ -233,8 +233,9 @@ void wal_flush_close(struct wal *wal);
  * for it. */
 bool wal_flush_empty(struct wal *wal, uint16_t flags);
 
-/** Close any current flush and start a new one with space for an entry of @entry_bytes. A nonzero
- * @extent_bytes fixes its size on disk, as far as that fits. Errors as for wal_append(). */
+/** Stop adding entries to the current write buffer, if any, and start a new one with space for an
+ * entry of @entry_bytes. If @extent_bytes is nonzero, reserve that many bytes of the WAL file for
+ * the new buffer, or the rest of the file if less remains. Errors as for wal_append(). */
 MUST_CHECK enum pyr_err wal_flush_begin(struct wal *wal,
                                         uint64_t entry_bytes,
                                         uint32_t extent_bytes,

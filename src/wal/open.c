@@ -467,8 +467,9 @@ enum pyr_err wal_replay_next(struct wal *wal,
     if (err != PYR_OK || !*ret_entry) {
         return err;
     }
-    /* Record this WAL write as a point where replay can start. That needs an upper bound on the
-     * previous write's run number (count of WAL starts), so use this write's own. */
+    /* Record this write as a point where replay can begin. Each write carries a run number, which
+     * grows whenever the WAL is opened. To check their order, replay needs an upper bound for the
+     * preceding write's number, and this write's own number is one. */
     const struct wal_flush_header *header = &wal->replay.header;
     wal_resume_point_add(wal, &(struct wal_link){
                                   .position = header->position,

@@ -5,8 +5,8 @@
 #include "base/mutant.h"
 #include "wal/read_exact.h"
 
-/* Residency is sampled once per this many bytes. A wrong guess only costs time, and checking every
- * page costs as much as copying it. */
+/* To guess whether data is in the page cache, one page is checked per this many bytes. A wrong
+ * guess only costs time, and checking every page costs as much as copying it. */
 #define SAMPLE_BYTES (128 << 10)
 
 void wal_window_init(struct wal_window *window, const struct wal_files *files, struct io_loop *loop)
@@ -217,7 +217,8 @@ static int64_t window_kept(const struct wal_window *window,
     return is_near ? end - position : -1;
 }
 
-/* Switch to the read-ahead buffer if it continues the data from @position on. */
+/* Switch to the read-ahead buffer if its data directly follows the buffered data at @position.
+ * Return whether the switch was made. */
 static bool ahead_take(struct wal_window *window, const struct wal_file *file, int64_t position)
 {
     ASSERT(!window->has_ahead || window->count > 0);

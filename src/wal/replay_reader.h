@@ -54,7 +54,7 @@ struct wal_window {
     const struct wal_files *files; /* Borrowed. */
     struct io_loop *loop;          /* Runs read-ahead jobs; NULL disables read-ahead. */
     size_t piece_bytes;            /* Size of one read. */
-    /* Space at a buffer's start for the unconsumed end of the previous read. */
+    /* Space reserved at the start of each buffer for bytes left over from the previous read. */
     size_t headroom_bytes;
     uint8_t *buffers[2];
     size_t bytes_max[2];
@@ -70,7 +70,7 @@ struct wal_window {
     /* Read-ahead: the next piece of the file, in the second buffer. */
     bool has_ahead;
     struct wal_piece ahead;
-    /* The WAL file that is also open without O_DIRECT, as `view`. */
+    /* The WAL file that `view` refers to. `view` is a second descriptor, without O_DIRECT. */
     const struct wal_file *view_file;
     struct io_file *view; /* NULL if unavailable. */
     const uint8_t *map;   /* Used only for mincore, never read. */

@@ -110,7 +110,7 @@ void wal_flush_sync(struct wal *wal)
         /* WAL-2: later appends must not share a block with the synced data. */
         wal_buffered_close(wal);
     }
-    /* These fsyncs cover only the completed prefix of the WAL's writes. */
+    /* These fsyncs cover only the WAL writes up to the first one that is still in flight. */
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         file->is_sync_due = file->is_unsynced;

@@ -95,7 +95,8 @@ enum wal_entry_kind {
     WAL_ENTRY_CHECKPOINT = 5,
     WAL_ENTRY_COMMIT = 6,  /* A replicated log is committed below `offset`. */
     WAL_ENTRY_RESTART = 7, /* Resets a replicated log: it is empty and continues at `offset`. */
-    WAL_ENTRY_CLOCK = 8,   /* Sets the clock of an unreplicated log to `offset` milliseconds. */
+    /* Sets an unreplicated log's retention clock to `offset` milliseconds. */
+    WAL_ENTRY_CLOCK = 8,
 };
 
 /** Return whether @kind is a truncation, promised-epoch or log reset entry. These are rare and
@@ -122,7 +123,7 @@ struct wal_entry {
      * (RESTART), the epoch of the batch before `offset`. */
     int32_t epoch;
     uint64_t number; /* Per-log entry sequence number. */
-    /* How far `offset` was past the high watermark when appended, plus 1; 0 if the log is not
+    /* 1 + (`offset` - the high watermark at the time of the append); 0 if the log is not
      * replicated. See wal_entry_commit(). */
     uint32_t commit_lag;
     struct bytes parts[2]; /* The payload's header and body; borrowed. */
@@ -190,11 +191,13 @@ struct wal_options {
         /* Initial length of the first files, and the step by which they grow. A multiple of 64 KiB;
          * 0 means WAL_FILE_BYTES_INITIAL. */
         file_bytes_initial;
-    uint32_t files_max;          /* Maximum files, excluding the two reserved; 0: the default. */
+    /* Maximum number of WAL files, not counting the WAL_FILES_RESERVED spares; 0: the default. */
+    uint32_t files_max;
     uint32_t depth;              /* Maximum WAL writes in flight; 0: the default. */
     uint32_t gather_count;       /* Number of WAL write buffers; 0: the default. */
     uint32_t flush_bytes_target; /* Submit a WAL write at this size; 0: the default. */
-    uint32_t entry_bytes_max;    /* Largest payload; 0: what fits, at most BATCH_BYTES_MAX. */
+    /* Largest payload; 0: the largest that fits in a WAL file, up to BATCH_BYTES_MAX. */
+    uint32_t entry_bytes_max;
     /* After this idle time, write an empty WAL block to record that all earlier writes are durable;
      * 0: the default. */
     uint64_t idle_ns;
@@ -210,7 +213,7 @@ struct wal_options {
 /* What WAL replay found after the last valid write. */
 enum wal_cut {
     WAL_CUT_NONE, /* Nothing follows the last valid WAL write. */
-    WAL_CUT_TORN, /* A torn flush, not known to be durable, was discarded. */
+    WAL_CUT_TORN, /* An incomplete write, not known to be durable, was discarded. */
     /* Only stale WAL writes, left by an earlier crash, follow the last valid one. */
     WAL_CUT_LEFTOVER,
 };
@@ -320,8 +323,8 @@ MUST_CHECK enum pyr_err wal_append(struct wal *wal,
  * of appends. */
 void wal_kick(struct wal *wal);
 
-/** Stop or resume creating and growing files. On a full disk, freed space should go to segments,
- * since writing them lets the WAL recycle its files. */
+/** While @is_low_space is true, do not create or grow WAL files. Any freed disk space is then left
+ * for segment files, because writing segments lets the WAL recycle its own files. */
 void wal_set_low_space(struct wal *wal, bool is_low_space);
 
 /** Return whether fewer than `depth` WAL writes are in flight, so that a new one would be submitted

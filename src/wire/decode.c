@@ -18,7 +18,7 @@ struct cursor {
     struct wire_arena *arena;
 };
 
-/* Read a fixed-size value. Return false for a flag other than 0 or 1. */
+/* Read a fixed-size value. Return false if a boolean field is neither 0 nor 1. */
 static bool value_get(const struct wire_field *field, const uint8_t *data, void *value)
 {
     uint32_t half;

@@ -70,7 +70,7 @@ struct frame {
     struct bytes payload;
 };
 
-/** Return the offset of the fields in a frame with @flags. */
+/** Return the offset at which the message fields start in a frame with the header flags @flags. */
 static inline uint32_t frame_fields_at(uint8_t flags)
 {
     return FRAME_HEADER_BYTES + ((flags & FRAME_HAS_SENDER) != 0 ? FRAME_SENDER_BYTES : 0);

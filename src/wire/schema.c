@@ -12,7 +12,8 @@
 
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 
-/* least_<body>: the minimum encoded size, with empty strings and arrays. */
+/* Generate a constant least_<body> for each definition in messages.def: its minimum encoded size,
+ * with empty strings and arrays. */
 #define SINCE_ONE(from, bytes)                      ((from) == 1 ? (int)(bytes) : 0)
 #define WIRE_BODY(of, text)                         enum { least_##of =
 #define WIRE_ROW(of, text)                          enum { least_##of =

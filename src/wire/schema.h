@@ -63,7 +63,7 @@ struct wire_body {
     uint32_t bytes_min; /* Minimum encoded size in any version. */
 };
 
-/* A body or row with its help text, for the reference page. */
+/* A message body or array element type with its help text, for the protocol reference page. */
 struct wire_entry {
     const struct wire_body *body;
     const char *help;
@@ -83,7 +83,7 @@ struct wire_kind_row {
 /** Return the definition of message @kind, or NULL. */
 const struct wire_kind_row *wire_kind_row(uint32_t kind);
 
-/** Return body or row number @index in definition order, or NULL past the end. */
+/** Return the @index-th message body or row type, in definition order, or NULL past the end. */
 const struct wire_entry *wire_entry_at(size_t index);
 
 /* -- Walking -- */
@@ -148,7 +148,7 @@ struct wire_variable {
 /** Return the contents of a TEXT or ROWS @field, or zeros for other types. */
 struct wire_variable wire_variable_get(const struct wire_field *field, const char *value);
 
-/** Point the ROWS @field at @value to @count @rows. */
+/** Set the array field @field, stored at address @value, to the @count elements at @rows. */
 void wire_rows_set(const struct wire_field *field, char *value, const void *rows, uint32_t count);
 
 #endif /* WIRE_SCHEMA_H */

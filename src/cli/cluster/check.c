@@ -51,8 +51,8 @@ static bool is_safe_to_stop(const struct stop_check *stop_check)
 
 /* -- Text -- */
 
-/* Print one line that names the partitions on which stopping the node would have the given impact,
- * followed by @what. Prints nothing if there are none. */
+/* Print the partitions on which stopping the node would have the impact @parting, followed by
+ * @what, on one line. Prints nothing if there are none. */
 static void reason_print(const struct stop_check *stop_check,
                          enum stop_impact parting,
                          const char *what)

@@ -65,7 +65,8 @@ bool replica_serves(const struct view *view, const struct view_replica *replica)
                                  : node_is_seen_by_peers(view, replica->node);
 }
 
-/* Return the leader of @partition in the earlier snapshot, or NULL. */
+/* Return the leader of @partition in @diagnosis->before, the earlier of the two cluster snapshots,
+ * or NULL. */
 static const struct view_replica *leader_before(const struct diagnosis *diagnosis,
                                                 const struct view_partition *partition)
 {
@@ -139,8 +140,9 @@ struct group {
     uint32_t failed_elections;
 };
 
-/* Return whether @replica is missing or has lost its vote (a replaced disk), with no leader to
- * restore it. Always false during a reassignment, when the outgoing replicas hold the votes. */
+/* Return whether @replica is missing or is no longer a voter (its disk was replaced), and the
+ * partition has no leader to restore it. Always false during a reassignment, when the outgoing
+ * replicas are the voters. */
 static bool has_lost_replica(const struct view_replica *replica)
 {
     const struct view_partition *partition = replica->partition;
@@ -265,7 +267,8 @@ static bool hosts_replica(const struct view *view,
     return replica && is_available(view, replica) == serves;
 }
 
-/* Append the nodes whose replica's availability equals @serves: "node 2", "nodes 2 and 3". */
+/* Append the nodes whose replica of @partition is available (if @serves) or unavailable (if not):
+ * "node 2", "nodes 2 and 3". */
 static void put_nodes(const struct view *view,
                       const struct view_partition *partition,
                       bool serves,

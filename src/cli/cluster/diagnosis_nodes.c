@@ -387,8 +387,8 @@ struct problem {
     const char *why;
 };
 
-/* Add a finding, without a suggested action, if replicas on @node have @problem. Return it, or
- * NULL. */
+/* If replicas on @node have @problem, add a finding without a suggested action. Return the finding,
+ * or NULL. */
 static struct finding *report_replicas(const struct diagnosis *diagnosis,
                                        const struct view_node *node,
                                        const struct problem *problem,

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog cluster elect`: forces leaderless partitions to elect a leader without permanently lost
- * nodes (unsafe recovery).
+ * `pyralog cluster elect`: forces a leaderless partition to elect a leader, excluding nodes that
+ * are permanently lost (unsafe recovery).
  *
  * The request goes to each surviving replica. A replica checks that there is no leader, that no
- * quorum is reachable, and that none of the named nodes responds with its voting disk
- * (replication/force_reconfigure.c). It cannot verify that the nodes are really lost, so this
- * command also checks the nodes that it can reach, and requires --accept-loss.
+ * quorum is reachable, and that none of the named nodes still responds with the disk that made it
+ * a voter (replication/force_reconfigure.c). The replica cannot verify that the nodes are really
+ * lost, so this command also checks the nodes that it can reach, and requires --accept-loss.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -65,7 +65,8 @@ static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error 
     return PYR_OK;
 }
 
-/* Send the request to the replica of @partition on @node. Return whether it accepted. */
+/* Send the forced election request to the replica of @partition on @node. Return whether the
+ * replica accepted it. */
 static bool send_force_request(struct cli_session *reach,
                                const struct elect_options *options,
                                const struct view_partition *partition,
@@ -108,7 +109,7 @@ static bool is_named(const struct elect_options *options, struct node_id node)
     return is_named;
 }
 
-/* Return whether every node that will receive the request can reach @node. */
+/* Return whether every node that will receive the forced election request can reach @node. */
 static bool is_heard_by_all(const struct elect_options *options,
                             const struct view *view,
                             struct node_id node)
@@ -149,7 +150,8 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
     return PYR_OK;
 }
 
-/* Send the request to the surviving replicas of @partition. Return whether any accepted. */
+/* Send the forced election request to the surviving replicas of @partition. Return whether any
+ * accepted it. */
 static bool partition_elect(struct cli_session *reach,
                             const struct elect_options *options,
                             const struct view *view,

@@ -63,7 +63,8 @@ static void request_reassignment(struct cli_session *reach,
     }
 }
 
-/* Advance @row, given its current metadata @partition. Return whether it is in progress. */
+/* Advance the reassignment @row, using the current metadata in @partition. Return whether the
+ * reassignment is in progress. */
 static bool row_step(struct cli_session *reach,
                      struct plan_row *row,
                      const struct wire_partition *partition,
@@ -118,8 +119,8 @@ static uint32_t plan_step(struct cli_session *reach,
         }
         over += row_is_finished(row, *is_late);
     }
-    /* If no reassignment is in progress, the rebalance may be stuck. It counts as stuck only if
-     * that persists. */
+    /* With no reassignment in progress, the rebalance may be stuck. plan_run treats it as stuck if
+     * this lasts longer than BUSY_NS. */
     *is_late = moving == 0;
     return over;
 }

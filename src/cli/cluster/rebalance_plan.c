@@ -66,7 +66,8 @@ static bool find_extremes(const struct planner *planner,
     return full->load > empty->load + 1;
 }
 
-/* Move one replica from @full to @empty. Return false if none can move. */
+/* Move one replica from the more loaded node @full to the less loaded node @empty. Return false if
+ * no replica can move. */
 static bool move_replica(const struct planner *planner,
                          struct node_load *full,
                          struct node_load *empty)
@@ -89,7 +90,8 @@ static bool move_replica(const struct planner *planner,
     return false;
 }
 
-/* Make node @empty the preferred leader of one of node @full's partitions, if possible. */
+/* Make the less loaded node @empty the preferred leader of a partition in place of the more loaded
+ * node @full, if possible. */
 static bool move_leader(const struct planner *planner,
                         struct node_load *full,
                         struct node_load *empty)

@@ -21,7 +21,7 @@
 struct view_peer {
     struct node_id node;
     bool is_live;       /* Every shard receives heartbeats from the peer. */
-    uint64_t silent_ms; /* Longest time since any shard heard from the peer. */
+    uint64_t silent_ms; /* Time since the peer was last heard; the maximum over all shards. */
     uint64_t round_trip_ns;
 };
 
@@ -74,7 +74,7 @@ struct view_replica {
     bool has_response;  /* The response listed this replica; false while it is being created. */
     bool is_joining;    /* Catching up as a learner; not yet a voter. */
     bool is_recovering; /* May have lost unsynced acknowledged writes; cannot vote yet. */
-    bool is_written;    /* A leader has written to its log, if only internal entries. */
+    bool is_written;    /* A leader has written at least one entry to this replica's log. */
     bool is_changing;   /* In a joint configuration. */
     /* This replica is the only voter, and waits for the cluster metadata to confirm that it is
      * still assigned to its node. */
@@ -137,7 +137,8 @@ MUST_CHECK enum pyr_err view_open(struct cli_session *reach,
 /** Free @view (NULL does nothing). */
 void view_close(struct cli_session *reach, struct view *view);
 
-/** Return whether listings of @view include @topic. Problems are reported for every topic. */
+/** Return whether listings include @topic; internal topics may be hidden. Problems are still
+ * reported for hidden topics. */
 bool view_lists(const struct view *view, const struct wire_topic *topic);
 
 /** Return the node @id of @view, or NULL. */
@@ -163,7 +164,8 @@ const struct view_replica *view_leader(const struct view_partition *partition);
 /** Return how many records @replica is behind the leader of @partition, or -1 if unknown. */
 int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica);
 
-/** Print the listed partitions of @view as JSON, and close the enclosing object. */
+/** Print the JSON field "partitions", omitting topics that view_lists rejects, and close the
+ * enclosing object. */
 void view_put_partitions(const struct view *view);
 
 /** Print the reassignments in progress among the @count partitions starting at @first. */

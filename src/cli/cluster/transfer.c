@@ -96,7 +96,7 @@ static void move_add(const struct view *view,
         (void)err_set(&move->error, PYR_ERR_CONDITION, "node %" PRId32 " is not responding",
                       move->to.value);
     } else if (node) {
-        /* Count the planned leadership, so that later transfers prefer other nodes. */
+        /* Count this planned transfer, so that later ones prefer other nodes as leader. */
         node->leads++;
     }
 }

@@ -338,8 +338,8 @@ static enum pyr_err defaults_set(const struct args_command *command,
     return PYR_OK;
 }
 
-/* Return the placeholders of the operands after the first @count, such as "TOPIC" for "GROUP
- * TOPIC". */
+/* Return the command's operand placeholders without the first @count. For "GROUP TOPIC" and a
+ * @count of 1, this is "TOPIC". */
 static const char *operand_after(const struct args_command *command, size_t count)
 {
     const char *name = command->operand;

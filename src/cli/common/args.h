@@ -42,7 +42,7 @@ struct args_delimiter {
     size_t count; /* 0 if the option was not given. */
 };
 
-/* The values of a repeated option, in command-line order. */
+/* Maximum number of values of a repeated option. args_list keeps them in command-line order. */
 #define ARGS_LIST_MAX 64
 
 struct args_list {
@@ -109,7 +109,7 @@ MUST_CHECK enum pyr_err args_parse(const struct args_command *command,
                                    struct args_found *ret_found,
                                    struct pyr_error *reterr);
 
-/** Return how many words at the start of @argv are options of @command, or values of those. */
+/** Return how many arguments at the start of @argv are options of @command or their values. */
 int args_count_leading(const struct args_command *command, int argc, const char *const *argv);
 
 /** Decode the escape sequence at @text: \n, \t, \r, \\, \0 or \xNN. Return its length, or 0 if
@@ -122,7 +122,7 @@ void args_help(const struct args_command *command, FILE *out);
 /** Return the entry of @names closest to the mistyped @word, or NULL if none is close. */
 const char *args_nearest(const char *word, const char *const *names, size_t name_count);
 
-/** Print "<words of @command>: <message>" to stderr and return the exit status for @error. */
+/** Print "<command name>: <message>" to stderr and return the exit status for @error. */
 int args_fail(const struct args_command *command, const struct pyr_error *error);
 
 /** Parse like args_parse, and handle --help and --version. Returns -1 if the command should run,

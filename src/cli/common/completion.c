@@ -130,8 +130,8 @@ static void put_option(const struct args_option *option, FILE *out)
     (void)fputs("' \\\n", out);
 }
 
-/* Print the zsh completions for operands of the given @kinds. The space before the function name
- * keeps zsh from adding arguments of its own. */
+/* Print the zsh completions for operands of the given @kinds. The output has a space before each
+ * function name, which keeps zsh from passing extra arguments to that function. */
 static void put_operands(const char *kinds, FILE *out)
 {
     int number = 0;

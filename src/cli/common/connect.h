@@ -106,7 +106,7 @@ void connect_close(struct cli_session *cli_session);
 
 /**
  * Request the node list and the metadata of the topic @name (NULL for all) from the controller. The
- * response is in @ret_call->answer. The caller must call client_call_release, even on failure.
+ * response is in @ret_call->response. The caller must call client_call_release, even on failure.
  *
  * Returns PYR_ERR_NOT_FOUND if the topic does not exist, or the error of the request.
  */

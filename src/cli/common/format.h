@@ -31,8 +31,8 @@ struct formatted format_duration(uint64_t ns);
 /** Return @ms as a coarse elapsed time: "0.4 s", "42 s", "3 min", "2 h 5 min", "4 days". */
 struct formatted format_span(uint64_t ms);
 
-/** Return the wall clock's @ms since 1970 in UTC: "2026-11-21T11:17:40.123Z", or "-" if it is
- * negative. */
+/** Format @ms, in milliseconds since 1970, as a UTC time: "2026-11-21T11:17:40.123Z". Returns "-"
+ * if @ms is negative. */
 struct formatted format_time(int64_t ms);
 
 /** Return a progress bar for @value out of @whole, at most @columns (up to 39) characters wide. */

@@ -12,8 +12,8 @@
 
 /* -- The second signal -- */
 
-/* Signals this soon after the first are duplicates: timeout(1) and some service managers signal
- * both the process and its group. */
+/* A signal that arrives this soon after the first is a duplicate: timeout(1) and some service
+ * managers signal both the process and its group. */
 #define SAME_MS 100
 
 static void *second_wait(void *ctx)

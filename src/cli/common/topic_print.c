@@ -25,7 +25,7 @@ static enum batch_codec codec_of(const struct wire_settings *settings)
     return (enum batch_codec)(settings->compression > 0 ? settings->compression - 1 : 0);
 }
 
-/* Print where a replica must hold a record before it acknowledges. */
+/* Print how durable a record is when it is acknowledged, such as "on stable storage". */
 static void put_durability(const struct wire_settings *settings)
 {
     struct formatted interval = format_duration(settings->sync_interval_ms * NS_PER_MS);

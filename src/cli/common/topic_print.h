@@ -11,7 +11,7 @@
 #define TOPIC_SYNC_COUNT 3
 extern const char *const topic_sync_names[TOPIC_SYNC_COUNT];
 
-/* Cleanup policy names, starting with that of PYR_CLEANUP_DELETE. */
+/* Names of the cleanup policies. The first is the name of PYR_CLEANUP_DELETE. */
 #define TOPIC_CLEANUP_COUNT 3
 extern const char *const topic_cleanup_names[TOPIC_CLEANUP_COUNT];
 

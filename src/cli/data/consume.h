@@ -51,9 +51,9 @@ struct consume_state {
     struct signals signals; /* Open only with --group. */
 };
 
-/** Resolve @position, the value of @option, to an offset in @partition. It may be start, end, an
- * offset, an age or a timestamp. Returns PYR_ERR_INVALID for anything else, or an error of
- * client_find_offset. */
+/** Resolve @position, the value of @option, to an offset in @partition. @position may be "start",
+ * "end", an offset, an age or a timestamp. Returns PYR_ERR_INVALID for anything else, or an error
+ * of client_find_offset. */
 MUST_CHECK enum pyr_err consume_resolve_offset(struct cli_session *reach,
                                                struct client_partition *partition,
                                                const char *option,
@@ -61,9 +61,9 @@ MUST_CHECK enum pyr_err consume_resolve_offset(struct cli_session *reach,
                                                int64_t *ret_offset,
                                                struct pyr_error *reterr);
 
-/** Start reading @partition at the committed offset of @share. If @share is NULL or has none, start
- * at the position in the options. Fails like client_find_offset. The caller must close
- * @source->reader. */
+/** Start reading @partition at the committed offset in @share, the group's assignment. If @share is
+ * NULL or has no committed offset, start where the command-line options say. Fails like
+ * client_find_offset. The caller must close @source->reader. */
 MUST_CHECK enum pyr_err source_open(struct consume_state *consume_state,
                                     struct client_partition *partition,
                                     uint32_t number,

@@ -15,7 +15,7 @@
 
 #define SHOW_NS           UINT64_C(200000000)
 #define PROGRESS_DELAY_NS NS_PER_S /* Progress is shown only after this delay. */
-/* Minimum sleep, so that high rates still form batches. */
+/* Minimum sleep when throttling input, so that records are still sent in batches at high rates. */
 #define BURST_NS UINT64_C(10000000)
 
 enum { BAR_COLUMNS = 20 };

@@ -146,7 +146,8 @@ static bool is_limit(uint64_t retention)
     return retention != 0 && retention != PYR_FOREVER;
 }
 
-/* Apply the cleanup policy and the compaction options to @settings. Set its retention first. */
+/* Apply the cleanup policy and the compaction options to @settings. The caller must already have
+ * set the retention limits in @settings. */
 static void cleanup_apply(const struct topic_options *options, struct wire_settings *settings)
 {
     if (options->cleanup >= 0) {
@@ -296,7 +297,7 @@ static int alter_run(const struct args_command *command, int argc, char **argv)
                       "no setting to change; see pyralog topic alter --help");
         return args_fail(command, &error);
     }
-    /* A reassignment or another client may change the topic between the read and the request. */
+    /* Retry if a reassignment or another client changes the topic after request_alter reads it. */
     enum pyr_err err = request_alter(&change, &error);
     const struct timespec pause = {.tv_nsec = PAUSE_NS};
     for (int retries = 0; err == PYR_ERR_CONDITION && retries < ALTER_RETRIES; retries++) {

@@ -17,7 +17,7 @@
 
 /* The newest record of a key in one replica. */
 struct newest {
-    int64_t offset_end; /* One past its newest record; 0 if it has none. */
+    int64_t offset_end; /* Offset of the record plus one; 0 if the key is absent. */
     bool is_tombstone;
 };
 
@@ -28,7 +28,8 @@ struct replica_keys {
     int64_t removed_end; /* Compaction has removed no record at or above this offset. */
 };
 
-/* Store the newest record of each key of @cursor as element @side of the values in @keys. */
+/* Read the log of @cursor and store each key's newest record in @keys. Each value in @keys is a
+ * pair with one element per replica; @side (0 or 1) selects the element. */
 static enum pyr_err keys_collect(struct cursor *cursor,
                                  struct kv_map *keys,
                                  size_t side,
@@ -71,8 +72,8 @@ static enum pyr_err keys_collect(struct cursor *cursor,
     return err;
 }
 
-/* The newest record of a key is @newest in @replica, but only @had in @other. Return whether lag,
- * retention or compaction explains the difference. */
+/* @newest is a key's latest record in @replica, and @had is the same key's latest record in @other.
+ * Return whether lag, retention or compaction explains the difference. */
 static bool may_lack(const struct replica_keys *replica,
                      struct newest newest,
                      const struct replica_keys *other,

@@ -56,15 +56,15 @@ struct offline_log {
     uint64_t entry_checkpointed;
     bool has_gap; /* Some of the log's WAL entries are missing. */
     bool is_replicated;
-    /* A replica's batches since the checkpoint that start a leader epoch or are internal entries.
-     * Here, each row's internal_count includes the batch itself. */
+    /* For a replicated log, one element per batch since the checkpoint that starts a leader epoch
+     * or is an internal entry. Here, internal_count includes that batch itself. */
     struct segment_epoch *epochs;
     size_t epoch_count;
     size_t epoch_capacity;
     bool has_digest;
     uint64_t digest; /* Running digest at offset_segments. */
 
-    /* `batches` and `checkpoint_batches` are filled only if this is set. */
+    /* If true, replay fills `batches` and `checkpoint_batches`; otherwise they stay empty. */
     bool keeps_batches;
     struct offline_batch *batches; /* In offset order. */
     size_t batch_count;
@@ -141,8 +141,8 @@ MUST_CHECK enum pyr_err offline_log_init(struct offline_log *log,
                                          const struct log_state *state,
                                          struct pyr_error *reterr);
 
-/** Convert the raw @offset of @log, which must be at or after its recovery point, to a record
- * offset (partition/log/offsets.h). */
+/** Convert @offset from a raw offset, which counts internal entries, to the record offset that
+ * users see (partition/log/offsets.h). @offset must be at or after @log->offset_segments. */
 int64_t offline_record_offset(const struct offline_log *log, int64_t offset);
 
 /** Apply the next WAL @entry to @log. Fails only with PYR_ERR_NO_MEMORY. */

@@ -3,8 +3,8 @@
  * `pyralog log dump`: prints the batches in segment files, or the entries in the WAL.
  *
  * Segments are read sequentially without their index or digest, so that a file that recovery
- * rejects can still be inspected. A bad batch below the recovery point is corruption. Above it, it
- * may be a torn write that WAL replay repairs.
+ * rejects can still be inspected. A bad batch is corruption if the checkpoint says that it was
+ * synced. A later one may be a torn write that WAL replay repairs.
  */
 #include "cli/log/dump.h"
 
@@ -102,8 +102,8 @@ static void report_bad_batch(const struct offline_log *log,
                             : "; this is past the recovery point and may be a torn write");
 }
 
-/* Load the number of internal entries before the segment at @base from its .digest file. If that is
- * unreadable, the count continues from the previous segment. */
+/* Set @dump->internal_count to the number of internal (non-user) entries before the segment at
+ * @base. If the segment's .digest file is unreadable, keep the count from the previous segment. */
 static void internal_count_load(struct dump *dump,
                                 const struct offline_log *log,
                                 const char *dir,

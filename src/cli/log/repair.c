@@ -46,8 +46,8 @@ struct outcome {
 /* What one log loses by the truncation. */
 struct loss {
     const struct offline_log *log;
-    /* End offset of the records that are readable but will be lost, after applying later truncate
-     * entries; -1 if none. */
+    /* End offset of the readable records that the repair will discard; -1 if none. Truncations
+     * recorded later in the WAL are taken into account. */
     int64_t offset_end;
     uint64_t batches; /* Readable batches after the corruption. */
     uint64_t records;

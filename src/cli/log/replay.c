@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Computes what recovery would make of one log, from its checkpoint row and WAL entries.
+ * Computes the state that one log would have after recovery, from the checkpoint and the WAL.
  *
  * This mirrors partition/recovery/recovery.c without storing batch data; keep the two in step. For
- * a replica, the checkpoint row may hold batches that are in no segment yet, the WAL may hold
- * batches that were later truncated, and entries up to the row's entry number are skipped.
+ * a replicated log, the checkpoint may hold batches that are in no segment yet, and the WAL may
+ * hold batches that were later truncated. WAL entries that the checkpoint covers are skipped.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -170,8 +170,7 @@ enum pyr_err offline_log_init(struct offline_log *log,
     log->digest = state->digest;
     enum pyr_err err = checkpoint_batches_keep(log, state->cached, reterr);
     if (err == PYR_OK && log->is_replicated && log->offset_end > 0) {
-        /* Seed the epoch table with the last checkpointed record; truncation never goes below
-         * it. */
+        /* Start log->epochs with the last checkpointed record, which no truncation can remove. */
         err = epoch_add(log, log->epoch, log->offset_end - 1, state->internal_count, reterr);
     }
     struct bytes batches = state->cached;

@@ -24,11 +24,8 @@ static enum wire_verdict group_status_of(const struct wire_message *response)
     return (enum wire_verdict)verdict;
 }
 
-/*
- * Find the coordinator of group @name. The caller must close ret_coordinator->topic.
- * PYR_ERR_NOT_FOUND:
- * the cluster has no groups yet.
- */
+/* Find the coordinator of group @name. The caller must close ret_coordinator->topic.
+ * PYR_ERR_NOT_FOUND: the cluster has no groups yet. */
 static enum pyr_err coordinator_find(struct client *client,
                                      const char *name,
                                      struct client_coordinator *ret_coordinator,
@@ -241,7 +238,8 @@ enum pyr_err client_group_reset(struct client *client,
     return err;
 }
 
-/* Reset @group to @place in @partition of @topic, or in all its partitions. */
+/* Reset the offsets of @group to the position @place, in @partition of @topic or, for
+ * PYR_PARTITION_ALL, in all partitions. */
 static enum pyr_err topic_reset(struct client *client,
                                 const char *group,
                                 struct client_topic *topic,
@@ -426,7 +424,7 @@ static const struct wire_topic *topic_by_id(const struct wire_metadata_response 
     return NULL;
 }
 
-/* Return the topic called @name, or NULL. Try @last first. */
+/* Return the topic called @name, or NULL. @last, the previous result or NULL, is checked first. */
 static const struct wire_topic *topic_by_name(const struct wire_metadata_response *cluster,
                                               struct bytes name,
                                               const struct wire_topic *last)

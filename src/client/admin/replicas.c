@@ -3,8 +3,8 @@
  * The controller supplies a partition's replica set, and each replica reports its own status.
  *
  * A replica is probed with a fetch from INT64_MAX: the out-of-range error contains its log end
- * offset and the leader that it follows. The leader is the self-declared leader with the most
- * followers.
+ * offset and the leader that it follows. If several replicas claim to be the leader, the one with
+ * the most followers is reported.
  */
 #include "client/admin/replicas.h"
 
@@ -280,7 +280,8 @@ enum pyr_err client_transfer_leadership(struct client *client,
     return err;
 }
 
-/* Return the replica on @node, or the follower with the least lag if @node is 0, or NULL. */
+/* Choose the next leader: the replica on @node or, if @node is 0, the follower with the least lag.
+ * Return NULL if there is none. */
 static const struct pyr_replica *successor_of(const struct pyr_replicas *replicas, int32_t node)
 {
     const struct pyr_replica *best = NULL;
@@ -295,8 +296,9 @@ static const struct pyr_replica *successor_of(const struct pyr_replicas *replica
     return best;
 }
 
-/* Check who leads, and request a transfer to *@node if one is due. *@ret_requested_ns is the time
- * of the last request. PYR_ERR_BUSY: *@node is not the leader yet. */
+/* Find the current leader, and ask it to transfer leadership to *@node unless it was asked
+ * recently. *@ret_requested_ns is the time of the last request. PYR_ERR_BUSY: *@node is not the
+ * leader yet. */
 static enum pyr_err transfer_step(struct client *client,
                                   const struct wire_partition *row,
                                   uint32_t shard,

@@ -34,7 +34,8 @@ static uint32_t subscriber_count(const struct assign *assign, uint32_t topic)
     return subscribers;
 }
 
-/* Split @topic into ranges for its @subscribers. The first subscribers get the remainder. */
+/* Split @topic into one range per subscriber. If the partitions do not divide evenly, the first
+ * subscribers get one more each. */
 static void topic_range(struct assign *assign, uint32_t topic, uint32_t subscribers)
 {
     uint32_t next = assign->topics[topic].first;
@@ -120,8 +121,9 @@ static void topic_keep_owners(struct assign *assign, uint32_t topic)
     }
 }
 
-/* Give unowned partitions of @topic to its least loaded subscriber. If @should_move, also move
- * partitions from owners that have at least two more. Return whether any moved. */
+/* Give each unowned partition of @topic to the topic's least loaded subscriber. If @should_move,
+ * also move a partition whose owner has at least two partitions more than that subscriber. Return
+ * whether any moved. */
 static bool topic_balance(struct assign *assign, uint32_t topic, bool should_move)
 {
     const struct assign_topic *one = &assign->topics[topic];

@@ -131,8 +131,9 @@ static enum pyr_err offsets_commit(struct pyr_consumer *consumer,
     return err;
 }
 
-/* Return and clear a permanent error of the last background commit. Transient errors are ignored
- * because the next commit covers them, and a lost assignment is handled by the next group step. */
+/* Return and clear a permanent error of the last background commit. Transient errors are ignored,
+ * because the next commit includes the same offsets. A lost assignment is handled by the next
+ * client_group_step. */
 static enum pyr_err commit_error_take(struct membership *membership, struct pyr_error *reterr)
 {
     if (atomic_load(&membership->is_committing)) {
@@ -264,8 +265,8 @@ static void on_revoked(void *ctx,
         offsets_mark_for_commit(consumer);
     }
     if (!is_lost) {
-        /* Commit all marked offsets, including those deferred while another commit was in flight.
-         * If this fails, the next owner rereads some records. */
+        /* Commit the offset_to_commit of every partition, including offsets deferred while another
+         * commit was in flight. If this fails, the partitions' next owner rereads some records. */
         (void)offsets_commit(consumer, true, CONSUMER_REVOKE_COMMIT_MS_MAX, NULL);
     }
     commit_wait(membership);
@@ -274,7 +275,7 @@ static void on_revoked(void *ctx,
     membership->is_assignment_pending = false;
 }
 
-/* Add the assigned partitions as sources, and notify the application. */
+/* Start consuming the assigned partitions, and notify the application. */
 static enum pyr_err assignment_apply(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     struct membership *membership = consumer->membership;

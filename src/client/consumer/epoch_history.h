@@ -36,8 +36,8 @@ void epoch_history_record(struct epoch_history *epoch_history, int32_t epoch, in
 int32_t epoch_history_epoch_before(const struct epoch_history *epoch_history, int64_t offset);
 
 /** Forget the leader epochs that diverge from the leader's log, and return the offset to resume
- * reading from, at most @offset. @epoch is the leader's newest epoch that is not above the last one
- * that the consumer read, and @end is that epoch's end offset. */
+ * reading from, at most @offset. The leader supplies @epoch and its end offset @end. @epoch is the
+ * newest epoch in the leader's log that is at most the consumer's last read epoch. */
 int64_t epoch_history_truncate(struct epoch_history *epoch_history,
                                int64_t offset,
                                int32_t epoch,

@@ -19,12 +19,15 @@ struct client_reader {
      * reader has missed a tombstone of a compacted log. 0: unknown. */
     int64_t cleaned_to;
     struct epoch_history history;
-    struct log_id log;   /* The log that `history` describes; changes if the topic is recreated. */
-    int64_t diverged_at; /* Divergence offset from the last response; -1: none. */
-    /* First fetch at this position: no long poll, to learn the log's bounds at once. */
+    struct log_id log; /* The log that `history` describes; changes if the topic is recreated. */
+    /* Offset at which the records already read diverge from the leader's log, according to the last
+     * response; -1: no divergence. */
+    int64_t diverged_at;
+    /* True if the next fetch is the first at this position. That fetch does not long-poll, so the
+     * reader learns the log's bounds at once. */
     bool is_fresh;
     bool
-        /* A local read found the offset past the log end; confirm with the leader. */
+        /* The offset was past the log end at CLIENT_LEVEL_LOCAL, so ask the leader next. */
         needs_leader_check;
     bool is_resolving; /* A seek to `position` is pending: its offset has not been looked up yet. */
     enum client_position position;
@@ -167,9 +170,9 @@ static void response_release(struct client_reader *reader)
     reader->is_walking = false;
 }
 
-/* Validate the batches in @batches, fetched from *@offset, and advance *@offset past them. Base
- * offsets are not checksummed, so check that they rise and stay below @offset_next, where the
- * response ends (RDR-1). They may have gaps where compaction removed records. */
+/* Validate @batches, fetched from *@offset, and advance *@offset past them. Base offsets are not
+ * checksummed, so check that they increase and stay below @offset_next, where the response ends
+ * (RDR-1). Gaps between offsets are allowed, because compaction removes records. */
 static enum pyr_err batches_validate(struct bytes batches,
                                      struct epoch_history *history,
                                      int64_t *offset,

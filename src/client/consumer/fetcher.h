@@ -23,7 +23,7 @@ struct client_reader;
 /* Read consistency level. */
 enum client_level {
     CLIENT_LEVEL_LEADER, /* Read from the leader, which first confirms that it still leads. */
-    CLIENT_LEVEL_LOCAL,  /* The queried node's high watermark; may be stale. */
+    CLIENT_LEVEL_LOCAL,  /* Read up to the queried node's high watermark, which may be stale. */
     CLIENT_LEVEL_QUORUM, /* Each read is confirmed by a quorum of replicas. */
 };
 
@@ -52,7 +52,7 @@ enum client_position {
 };
 
 /** Look up the offset of @position in @partition. @timestamp_ms is for CLIENT_POSITION_TIME.
- * Blocks; errors are those of a call. */
+ * Blocks, and returns the request's error if it fails. */
 MUST_CHECK enum pyr_err client_find_offset(struct client *client,
                                            struct client_partition *partition,
                                            enum client_position position,
@@ -115,8 +115,8 @@ void client_reader_seek(struct client_reader *reader, int64_t offset);
  * log truncation. */
 bool client_reader_rewind(struct client_reader *reader);
 
-/** Seek to @position (see client_find_offset), or to the log end if all records are older than
- * @timestamp_ms. The next read performs the lookup. */
+/** Seek to @position (see client_find_offset). For CLIENT_POSITION_TIME, seek to the log end if all
+ * records are older than @timestamp_ms. The next read performs the lookup. */
 void client_reader_seek_position(struct client_reader *reader,
                                  enum client_position position,
                                  int64_t timestamp_ms);

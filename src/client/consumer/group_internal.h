@@ -45,7 +45,7 @@ struct client_group {
     /* Used only by the thread that calls client_group_step. */
     enum group_phase phase;
     char id[MEMBER_ID_BYTES];
-    bool is_new;    /* The coordinator has not yet responded to this member ID. */
+    bool is_new;    /* True until the coordinator has answered a join with this member ID. */
     bool is_leader; /* This member computes the assignment. */
     /* The join request. Its response holds the member IDs that the `computed` assignments use. */
     struct client_call join;

@@ -23,7 +23,9 @@ struct table {
     struct assign assign;
     struct assign_topic *topics; /* Sorted by name. */
     bool *subscribes;            /* Subscription matrix: member by topic. */
-    int32_t *claim_generations;  /* Per partition: generation of the previous owner's claim. */
+    /* Per partition: the generation in which its previous owner got it. If two members claim a
+     * partition, the later generation wins. */
+    int32_t *claim_generations;
 };
 
 static int bytes_order(struct bytes left, struct bytes right)

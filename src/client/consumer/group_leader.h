@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The group leader's job: compute every member's assignment from the GROUP_JOIN response, for
- * GROUP_SYNC.
+ * Computes every member's partition assignment. The group leader does this after it receives the
+ * GROUP_JOIN response, and sends the result in its GROUP_SYNC request.
  *
  * Members may subscribe to different topics. A topic that does not exist counts as having no
  * partitions. Thread-safe; blocks for the metadata of topics that are not open yet.

@@ -55,8 +55,8 @@ struct client_group_options {
     const char *name;          /* Group name. All strings are copied. */
     const char *const *topics; /* Must exist. */
     uint32_t topic_count;
-    /* Static membership ID: a restart within session_ms keeps the partitions. NULL: leave the group
-     * on close. */
+    /* Static membership ID: a member that restarts within session_ms keeps its partitions. If NULL,
+     * the member is dynamic and leaves the group on close. */
     const char *instance;
     enum client_assignor assignor; /* Preferred strategy. */
     uint32_t session_ms;           /* Session timeout. */
@@ -91,13 +91,14 @@ void client_group_close(struct client_group *group);
  *
  * PYR_ERR_TIMEOUT: the rebalance did not finish within @timeout_ms; call again. PYR_ERR_CONDITION:
  * the group rejects this member, because its instance ID was taken over or there is no common
- * assignor. After other errors the next step retries.
+ * assignor. After other errors, calling this function again retries.
  */
 MUST_CHECK enum pyr_err client_group_step(struct client_group *group,
                                           uint32_t timeout_ms,
                                           struct pyr_error *reterr);
 
-/** Return the *@ret_count assigned partitions, valid until the next step. */
+/** Return the assigned partitions, and store their number in *@ret_count. The array is valid until
+ * the next client_group_step. */
 const struct client_assignment *client_group_assignments(const struct client_group *group,
                                                          uint32_t *ret_count);
 
@@ -124,11 +125,11 @@ struct client_commit {
 };
 
 /**
- * Commit the @count @rows. Waits for any earlier commit, then up to @timeout_ms (0: the client's
- * timeout).
+ * Commit the @count offsets in @rows. Waits for any earlier commit, then up to @timeout_ms (0: the
+ * client's timeout).
  *
  * PYR_ERR_CONDITION: the partitions may have been reassigned, and nothing was committed; the next
- * step handles it. PYR_ERR_TIMEOUT: the outcome is unknown.
+ * client_group_step handles the rebalance. PYR_ERR_TIMEOUT: the outcome is unknown.
  */
 MUST_CHECK enum pyr_err client_group_commit(struct client_group *group,
                                             const struct client_commit_offset *rows,
@@ -136,8 +137,8 @@ MUST_CHECK enum pyr_err client_group_commit(struct client_group *group,
                                             uint32_t timeout_ms,
                                             struct pyr_error *reterr);
 
-/** Start an asynchronous commit of the @count @rows. PYR_ERR_BUSY: another commit is in flight; the
- * next one can cover these offsets. */
+/** Start an asynchronous commit of the @count offsets in @rows. PYR_ERR_BUSY: another commit is in
+ * flight; include these offsets in a later commit. */
 MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
                                                   const struct client_commit_offset *rows,
                                                   uint32_t count,
@@ -149,7 +150,8 @@ MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
 /* The internal topic that stores group state and offsets. */
 #define GROUPS_TOPIC "__offsets"
 
-/* A group's coordinator: the leader of `partition`. Reach it with CLIENT_LEADER. */
+/* A group's coordinator: the leader of `partition`. Send calls to it with the target
+ * CLIENT_LEADER. */
 struct client_coordinator {
     struct client_topic *topic; /* The offsets topic. The caller must close it. */
     struct client_partition *partition;

@@ -103,8 +103,8 @@ static void member_id_generate(struct client_group *group)
     group->phase = GROUP_PHASE_JOINING;
 }
 
-/* Enter the generation in the join response, and compute the assignment if this member is the
- * leader. */
+/* Handle a successful join response: adopt its generation, and compute the assignment if this
+ * member is the group leader. */
 static enum pyr_err on_joined(struct client_group *group, struct pyr_error *reterr)
 {
     const struct wire_group_join_response *response = &group->join.response.as.group_join_response;
@@ -255,8 +255,8 @@ static uint32_t assignment_read(struct client_group *group,
         struct client_topic *topic =
             index < group->options.topic_count ? group->topics[index].topic : NULL;
         if (!topic || part.number >= client_topic_partitions(group->client, topic)) {
-            /* This client's metadata is older than the group leader's; a later rebalance assigns
-             * the partition again. */
+            /* Skip a partition that this client does not know, because its metadata is older than
+             * the group leader's. A later rebalance assigns the partition again. */
             continue;
         }
         if (assignments && owned) {
@@ -353,7 +353,7 @@ static void revoke_if_needed(struct client_group *group, uint64_t now_ns)
     }
     if (must_join || (group->is_leader && has_grown(group))) {
         group_revoke(group, is_lost);
-        /* Keep the member ID; the coordinator reports it if the ID has expired. */
+        /* Keep the member ID. If the ID has expired, the coordinator's join response says so. */
         group->phase = GROUP_PHASE_JOINING;
     }
 }

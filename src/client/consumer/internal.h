@@ -26,7 +26,8 @@ struct source {
     struct client_topic *topic;
     uint32_t number;
     struct position position; /* Start position. */
-    bool is_started;          /* The start offset is resolved, and committed if that is required. */
+    /* True once the start offset has been looked up and, if required, committed. */
+    bool is_started;
     bool is_paused;
     const struct client_assignment
         *assignment;            /* The group's assignment; NULL: assigned manually. */
@@ -70,8 +71,8 @@ MUST_CHECK enum pyr_err position_resolve_offset(struct client *client,
 /** Wake the consumer @ctx because a response has arrived. Thread-safe. */
 void consumer_notify(void *ctx);
 
-/** Add the unassigned partition @number of topic @name, to be read from @position. Errors are
- * PYR_ERR_NO_MEMORY and those of client_topic_open. */
+/** Start consuming partition @number of topic @name from @position. The consumer must not have that
+ * partition yet. Errors are PYR_ERR_NO_MEMORY and those of client_topic_open. */
 MUST_CHECK enum pyr_err source_add(struct pyr_consumer *consumer,
                                    const char *name,
                                    uint32_t number,
@@ -83,8 +84,8 @@ MUST_CHECK enum pyr_err source_open_reader(struct pyr_consumer *consumer,
                                            struct source *source,
                                            struct pyr_error *reterr);
 
-/** Remove all group-assigned sources if @is_group_assigned, or else those that match @name and
- * @partition. */
+/** Stop reading some partitions. If @is_group_assigned, remove all that the group assigned.
+ * Otherwise remove those that match topic @name and @partition. */
 void sources_remove(struct pyr_consumer *consumer,
                     const char *name,
                     int32_t partition,

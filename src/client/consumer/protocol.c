@@ -41,7 +41,7 @@ static void put_name(struct writer *writer, struct bytes name)
     writer->count += name.count;
 }
 
-/* Return the number of leading @parts that share the first one's topic. */
+/* Return how many consecutive entries at the start of @parts have the same topic. */
 static uint32_t run_of(const struct subscription_part *parts, uint32_t count)
 {
     uint32_t run = 1;

@@ -39,8 +39,8 @@ struct subscription {
 /** Encode @subscription into @data and return its size. If @data is NULL, only compute the size. */
 size_t subscription_put(const struct subscription *subscription, uint8_t *data);
 
-/** Encode the @count @parts, grouped by topic, as an assignment and return its size. @data may be
- * NULL. */
+/** Encode the @count @parts, grouped by topic, into @data as an assignment, and return its size. If
+ * @data is NULL, only compute the size. */
 size_t assignment_put(const struct subscription_part *parts, uint32_t count, uint8_t *data);
 
 /* An iterator over untrusted encoded data. It stops at malformed input. */
@@ -52,7 +52,8 @@ struct subscription_walk {
     uint16_t version;
 };
 
-/** Start iterating over the subscription @data, topics first. */
+/** Start iterating over the encoded subscription @data. Read its topics first, with
+ * subscription_topic. */
 void subscription_begin(struct subscription_walk *walk, struct bytes data);
 
 /** Read the next topic. Return false at the end. */

@@ -84,8 +84,8 @@ static void batch_free(struct producer_batch *pending)
     (void)pthread_cond_broadcast(&producer->ended);
 }
 
-/* Add the partition to the error of @pending and run its callbacks. Call without the
- * lock. */
+/* Prefix the error of @pending, if any, with the partition's name, and run the batch's callbacks.
+ * Call without the lock. */
 static void batch_report(struct producer_batch *pending)
 {
     struct pyr_producer *producer = pending->partition_queue->producer;
@@ -111,7 +111,8 @@ static void batch_send(struct producer_batch *pending)
     enum pyr_err err = PYR_OK;
     ASSERT(pending->is_closed);
 
-    pending->batch.frame = NULL; /* The batch may be freed before the send returns. */
+    /* `batch` now owns the frame, because @pending may be freed before the send returns. */
+    pending->batch.frame = NULL;
     if (queue->workspace.data) {
         client_batch_compress(client, &batch, &queue->adaptive, queue->workspace);
     }

@@ -55,7 +55,8 @@ struct producer_batch {
     uint32_t listener_count;
     uint32_t listener_capacity;
     struct producer_batch *queue_next;
-    struct producer_batch *next; /* All of the producer's batches, in creation order. */
+    /* Next in the list of all the producer's batches, in creation order. */
+    struct producer_batch *next;
     struct producer_batch *previous;
 };
 
@@ -129,8 +130,8 @@ MUST_CHECK enum pyr_err accumulator_append(struct pyr_producer *producer,
                                            const struct append_args *append_args,
                                            struct pyr_error *reterr);
 
-/** Update the partition count and grow the queue array. Return whether there is at least one slot.
- * The caller must hold the lock or have exclusive access. */
+/** Update the partition count and grow producer->queues to match. Return false if out of memory
+ * while that array is still empty. The caller must hold the lock or have exclusive access. */
 bool accumulator_grow(struct pyr_producer *producer);
 
 /** Close all open batches and send those that can be sent. The caller must hold the lock, which is

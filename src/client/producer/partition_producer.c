@@ -249,7 +249,8 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
     return PYR_OK;
 }
 
-/* Seal @batch with the next sequence and start it, under the producer's lock. */
+/* Finish the header of @batch with the next sequence number, and start appending the batch. The
+ * caller holds the producer's lock. */
 static enum pyr_err append_start(struct client_producer *producer,
                                  struct client_batch *batch,
                                  struct client_append *append,

@@ -29,13 +29,14 @@ struct client_producer;
 
 /* When an append is acknowledged. */
 enum client_acks {
-    CLIENT_ACKS_ALL,    /* Once a write quorum has it, under the topic's sync policy. */
+    /* Once a write quorum has the batch, as durably as the topic's sync policy requires. */
+    CLIENT_ACKS_ALL,
     CLIENT_ACKS_LEADER, /* Once the leader has it in memory. */
     CLIENT_ACKS_NONE,   /* Once sent. */
 };
 
-/* A cluster-wide unique producer ID and its epoch. It can be shared by one producer per
- * partition. */
+/* A producer ID, unique in the cluster, and its epoch. Several producers may share an ID if they
+ * write to different partitions. */
 struct client_producer_id {
     int64_t producer;
     int16_t epoch;
@@ -57,7 +58,7 @@ struct client_producer_options {
 struct client_receipt {
     uint32_t partition;
     int32_t epoch;  /* Leader epoch. */
-    int64_t offset; /* First record; -1: unknown, as with CLIENT_ACKS_NONE. */
+    int64_t offset; /* Offset of the first record; -1: unknown, as with CLIENT_ACKS_NONE. */
     int64_t offset_end;
     uint32_t replicas_in_memory; /* Replicas that have the batch at least in memory. */
     uint32_t replicas_durable;   /* Replicas that have the batch on stable storage. */

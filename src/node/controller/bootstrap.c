@@ -9,8 +9,9 @@
 
 #define REPEAT_NS UINT64_C(500000000)
 
-/* A node that joins an existing cluster initializes its incarnation (start count) to the Unix time
- * divided by this period. */
+/* A node that joins an existing cluster sets its incarnation (start count) to at least the Unix
+ * time in milliseconds divided by START_MS. The aim is to exceed any incarnation that the node used
+ * on a lost disk. */
 #define START_MS 8000
 
 /* -- Persistent state -- */
@@ -184,7 +185,8 @@ static void broadcast_form_response(struct broker_shard *broker)
     }
 }
 
-/* Record that a node that has always been alone has peers, once it reaches all of them (FRM-3). */
+/* For a single-node cluster that is growing: wait until all other configured nodes are reachable,
+ * then persist has_peers (FRM-3). */
 static void await_first_peers(struct bootstrap *bootstrap)
 {
     struct broker_shard *broker = bootstrap->broker;
@@ -400,9 +402,8 @@ static void cluster_join(struct broker_shard *broker, const struct wire_message 
 {
     struct identity identity = *broker->node->identity;
 
-    /* Raise the incarnation (start count) above any that this node used on a lost disk. Producer
-     * ids derive from it (metadata_manager.c), and reusing one would make new appends look like
-     * duplicates. */
+    /* Raise the incarnation (start count) above any that this node used on a lost disk, so that no
+     * value is used twice. */
     uint64_t passed = (uint64_t)io_now_wall_ms(broker->io) / START_MS;
     identity.incarnation = passed > identity.incarnation ? passed : identity.incarnation;
     identity.state = IDENTITY_FORMED;

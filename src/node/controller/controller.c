@@ -219,7 +219,8 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
 
 /* -- Periodic tasks -- */
 
-/* Build the registration record for @seed from its handshake. */
+/* Build the metadata record that registers the configured node @seed, using the details from its
+ * handshake. The batch is empty if no handshake has arrived. */
 static enum pyr_err register_node(struct metadata_manager *manager,
                                   const struct controller_ctx *ctx,
                                   const struct seed_node *seed)
@@ -389,9 +390,10 @@ static void reject_not_controller(struct metadata_manager *manager)
     queue_fail_all(manager->broker, &manager->admin_requests, &error, hosted_leader(manager->log));
 }
 
-/* Return whether the image includes everything committed before @request arrived. Successful
- * changes need no such check, because their append is conditional (DCN-1). Rejections append
- * nothing, so without it a new or deposed controller could report an existing topic as missing. */
+/* Return whether the in-memory metadata includes everything committed before @request arrived. A
+ * successful change needs no such check, because its append is conditional (DCN-1). A rejection
+ * appends nothing, so without this check a new or deposed controller could report an existing topic
+ * as missing. */
 static bool image_is_current(const struct metadata_manager *manager, const struct request *request)
 {
     struct replica *replica = manager->log->replica;
@@ -435,9 +437,9 @@ static bool process_next_request(struct metadata_manager *manager)
     return true;
 }
 
-/* Append changed node registrations, and return true if topic requests must wait for them.
- * Otherwise replicas could be placed on a disk that was replaced, and a two-replica partition would
- * never start. */
+/* Append records for the nodes whose registration changed. Return true if topic requests must wait
+ * for those records. Without that wait, a replica could be placed on a disk that was replaced, and
+ * a two-replica partition would never start. */
 static bool append_registrations(struct metadata_manager *manager)
 {
     const struct controller_ctx ctx = make_context(manager);
@@ -518,7 +520,8 @@ void controller_enqueue(struct metadata_manager *manager,
 {
     ASSERT(request->kind == message->kind);
 
-    /* A NUL would cut the name short, and so select another topic. */
+    /* Reject a topic name that contains a NUL byte: it would be cut short and match another
+     * topic. */
     bool is_selector = message->kind == WIRE_TOPIC_DELETE || message->kind == WIRE_TOPIC_RESTORE;
     struct bytes name = message->kind == WIRE_TOPIC_CREATE ? message->as.topic_create.name
                         : is_selector                      ? message->as.topic_selector.name

@@ -20,7 +20,8 @@ enum {
 
 /* -- Reading -- */
 
-/* Apply @batches to the image. After a failure, the image is rebuilt at the next startup. */
+/* Apply @batches to the in-memory metadata. After a failure, that metadata is rebuilt at the next
+ * startup. */
 static void apply_batches(void *ctx, struct bytes batches)
 {
     struct metadata_manager *manager = ctx;
@@ -56,8 +57,8 @@ static void reset_image(void *ctx, int64_t offset)
 
 /* -- Notifying shards -- */
 
-/* Return whether the applied records are durable locally. A node must not forget the record that
- * made it delete a replica (OFC-3). */
+/* Return whether the applied metadata records are durable on this node. A replica may be deleted
+ * only after that, so that a crash cannot lose the record that ordered the deletion (OFC-3). */
 static bool image_is_durable(const struct metadata_manager *manager)
 {
     return manager->log->partition->offset_durable >= metadata_image_end(manager->meta);
@@ -136,8 +137,9 @@ static void fill_start_msg(const struct metadata_manager *manager,
     ASSERT(partition->replica_count == topic->rules.voter_count);
 
     const struct cluster_settings *settings = &topic->settings;
-    /* Leadership transfers wait for the fsync, and a leader whose fsync takes an election timeout
-     * concludes that its disk is slow. */
+    /* Cap the sync interval at half the election timeout. A leadership transfer has to wait for the
+     * next fsync, and a leader that waits a whole election timeout for one concludes that its disk
+     * is slow. */
     uint64_t interval_ns_max = manager->broker->node->timeout_ns / 2;
     uint64_t interval_ns = (uint64_t)settings->interval_ms * 1000000;
     msg->options = (struct partition_options){
@@ -198,7 +200,8 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
     if (msg->kind == SHARD_MSG_START_REPLICA) {
         fill_start_msg(manager, topic, partition, holder, msg);
     }
-    /* Also stop replicas left from earlier reassignments. */
+    /* For a stop message, this assignment epoch also covers replicas left from earlier
+     * reassignments. */
     msg->options.assignment_epoch =
         is_over   ? partition->reassignments
         : is_here ? storage_id_assignment_epoch(&holder->storage, &self->storage)
@@ -254,8 +257,8 @@ static bool notify_if_moved(struct metadata_manager *manager, const struct clust
     return !has_moved || notify_partition(manager, &partition);
 }
 
-/* Return whether the image includes everything committed before startup. That holds once a batch of
- * the current leader's epoch is known to be committed and has been applied. */
+/* Return whether the in-memory metadata includes everything committed before startup. That holds
+ * once a batch of the current leader's epoch is known to be committed and has been applied. */
 static bool image_is_current(const struct metadata_manager *manager)
 {
     const struct consensus *consensus = replica_consensus(manager->log->replica);
@@ -424,7 +427,8 @@ void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *
     struct cluster_topic topic;
     int32_t number = 0;
     const struct topic_id id = cluster_log_topic(&msg->log, &number);
-    /* A topic that is not in the metadata may have just been created, so keep its log. */
+    /* Treat the log as gone only if its topic is marked as purged. A topic that is missing from
+     * this node's metadata may have just been created. */
     bool is_gone =
         metadata_image_topic(manager->meta, &id, &topic) && topic.state == CLUSTER_TOPIC_PURGED;
     uint32_t from = msg->from;
@@ -511,8 +515,8 @@ bool manager_step(struct metadata_manager *manager)
         return true;
     }
     applier_step(&manager->applier);
-    /* Compaction removes intermediate records, so the image is inconsistent until the whole
-     * compacted part of the log has been applied. */
+    /* Compaction removes intermediate records, so the in-memory metadata is inconsistent until the
+     * whole compacted part of the log has been applied. */
     int64_t cleaned_end = segment_log_cleaned_end(manager->log->partition->segments);
     bool is_partial = metadata_image_end(manager->meta) < cleaned_end;
     if (is_partial) {

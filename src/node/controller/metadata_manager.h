@@ -52,7 +52,7 @@ struct producer_ids {
     uint64_t block_count; /* Blocks received since startup. */
     uint64_t retry_ns;    /* Earliest time to ask the controller again. */
 
-    /* On the controller: the nodes that are waiting for a block. */
+    /* On the controller: the number of nodes that are waiting for a block of producer ids. */
     uint32_t request_count;
     struct cluster_producer_block requests[CLUSTER_SEED_NODES_MAX];
 };
@@ -90,7 +90,8 @@ struct metadata_manager {
     bool is_unreachable[EPOCH_NODES];      /* Nodes that were unreachable at the last check. */
     bool is_lost[EPOCH_NODES];             /* Nodes unreachable for longer than replace_after_ns. */
     uint64_t unreachable_ns[EPOCH_NODES];  /* When each node became unreachable. */
-    /* The times in `unreachable_ns` were recorded since this node became controller. */
+    /* True if `unreachable_ns` is in use; it must then be cleared when this node stops being
+     * controller. */
     bool has_down_timers;
     uint64_t periodic_ns; /* When periodic tasks run next. */
     bool was_periodic;    /* The last metadata change came from a periodic task, not a request. */
@@ -111,7 +112,8 @@ void manager_close(struct metadata_manager *manager);
 void manager_on_partition_closed(struct metadata_manager *manager,
                                  const struct hosted_partition *hosted);
 
-/** Run pending work. Return whether polling is needed because no event will trigger the rest. */
+/** Run pending work. Return true if work remains that no event will trigger, so the caller must
+ * poll. */
 bool manager_step(struct metadata_manager *manager);
 
 /** Return the metadata log's configuration for the @count @members. Only the first @staying members

@@ -13,7 +13,7 @@
 #include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
 
-/* How long a node waits for a block before it repeats its request. */
+/* How long a node waits for a block of producer ids before asking the controller again. */
 #define RETRY_NS (100 * NS_PER_MS)
 
 void producer_ids_on_request(struct metadata_manager *manager, struct node_id node, uint64_t nonce)

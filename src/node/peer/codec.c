@@ -145,7 +145,8 @@ void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_messa
     fields_to_wire(message, replica, ret_message);
 }
 
-/* Convert the kind-specific fields of @message and return the part common to all kinds. */
+/* Convert the fields of @message that depend on its kind into @ret_inner. Return its wire_replica
+ * header, which every kind of consensus message has. */
 static const struct wire_replica *inner_from_wire(const struct wire_message *message,
                                                   struct consensus_message *ret_inner)
 {

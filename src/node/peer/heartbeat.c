@@ -32,7 +32,8 @@ static struct heartbeat_pair *pair_of(const struct hosted_partition *hosted,
     return &peer->pairs[hosted->key % peer->shard_count];
 }
 
-/* Return the peer that hosts @member, or NULL if it is unknown, untracked or has another disk. */
+/* Return the peer that hosts @member, or NULL if that peer is unknown or untracked, or if its disk
+ * has been replaced since @member was created. */
 static struct peer *peer_of(struct broker_shard *broker, const struct replica_id *member)
 {
     struct peer *peer = broker_find_peer(broker, member->node);
@@ -50,8 +51,9 @@ static bool is_at(const struct replica_id *member, const struct replica_id *node
            storage_id_same_disk(&member->storage, &node->storage);
 }
 
-/* Return the replica id under which @node is a member of @hosted's log. Unlike @node, that id also
- * identifies the reassignment that placed the replica there. */
+/* Look up @node among the members of @hosted's log, by node id and disk. Return the member's full
+ * replica id, which also identifies the reassignment that added it, or @node if there is no such
+ * member. */
 static struct replica_id member_at(const struct hosted_partition *hosted,
                                    const struct replica_id *node)
 {
@@ -79,8 +81,8 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
     peer->pairs = NULL;
 }
 
-/* Record that a heartbeat was late, and make this shard's followers go back to checking often
- * whether their leaders are alive. */
+/* Record that a heartbeat was late. This shard's followers then resume frequent checks of whether
+ * their leaders are alive. */
 static void on_late_heartbeat(struct broker_shard *broker)
 {
     bool was_steady = is_steady(broker);
@@ -358,9 +360,9 @@ static void notify_follower(struct broker_shard *broker,
     bool is_known = led->committed <= hosted->partition->offset_committed;
     bool is_followed = (is_known && replica_follows(hosted->replica, &leader, led->epoch)) ||
                        replica_on_heartbeat(hosted->replica, &leader, led->epoch, led->committed);
-    /* Heartbeat responses identify only the node. If the partition was reassigned back to this
-     * node, an old leader must not count the new replica until that replica's own log lists it as a
-     * member. */
+    /* A heartbeat response identifies the node, not the replica. If the partition was moved away
+     * and then back to this node, an old leader could mistake the new replica for the old one. So
+     * report the log as followed only once the replica's own log lists the replica as a member. */
     bool is_member = replica_consensus(hosted->replica)->peer != QUORUM_NO_MEMBER;
     heartbeats_in_follow(in, &led->log, led->epoch, is_followed && is_member,
                          replica_consensus(hosted->replica)->promised_epoch_durable);
@@ -415,8 +417,9 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     if (!pair) {
         return;
     }
-    /* First wake the followers of logs that the sender no longer leads, so that they can read its
-     * last heartbeat time before those logs leave the list. */
+    /* First wake the local followers of the logs that the sender no longer leads. They need the
+     * time of the sender's last heartbeat, which is unavailable once their logs are removed from
+     * the heartbeat list. */
     wake_unled_replicas(broker, &heartbeat);
     if (heartbeats_in_apply(&pair->in, &heartbeat, broker->now_ns, &is_new, &error) != PYR_OK) {
         broker_log(broker, "heartbeat_error", "node %d: %s", from.node.value, error.message);

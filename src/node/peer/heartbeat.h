@@ -46,7 +46,8 @@ bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer);
 /** Free the heartbeat state of @peer. */
 void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer);
 
-/** Update the heartbeat lists after @hosted changed. */
+/** Update what heartbeats report to each peer about @hosted. Call when its consensus state may have
+ * changed. */
 void heartbeats_update(struct hosted_partition *hosted);
 
 /** Remove the closed @hosted from the heartbeat lists. */

@@ -5,9 +5,11 @@
  * that changes again before it was sent keeps its position. If the peer has no valid version, the
  * list restarts above all versions sent so far, and responses to older heartbeats are ignored.
  *
- * The peer has a row in full once it acknowledges the row's version. A busy log changes with every
- * heartbeat, but the peer still knows its epoch if an untruncated heartbeat carried that epoch. A
- * truncated heartbeat proves nothing about rows that have since moved past its version.
+ * The peer's copy of a row is current once the peer acknowledges the row's version. A busy log's
+ * row changes with every heartbeat, so that may never happen. The peer still knows the log's epoch
+ * if it acknowledged a complete heartbeat (one with all pending changes) sent after the epoch
+ * changed. An incomplete heartbeat proves nothing about rows whose version is now above the
+ * heartbeat's.
  *
  * Sequence numbers and versions start from the boot id, so values from before a restart are
  * recognized.
@@ -234,7 +236,7 @@ void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log)
     out->unled_count++;
 }
 
-/* Return the first row of the list of led logs that changed after list version @version. */
+/* Return the first row of the heartbeat list that changed after list version @version, or 0. */
 static uint32_t first_after(const struct heartbeats_out *out, uint64_t version)
 {
     ASSERT(out->rows);
@@ -290,8 +292,8 @@ void heartbeats_out_build(struct heartbeats_out *out,
     *ret_heartbeat = heartbeat;
 }
 
-/* Free the rows of logs that this shard no longer leads, if the peer has acknowledged their removal
- * since list version @before. */
+/* Free the heartbeat list's rows for logs that this shard no longer leads, once the peer has
+ * acknowledged their removal. Rows up to list version @before were handled earlier. */
 static void free_acked_removals(struct heartbeats_out *out, uint64_t before)
 {
     ASSERT(out->rows || out->unled_count == 0);
@@ -512,8 +514,8 @@ enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
     in->heard_ns = now_ns;
     bool fits = heartbeat->is_full || (in->version != 0 && heartbeat->list_before <= in->version);
     if (!fits || heartbeat->list_version <= in->version) {
-        /* Ignore changes to the peer's list of logs that it leads if they are old or follow a gap.
-         * The response reports the list version held here, and the peer resends from there. */
+        /* Ignore this heartbeat's list changes: they are old, or an earlier change is missing. The
+         * response reports the list version that this node has, and the peer resends from there. */
         return PYR_OK;
     }
     if (heartbeat->is_full) {

@@ -86,7 +86,7 @@ struct heartbeat_response {
 
 /* -- Sender: one per peer shard -- */
 
-/* A log that this shard's heartbeats report as led by it. The fields are private. */
+/* An entry in this shard's heartbeat list: one log that the shard leads. The fields are private. */
 struct heartbeats_out_row {
     struct heartbeat_led led;
     /* Version of the list of led logs when this row last changed; rows are linked in this order. */
@@ -97,7 +97,8 @@ struct heartbeats_out_row {
     uint64_t excepted;
     uint32_t previous;
     uint32_t next;
-    /* False if the log was removed from the list and the peer has not acknowledged that yet. */
+    /* True while this shard leads the log. False if the log was removed from the heartbeat list and
+     * the peer has not acknowledged the removal yet. */
     bool is_led;
 };
 
@@ -112,8 +113,8 @@ struct heartbeats_out {
     uint64_t version;
     uint64_t version_sent;  /* Highest version sent. */
     uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
-    /* Heartbeats carry a versioned list of the logs that this shard leads. The peer has received
-     * every leader epoch change in that list up to this version. */
+    /* Up to this version of the heartbeat list (the logs that this shard leads), the peer has
+     * received every leader epoch change. */
     uint64_t covered;
     /* Heartbeats carry changes to a versioned list of the logs that this shard leads. A backlog of
      * changes can span several heartbeats. This is the list version at which the latest backlog was
@@ -130,7 +131,8 @@ struct heartbeats_out {
     uint32_t unled_count;
 };
 
-/** Initialize @out with an empty list. @boot_id is the random boot id. Does not allocate. */
+/** Initialize @out with an empty list. @boot_id is a random number that identifies this run of the
+ * node. Does not allocate. */
 void heartbeats_out_init(struct heartbeats_out *out, struct io *io, uint64_t boot_id);
 
 /** Free the memory of @out. */
@@ -156,8 +158,9 @@ void heartbeats_out_build(struct heartbeats_out *out,
                           uint32_t count_max,
                           struct heartbeat *ret_heartbeat);
 
-/** Process the heartbeat @response; return false if it is stale. Otherwise, for each log in which
- * the peer says it does not follow this node, the caller must notify the local replica. */
+/** Process the heartbeat @response. Return false if it is stale. Otherwise the caller must notify
+ * the local replica of each log in response->exceptions (the logs for which the peer does not
+ * follow this node). */
 bool heartbeats_out_on_response(struct heartbeats_out *out,
                                 const struct heartbeat_response *response);
 
@@ -200,7 +203,8 @@ struct heartbeats_heard {
     uint64_t heard_ns; /* When the last heartbeat arrived. */
 };
 
-/** Initialize @in with no list. Does not allocate. */
+/** Initialize @in for a peer that has not yet sent the list of logs that it leads. Does not
+ * allocate. */
 void heartbeats_in_init(struct heartbeats_in *in, struct io *io);
 
 /** Free the memory of @in. */

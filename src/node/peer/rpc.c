@@ -61,7 +61,8 @@ static enum pyr_err msg_deliver(struct hosted_partition *hosted, const struct pe
 
 /* -- Deferred messages -- */
 
-/* Queue @frame until there is cache space, and take ownership of it. */
+/* Hold the replication message in @frame until the write cache has space. Takes ownership of
+ * @frame. */
 static void defer_msg(struct hosted_partition *hosted, const struct broker_frame *frame)
 {
     struct broker_shard *broker = hosted->broker;

@@ -64,7 +64,9 @@ static bool has_diverged(const struct hosted_partition *hosted,
         return false;
     }
     if (args->offset > bounds.committed && args->level == WIRE_LEVEL_LOCAL) {
-        /* This replica may merely be behind, and its uncommitted batches prove nothing. */
+        /* This replica may merely be behind the consumer, and its uncommitted batches may still be
+         * truncated. Report divergence only if its committed data reaches a newer epoch than the
+         * consumer's. */
         const struct epoch_table *epochs = &replica_consensus(hosted->replica)->epochs;
         return epochs_before(epochs, hosted->partition->offset_committed) > args->epoch;
     }
@@ -212,8 +214,9 @@ static size_t fetch_bytes_max(const struct request *request)
     return wanted < most ? wanted : most;
 }
 
-/* Respond from the cached @view, taken at the raw offset @raw. Return false to wait for
- * bytes_min. */
+/* Respond to a fetch with the cached batches in @view, which start at the raw offset @raw (see
+ * partition/log/offsets.h). Return false, without responding, if the fetch should wait until
+ * bytes_min bytes are available. */
 static bool fetch_cached(struct hosted_partition *hosted,
                          struct request *request,
                          const struct partition_view *view,
@@ -286,8 +289,9 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
                        ", and its high watermark is %" PRId64,
                        offset, partition->name, bounds.start, bounds.committed);
     }
-    /* A consumer past the high watermark may have read from a replica that is ahead of this one. It
-     * waits as at the end of the log, because an error would make it reset its position. */
+    /* A consumer whose offset is past the high watermark may have read from a replica that is ahead
+     * of this one. Let the fetch wait as if it were at the end of the log, because an error would
+     * make the consumer reset its position. */
     *ret_raw = offset < bounds.committed ? partition_raw_floor(partition, offset)
                                          : partition->offset_committed;
     int64_t *cleaned_to = &request->as.fetch.args.cleaned_to;
@@ -297,7 +301,8 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     return partition_view_continue(partition, *ret_raw, NULL, cleaned_to, ret_view, reterr);
 }
 
-/* Return when @request stops waiting. A local read does not depend on a leader. */
+/* Return when @request stops waiting. A fetch at consistency level `local` needs no leader, so it
+ * waits until its own deadline. */
 static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted,
                                   const struct request *request)
 {

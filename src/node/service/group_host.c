@@ -363,8 +363,8 @@ static void poll_waiting(struct groups *groups)
     }
 }
 
-/* Process queued requests in order, keeping those that must wait. Commits queue behind a pending
- * group deletion, which would otherwise starve. */
+/* Process queued requests in order, keeping those that must wait. Offset commits wait behind a
+ * pending group deletion; otherwise the deletion could starve. */
 static void process_queued(struct groups *groups, bool is_ready)
 {
     struct broker_shard *broker = groups->hosted->broker;

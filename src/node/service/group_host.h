@@ -48,8 +48,8 @@ struct groups {
     struct group *unsaved;
 };
 
-/** Create the group host if @hosted is a partition of `__offsets`. Fails with
- * PYR_ERR_NO_MEMORY. */
+/** If @hosted is a partition of `__offsets`, create its consumer group state (struct groups). Fails
+ * with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err groups_open(struct hosted_partition *hosted, struct pyr_error *reterr);
 
 /** Free @groups, which may be NULL. It must have no pending requests. */
@@ -61,7 +61,7 @@ void groups_drop(struct groups *groups, const struct pyr_error *error);
 /** Run pending work. Return whether @groups must be polled again soon. */
 bool groups_poll(struct groups *groups);
 
-/** Park @request until the other members arrive or it times out. */
+/** Park @request until the other members of its consumer group arrive or the request times out. */
 void groups_wait(struct groups *groups, struct request *request);
 
 /** Wake the partitions whose group deadlines have passed. */
@@ -72,8 +72,8 @@ void groups_wake(struct broker_shard *broker);
 /** Return the log that @message addresses, or NULL if it is not a group request. */
 const struct log_id *group_log(const struct wire_message *message);
 
-/** Build the response to a group request of @kind from @error or, if that is PYR_OK, from
- * @verdict. */
+/** Build the response to a group request of @kind. The response reports @error or, if the error
+ * code is PYR_OK, the coordinator's @verdict. */
 struct wire_message group_make_response(enum wire_kind kind,
                                         enum wire_verdict verdict,
                                         const struct pyr_error *error,

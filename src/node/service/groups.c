@@ -180,7 +180,8 @@ void group_respond(struct groups *groups, struct request *request)
 
 /* -- Offsets -- */
 
-/* Append @batch and respond to @request once it commits. Return false to retry. */
+/* Append @batch and respond to @request once the batch commits. Return false if the log is busy and
+ * the caller must retry. */
 static bool append_for(struct groups *groups,
                        struct request *request,
                        const struct offsets_batch *batch)
@@ -202,7 +203,8 @@ static bool append_for(struct groups *groups,
     return err != PYR_ERR_BUSY;
 }
 
-/* Store the offsets of a validated commit. Return false to retry. */
+/* Append the consumer offsets of a validated offset commit request to the log. Return false if the
+ * caller must retry. */
 static bool store_offsets(struct groups *groups,
                           struct request *request,
                           const struct wire_offsets *args)
@@ -359,7 +361,8 @@ static void group_describe(struct groups *groups, struct request *request, struc
     request_respond(groups->hosted->broker, request, &response);
 }
 
-/* Delete the group @name. Return false to retry. */
+/* Handle @request to delete the consumer group @name. Return false if the caller must retry
+ * later. */
 static bool group_delete(struct groups *groups, struct request *request, struct bytes name)
 {
     struct hosted_partition *hosted = groups->hosted;

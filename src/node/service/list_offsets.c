@@ -88,7 +88,8 @@ static void lookup_scan(struct io_job *job)
     time_search_scan(&broker->lookups.search);
 }
 
-/* Work through the lookups until one needs a scan, whose completion calls this function again. */
+/* Process the waiting timestamp lookups until one needs a scan on the job pool. When that scan
+ * completes, this function is called again. */
 static void lookups_continue(struct io_job *job)
 {
     struct broker_shard *broker = job->ctx;

@@ -34,7 +34,8 @@ static void *rows_carve(uint8_t **place, size_t *total, size_t count, size_t byt
     return first;
 }
 
-/* Lay out @rows in @memory, which may be NULL, and return the size. */
+/* Point the arrays of @rows into @memory, and return their total size in bytes. Pass NULL for
+ * @memory to learn the size before allocating. */
 static size_t rows_layout(struct rows *rows, uint8_t *memory)
 {
     size_t total = 0;
@@ -191,9 +192,10 @@ static void nodes_add(const struct metadata_manager *manager, struct rows *rows)
     }
 }
 
-/* Return the controller. This node names itself only after applying all earlier records, because
- * clients trust the controller when it says that a topic does not exist. If @rows report a missing
- * topic, this node must also hold the leader lease, or a newer controller may have created it. */
+/* Return the node to report as controller. This node names itself only after applying all records
+ * from before its epoch, because clients trust the controller when it says that a topic does not
+ * exist. If @rows report a missing topic, this node must also hold the leader lease; otherwise a
+ * newer controller may have created the topic. */
 static struct node_id controller_of(const struct metadata_manager *manager, const struct rows *rows)
 {
     if (!manager->log) {

@@ -48,8 +48,9 @@ static enum pyr_err verdict_error(const struct replica_response *response, struc
     return PYR_ERR_INVALID;
 }
 
-/* Reject a batch with @error, and tell its producer how to continue. After a failed condition, that
- * is the log's end. For an unknown producer, it is the resume position (see producers.h). */
+/* Reject a batch with @error, and tell its producer where to continue. If a conditional append
+ * failed, the response holds the log end offset. If the producer is unknown, it holds the position
+ * to resume from (see producers.h). */
 static void respond_rejected(struct hosted_partition *hosted,
                              struct request *request,
                              const struct pyr_error *error)
@@ -78,8 +79,9 @@ static void produce_respond(struct hosted_partition *hosted, struct request *req
         request_drop(broker, request);
         return;
     }
-    /* Unlike an out-of-order batch, a batch whose condition failed has used up its sequence
-     * numbers. The producer tells the two apart by the end offset in the response. */
+    /* A conditional append whose condition failed has used up its producer sequence numbers; a
+     * batch rejected as out of order has not. The producer tells the two apart by the end offset in
+     * the response. */
     bool has_failed_condition = request->kind == WIRE_PRODUCE &&
                                 response->result == REPLICA_REFUSED && err == PYR_ERR_CONDITION;
     if (has_failed_condition || response->result == REPLICA_UNKNOWN) {
@@ -110,8 +112,8 @@ static void produce_respond(struct hosted_partition *hosted, struct request *req
         receipt->replicas_in_memory = reached.copies > 0 ? reached.copies : 1;
         receipt->replicas_durable = reached.replicas_durable;
     } else if (request->as.produce.args.acks == ACKS_ALL) {
-        /* Per-replica counts are unavailable after a leader change or for an old duplicate, so
-         * report the write quorum. */
+        /* After a leader change, or for a duplicate of an old batch, the number of replicas that
+         * hold the batch is unknown. Report the write quorum instead. */
         bool is_committed = response->depends_on.offset_end <= hosted->partition->offset_committed;
         receipt->replicas_in_memory = (uint32_t)hosted_write_quorum(hosted);
         receipt->replicas_durable = is_committed ? receipt->replicas_in_memory : 0;
@@ -207,8 +209,9 @@ static size_t batch_copy(const struct hosted_partition *hosted,
     return batch.count;
 }
 
-/* Translate the condition "the log ends at @record_offset" to raw offsets: return the raw log end
- * if the condition holds, and otherwise an offset that never matches. -1 means no condition. */
+/* Convert a conditional append's expected log end, @record_offset, to a raw offset (see
+ * partition/log/offsets.h). Return the raw log end if the log ends at @record_offset, and otherwise
+ * an offset that never matches. -1 means no condition and is returned unchanged. */
 static int64_t raw_expected_end(const struct partition *partition, int64_t record_offset)
 {
     if (record_offset < 0) {

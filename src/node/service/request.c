@@ -283,9 +283,9 @@ static const struct log_id *request_log(const struct wire_message *message)
     }
 }
 
-/* Return why @hosted cannot serve a request of @kind, or PYR_OK. A sole voter has no peer
- * to tell it that the log was reassigned, so it must wait for current metadata. Meanwhile it still
- * serves offset lookups, which local readers need to start. */
+/* Return PYR_OK if @hosted can serve a request of @kind, or else the reason. A sole voter has no
+ * peer to tell it that the log was reassigned, so it serves requests only once the node's metadata
+ * is current. Offset lookups are exempt, because local readers need them to start. */
 static enum pyr_err check_available(const struct hosted_partition *hosted,
                                     enum wire_kind kind,
                                     struct pyr_error *reterr)

@@ -170,7 +170,8 @@ static void put_partition(const struct hosted_partition *hosted, struct strbuf *
     strbuf_put(text, "}");
 }
 
-/* Write the replicas from hash bucket @bucket onward, until the page is full. */
+/* Append the JSON status of this shard's replicas to @text, starting at hash bucket @bucket, until
+ * this page of the status response is full. */
 static void put_partitions(struct broker_shard *broker, int64_t bucket, struct strbuf *text)
 {
     uint32_t rows = 0;

@@ -68,8 +68,8 @@ static void job_done(struct io_job *job)
     queue_prepend(&hosted->awaiting_space, (struct request_queue){request, request});
 }
 
-/* Return the partition whose first request has waited longest for validation, or NULL. A partition
- * with queued requests is always active. */
+/* Return the partition whose first request has waited longest for validation, or NULL. Only the
+ * broker->active list is searched, because a partition with queued requests is always on it. */
 static struct hosted_partition *find_oldest_waiting(const struct broker_shard *broker)
 {
     struct hosted_partition *oldest = NULL;

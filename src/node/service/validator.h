@@ -20,7 +20,8 @@ MUST_CHECK enum pyr_err validator_check(struct broker_shard *broker,
                                         struct request *request,
                                         struct pyr_error *reterr);
 
-/** Renew the budget for the next step, and start a job if a batch is waiting for one. */
+/** Reset the decompression budget for the next event loop step, and start a validation job if a
+ * batch is waiting for one. */
 void validator_step(struct broker_shard *broker);
 
 #endif /* SERVICE_VALIDATOR_H */

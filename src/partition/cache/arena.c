@@ -220,8 +220,8 @@ static struct unit_range find_any(const struct arenas *arenas, uint32_t units)
     return (struct unit_range){0};
 }
 
-/* Find the smallest free block of between @bytes_min and @bytes_max among those allocated on their
- * own, outside the buddy system. */
+/* Find the smallest free block with a size between @bytes_min and @bytes_max. Only unsplittable
+ * blocks, which are allocated outside the buddy allocator, are considered. */
 static struct unit_range find_unsplittable(const struct arenas *arenas,
                                            size_t bytes_min,
                                            size_t bytes_max)

@@ -88,11 +88,12 @@ void arena_deinit(struct arenas *arenas);
  */
 struct arena_block *arena_alloc(struct arenas *arenas, size_t bytes_min, size_t bytes_wanted);
 
-/** Free @block, whose first @bytes_touched bytes were touched. */
+/** Free @block. The caller accessed its first @bytes_touched bytes, so those pages are recorded as
+ * faulted in. */
 void arena_free(struct arenas *arenas, struct arena_block *block, size_t bytes_touched);
 
-/** Add a free arena of @bytes, which is unsplittable unless it has the standard size. Returns false
- * if out of memory. */
+/** Add a free arena of @bytes. An arena of nonstandard size can be allocated only as one block.
+ * Returns false if out of memory. */
 bool arena_grow(struct arenas *arenas, size_t bytes);
 
 /** Release entirely free arenas, oldest first, while more than @bytes_kept are free. */

@@ -113,8 +113,8 @@ static size_t block_bytes(size_t needed)
     return bytes;
 }
 
-/* Return the largest size of a free, unsplittable block that may be reused for an allocation of
- * @needed bytes. */
+/* Oversized blocks (outside the buddy allocator) cannot be split, so reusing one can waste memory.
+ * Return the size of the largest one that may be reused for an allocation of @needed bytes. */
 static size_t unsplittable_reuse_max(const struct cache *cache, size_t needed)
 {
     uint64_t space = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;

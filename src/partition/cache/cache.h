@@ -167,8 +167,8 @@ bool cache_evict_one(struct cache *cache);
 /** Evict the flushed chunks of @log that start below @offset. */
 void cache_evict_below(struct cache_log *log, int64_t offset);
 
-/** Return an untouched block for a job to prefault, or NULL if none is needed. May allocate an
- * arena. The caller must return it with cache_prefault_finish(). */
+/** Return a free block whose pages a background job should fault in, or NULL if none is needed. May
+ * allocate an arena. The caller must give the block back with cache_prefault_finish(). */
 struct arena_block *cache_prefault_start(struct cache *cache);
 
 /** Return the prefaulted @block to the cache. */

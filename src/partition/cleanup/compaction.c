@@ -120,9 +120,9 @@ static void tombstones_age(struct partition *partition)
     partition_purge_below(partition, partition->retained_to);
 }
 
-/* Return whether the tombstones below @horizon justify a compaction even without new data. A
- * key-value table moves its horizon with every snapshot, which is too often, so its tombstones wait
- * until a compaction is due for another reason. */
+/* Return whether the tombstones below offset @horizon justify a compaction even without new data.
+ * For a key-value table they never do: its @horizon advances with every snapshot, which would
+ * compact too often. */
 static bool purge_is_worth_it(const struct partition *partition, int64_t horizon)
 {
     return partition->options.compaction.tombstone_retention_ms != PYR_FOREVER &&
@@ -185,7 +185,8 @@ static void compaction_start(struct partition *partition)
     int64_t limit = compaction_limit(partition);
     if (partition->is_replicated) {
         limit = replica_compaction_limit(partition->replica, limit);
-        /* Do not start if the limit leaves no tombstones to purge and no dirty segment. */
+        /* Skip the compaction if, below `limit`, there are no tombstones to purge and no
+         * uncompacted segments. */
         bool may_purge = limit > 0 && limit >= partition->cleaned_to &&
                          purge_is_worth_it(partition, partition->purge_durable);
         if (!may_purge &&
@@ -219,7 +220,7 @@ static void compaction_start(struct partition *partition)
     }
 }
 
-/* Charge the rate limit for the bytes that the running compaction has processed since the last
+/* Count against the rate limit the bytes that the running compaction has processed since the last
  * call. An idle shard runs only once a second, so up to a second of unused allowance is kept. */
 static void compaction_charge(struct partition *partition)
 {
@@ -377,7 +378,8 @@ static bool compaction_is_due(struct partition *partition)
     return false;
 }
 
-/* Update the backlog, and mark the logs whose compaction is due. */
+/* Recompute the statistic of bytes awaiting compaction, and mark the logs whose compaction is
+ * due. */
 static void compactions_check(struct shard *shard)
 {
     struct shard_cleaner *cleaner = &shard->cleaner;
@@ -429,7 +431,8 @@ void shard_compaction_step(struct shard *shard, bool is_check_due)
     if (shard->is_stopping) {
         return;
     }
-    /* Under heavy writes, the periodic check would let too much data pile up. */
+    /* Also check after each checkpoint and after a segment's worth of writes. Under heavy writes,
+     * the periodic check alone would let too much uncompacted data pile up. */
     if (is_check_due || cleaner->checkpoints != shard->checkpoints ||
         shard->position_end - cleaner->position >= segment_bytes_min(shard)) {
         compactions_check(shard);
@@ -438,7 +441,8 @@ void shard_compaction_step(struct shard *shard, bool is_check_due)
     for (int round = 0; round < 2; round++) {
         compactions_start(shard);
         uint32_t running = cleaner->running;
-        /* Go backward, because a compaction that ends is replaced by the last entry. */
+        /* Iterate backward: when a compaction ends, the last entry of cleaner->logs moves into its
+         * slot. */
         for (uint32_t index = running; index > 0; index--) {
             struct work *work = shard_work_free(shard);
             if (work && compaction_plan(cleaner->logs[index - 1], work)) {

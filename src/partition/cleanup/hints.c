@@ -94,7 +94,8 @@ void hints_load(struct shard *shard)
     }
     int error = io_open(io, path, IO_OPEN_READ, &file);
     shard->hints.may_exist = error != ENOENT;
-    /* Until the file is read, assume that it still lists restored logs as deleted. */
+    /* Until the hints file is read, assume the worst: it may list as deleted a log that has since
+     * been restored. */
     shard->hints.may_list_live_logs = shard->hints.may_exist;
     if (error != 0) {
         return;
@@ -170,8 +171,8 @@ static bool hints_plan(struct shard *shard, struct hints_write *write)
     return true;
 }
 
-/* Write the encoded scrub position and deletion timers to disk. Blocks; normally runs on the thread
- * pool. */
+/* Write the hints file, which holds the scrub position and the deleted logs' elapsed grace periods.
+ * Blocks; normally runs on the thread pool. */
 static void hints_write_file(struct hints_write *write)
 {
     ASSERT(write->count >= FILE_BYTES_MIN);
@@ -185,7 +186,7 @@ static void hints_job_run(struct work *work)
     hints_write_file(&work->as.hints);
 }
 
-/* Record the result of the job that saved the scrub position and deletion timers. */
+/* Record the result of the job that wrote the hints file. */
 static void hints_apply(struct shard *shard, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FINISHED);
@@ -289,7 +290,7 @@ enum pyr_err hints_remove(struct shard *shard, struct pyr_error *reterr)
     }
     hints->may_exist = false;
     hints->may_list_live_logs = false;
-    /* The file just removed also recorded how long the other deleted logs have been in the trash,
+    /* The hints file that was just removed also held the other deleted logs' elapsed grace periods,
      * so write it again soon. */
     uint64_t soon_ns = io_now_mono_ns(shard->io) + HINTS_INTERVAL_NS;
     hints->due_ns = hints->due_ns == 0 || hints->due_ns > soon_ns ? soon_ns : hints->due_ns;

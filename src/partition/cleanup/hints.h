@@ -42,8 +42,8 @@ void hints_load(struct shard *shard);
  * changed and a save is due. */
 void shard_hints_step(struct shard *shard);
 
-/** Save the scrub position and the deleted logs' elapsed grace periods synchronously, on close.
- * Errors are ignored. */
+/** At close, synchronously save the hints file: the scrub position, and how much of each deleted
+ * log's grace period has elapsed. Errors are ignored. */
 void hints_save(struct shard *shard);
 
 /**

@@ -16,10 +16,12 @@ void shard_retention_step(struct shard *shard);
 /** Convert an age or byte @limit to a signed value, saturating at INT64_MAX. */
 int64_t retention_limit(uint64_t limit);
 
-/** Return the age that a segment must show so that all of its records are @limit_ms old. */
+/** Return the apparent age at which a segment's records are all at least @limit_ms old. It adds a
+ * margin, because the log stores the time only periodically. */
 int64_t retention_age_ms(uint64_t limit_ms);
 
-/** Start and advance compactions. @is_check_due makes it check which logs need one. */
+/** Start and advance compactions. If @is_check_due is true, also check which logs need
+ * compaction. */
 void shard_compaction_step(struct shard *shard, bool is_check_due);
 
 /** Abort the compaction of @partition, if any. No step of it may be running. */

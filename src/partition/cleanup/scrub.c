@@ -211,7 +211,8 @@ static void scrub_apply(struct shard *shard, struct work *work)
     if (shard->is_stopping) {
         return;
     }
-    /* Charge a minimum per step, because opening many small files has a cost too. */
+    /* Count each step as at least SCRUB_COST_BYTES_MIN against the scrub's rate limit, because
+     * opening many small files has a cost too. */
     uint64_t cost_bytes = bytes > SCRUB_COST_BYTES_MIN ? bytes : SCRUB_COST_BYTES_MIN;
     uint64_t wait_ns = cost_bytes * UINT64_C(1000000000) / shard->options.scrub_bytes_per_s;
     wait_ns = err == PYR_ERR_NO_MEMORY && wait_ns < SCRUB_YIELD_NS ? SCRUB_YIELD_NS : wait_ns;

@@ -25,11 +25,12 @@ enum {
     /* Length of what follows the log name in a deleted log's directory name. */
     TAIL_BYTES = 1 + ID_DIGITS + SUFFIX_BYTES,
     CRC_BYTES = 4,
-    SHORT_NAME_BYTES = 200, /* Bytes of a long log name kept in a deleted directory's name. */
+    SHORT_NAME_BYTES = 200, /* Max bytes of a log's name kept in its trash directory name. */
     KEY_DIGITS = 8,
 };
 
-/* Enough for the largest epoch table, one block, and a replica's uncommitted batches. */
+/* Max size of deleted.state: enough for the largest leader epoch table, the log's last disk block,
+ * and a replica's uncommitted batches. */
 #define STATE_FILE_BYTES_MAX ((int64_t)(4 * MIB + UNCOMMITTED_BYTES_MAX + BATCH_BYTES_MAX))
 
 /* -- Names -- */

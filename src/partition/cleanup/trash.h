@@ -41,8 +41,8 @@ struct shard_report;
 /* One deleted log of a shard. */
 struct deleted {
     struct log_id id;
-    /* Distinguishes repeated assignments of the partition to this node; copied from the log at
-     * deletion. */
+    /* Distinguishes successive assignments of the partition to this node. Copied from the log when
+     * it is deleted. */
     uint32_t assignment_epoch;
     /* The original name, or the shortened one if deleted.state is missing. */
     char name[LOG_NAME_BYTES_MAX];

@@ -8,7 +8,7 @@ enum {
     STATE_VERSION = 5,
     STATE_HEADER_BYTES = 16,
     ROW_FIXED_BYTES = 96, /* Size of the fixed fields that start a log's checkpoint entry. */
-    /* Size of the second group of fixed-size fields in a log's checkpoint entry. */
+    /* Size of the fixed fields near the end of a log's checkpoint entry, from the flags on. */
     ROW_END_BYTES = 48,
     ROW_FLAG_REPLICATED = 1,
     ROW_FLAG_RELAXED = 2,
@@ -137,8 +137,7 @@ static void row_fixed_get(const uint8_t *data, struct log_state *state)
     state->epoch_count = get_le32(data + 88);
 }
 
-/* Decode @end, the last fields of a checkpoint entry, which follow its copy of the segment's last
- * block. */
+/* Decode @end, the part of a checkpoint entry from the flags field on; see checkpoint_format.h. */
 static bool row_end_get(struct bytes end, struct log_state *state)
 {
     bool is_retaining = end.count >= ROW_END_BYTES && (get_le32(end.data) & ROW_FLAG_RETAINING);

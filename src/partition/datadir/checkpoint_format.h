@@ -86,8 +86,8 @@ struct log_state {
         has_relaxed_acks;
     bool is_replicated;
     uint32_t
-        /* Distinguishes successive replicas of a log on one node. Set only for a new log; an
-         * existing one stores it in partition.metadata. */
+        /* Distinguishes successive replicas of a log on one node. This field is set only for a new
+         * log; an existing log keeps the value in its partition.metadata file. */
         assignment_epoch;
     /* The log positions that peers have acknowledged, encoded by partition/replica/peer_acks.c.
      * Borrowed. */

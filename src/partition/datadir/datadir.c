@@ -234,7 +234,8 @@ static enum pyr_err marker_write(struct dir *dir, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Return the text after "@key " in the line at *@cursor and move to the next line, or NULL. */
+/* If the line at *@cursor starts with "@key ", return the rest of it and advance *@cursor to the
+ * next line. Otherwise return NULL. */
 static const char *line_value(char **cursor, const char *key)
 {
     size_t key_bytes = strlen(key);

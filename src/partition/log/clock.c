@@ -57,8 +57,8 @@ void clock_start(struct partition *partition, bool accepts_step)
     ASSERT(partition->clock_ms >= 0);
 
     clock_set_base(partition, accepts_step);
-    /* Detect a last segment that holds only a control record with the time. Mistaking that for data
-     * would cost at most one more such record. */
+    /* Detect a last segment that holds only a clock record (a control batch that stores the time).
+     * If such a segment were treated as data, the only cost would be one extra clock record. */
     struct segment_end end = segment_log_end(partition->segments);
     if (partition->clock_only_end == 0 && partition->clock_ms > 0 &&
         end.offset == partition->offset_end && is_single_clock_record(partition, &end)) {

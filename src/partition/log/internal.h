@@ -50,8 +50,8 @@ struct wal_need append_durability(const struct partition *partition,
                                   int32_t epoch,
                                   uint64_t since_ns);
 
-/** Append an entry that records a promised epoch or a truncation to the WAL, and to the shard's
- * queue of entries awaiting durability. @offset_end is the log end after the entry. On
+/** Append a WAL entry that records a promised epoch or a truncation, and add it to the shard's
+ * queue of entries that are not yet durable. @offset_end is the log end after the entry. On
  * PYR_ERR_BUSY, PYR_ERR_DISK_FULL or PYR_ERR_FAILED nothing has changed. */
 MUST_CHECK enum pyr_err append_state_entry(struct partition *partition,
                                            const struct wal_entry *entry,
@@ -82,8 +82,8 @@ bool clock_is_due(struct partition *partition);
  * batch. Errors are those of partition_append(). */
 MUST_CHECK enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr);
 
-/** Record that the control batch just appended at @offset holds no user data. This stops an idle
- * log from endlessly appending the timestamp batches that retention uses. */
+/** Note that the control batch just appended at @offset holds no user data. Otherwise an idle log
+ * would keep appending clock records (control batches that store the time for retention). */
 void clock_note_idle(struct partition *partition, int64_t offset);
 
 /** Advance the log's clock to @clock_ms, a time that the leader recorded in the log. */

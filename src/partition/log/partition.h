@@ -215,18 +215,20 @@ void partition_view_release(struct partition *partition, struct partition_view *
  * anywhere else, its earlier reads are unknown, and it uses 0.
  */
 
-/* What compaction may have done to the batches of one read. */
+/* How far compaction had progressed for the batches that one read returns. */
 struct compaction_marks {
-    int64_t cleaned_to; /* Records below this offset supersede no record in the batches. */
-    int64_t purged_to;  /* The batches may lack tombstones below this offset. */
+    /* The batches hold no record that a newer one below this offset replaced. */
+    int64_t cleaned_to;
+    int64_t purged_to; /* The batches may lack tombstones below this offset. */
 };
 
-/** Return the marks for a read from @segment. Call this right after acquiring the view. */
+/** Return the compaction progress that applies to a read from @segment. Call this right after
+ * acquiring the segment view. */
 struct compaction_marks partition_compaction_marks(const struct partition *partition,
                                                    const struct segment_view *segment);
 
-/** Return whether a reader may use a read at @offset that has @marks (CMP-1). If so, update
- * the reader's *@cleaned_to. */
+/** Return whether a reader may accept batches read at @offset without missing a tombstone (CMP-1).
+ * @marks says how far those batches were compacted. If so, update the reader's *@cleaned_to. */
 MUST_CHECK bool compaction_marks_accept(struct compaction_marks marks,
                                         int64_t offset,
                                         int64_t *cleaned_to);

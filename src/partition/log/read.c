@@ -84,7 +84,8 @@ bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int6
     if (marks.purged_to > offset && marks.purged_to > *cleaned_to) { /* CMP-1 */
         return false;
     }
-    /* Only a later record can supersede the one at @offset. */
+    /* Only a later record can supersede the one at @offset, so that record counts as compacted even
+     * if compaction has not reached it. */
     int64_t clean = marks.cleaned_to > offset ? marks.cleaned_to : offset + 1;
     *cleaned_to = clean < *cleaned_to ? clean : *cleaned_to;
     return true;
@@ -103,7 +104,7 @@ enum pyr_err partition_view_continue(struct partition *partition,
     if (err != PYR_OK || ret_view->kind == PARTITION_VIEW_NONE) {
         return err;
     }
-    struct compaction_marks marks = {0}; /* The cache holds batches as they were appended. */
+    struct compaction_marks marks = {0}; /* Cached batches are never compacted. */
     if (ret_view->kind == PARTITION_VIEW_SEGMENT) {
         marks = partition_compaction_marks(partition, &ret_view->segment);
     }

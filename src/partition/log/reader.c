@@ -4,7 +4,8 @@
 #include "base/assert.h"
 #include "segment/direct_reader.h"
 
-/* Copying and checksumming this much takes about 20 microseconds. */
+/* Max bytes read from the page cache on the shard's own thread. Copying and checksumming this much
+ * takes about 20 microseconds. */
 enum { INLINE_BYTES_MAX = 128 * 1024 };
 
 void log_reader_release(struct log_reader *reader)

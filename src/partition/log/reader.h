@@ -28,8 +28,8 @@ struct log_reader {
 };
 
 /** Read the batches that @want describes from @view into reader->run. want.buffer is ignored.
- * Blocks. Fails like segment_view_read, except that an oversized batch is not an error, or with
- * PYR_ERR_NO_MEMORY. */
+ * Blocks. Returns PYR_ERR_NO_MEMORY or the errors of segment_view_read(), except that a batch
+ * larger than the buffer is not an error. */
 MUST_CHECK enum pyr_err log_reader_read(struct log_reader *reader,
                                         struct segment_view *view,
                                         struct segment_read want,

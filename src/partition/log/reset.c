@@ -24,7 +24,7 @@ enum { RESTART_BYTES = 24 };
 
 /* -- Reset steps shared with crash recovery -- */
 
-/* Drop the cached data of @partition, whose segments now end at @head. */
+/* Drop the cached data of @partition and continue the log at @head, where its segments now end. */
 static void continue_at(struct partition *partition, const struct partition_reset_point *head)
 {
     struct shard *shard = partition->shard;
@@ -99,7 +99,8 @@ static void pending_set_offsets(struct partition *partition, int64_t durable, bo
     }
 }
 
-/* Update everything else that depended on the old contents of the running log @partition. */
+/* After resetting the open log @partition, update the state that depended on its old contents, and
+ * request a checkpoint. */
 static void after_reset(struct partition *partition)
 {
     struct shard *shard = partition->shard;

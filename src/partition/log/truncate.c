@@ -5,8 +5,9 @@
  * The truncation is written to the WAL and applied to the cache. The memory can be reused at once,
  * because no view extends past the commit offset.
  *
- * Entries in the pending queue are clipped to the new end, because later appends reuse the offsets
- * and the old bytes becoming durable says nothing about the new ones.
+ * The shard keeps a log end offset for each WAL entry that is not yet durable. Those offsets are
+ * lowered to the new end: later appends reuse the truncated offsets, and syncing the old entries
+ * must not mark the new data as durable.
  *
  * A checkpoint in progress is retargeted to the truncation offset and made to cover the
  * truncation's WAL entry. Otherwise recovery would re-append truncated batches, or mistake them for
@@ -61,7 +62,8 @@ static bool is_batch_boundary(struct partition *partition, int64_t offset)
     return header.base_offset == offset;
 }
 
-/* Cap at @offset the end offsets of the WAL entries of @partition that are not yet durable. */
+/* After a truncation to @offset, lower to @offset any higher log end recorded for @partition in the
+ * shard's queue of WAL entries that are not yet durable. */
 static void pending_clip(struct partition *partition, int64_t offset)
 {
     struct shard *shard = partition->shard;

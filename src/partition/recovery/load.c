@@ -224,7 +224,8 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
         left = *state;
         left.offset_end = damaged;
     }
-    lost_tail_free(partition); /* An earlier attempt may have dropped too little. */
+    /* Discard the state of any earlier attempt, which may have dropped too few segments. */
+    lost_tail_free(partition);
     if (!lost_tail_start(partition, state)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s'", partition->name);
     }
@@ -270,7 +271,8 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     }
     const struct digest_entry *end = &manifest.end;
     if (state->offset_end < end->offset) {
-        /* The install has replaced the whole log, so its earlier WAL entries are obsolete. */
+        /* Installing segments copied from other replicas has replaced the whole log, so the log's
+         * earlier WAL entries are obsolete. */
         if (manifest.entry_number > state->entry_number) {
             state->entry_number = manifest.entry_number;
         }
@@ -330,10 +332,12 @@ static void load_run(struct log_load *load)
                                                 &load->error);
     } else if (load->err == PYR_OK &&
                segment_log_synced(partition->segments).segment != state->segment_base) {
-        /* Retention removed the checkpoint's segment, so its saved last block is obsolete. */
+        /* Retention deleted the segment that the checkpoint refers to, so the checkpoint's copy of
+         * the log's last block is obsolete. Read the last block from disk. */
         load->err = partition_tail_read(partition, &load->error);
     }
-    /* The .digest file of a compacted segment cannot be rebuilt, so drop the log from there on. */
+    /* The .digest file (running hashes) of a compacted segment cannot be rebuilt. If it is corrupt,
+     * drop that segment and all later ones. */
     if (load->err == PYR_ERR_CORRUPT && state->is_replicated && state->cleaned_to > 0 &&
         !partition->segments) {
         load->err = partition_open_without_tail(partition, state, load->found.offset_intact,

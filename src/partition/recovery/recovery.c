@@ -40,9 +40,9 @@
 
 /* -- The cache -- */
 
-/* Reserve @bytes, raising the cache limit if necessary. Uncommitted batches cannot be flushed
- * (PAR-9), and they may exceed the limit if the cache was larger before the restart or commits were
- * logged late. */
+/* Reserve @bytes in the write cache, raising its limit if necessary. Uncommitted batches cannot be
+ * flushed (PAR-9). They may exceed the limit if the cache was larger before the restart, or if the
+ * WAL recorded their commit late. */
 static uint8_t *cache_reserve_forced(struct partition *partition,
                                      size_t bytes,
                                      enum pyr_err *ret_err)
@@ -152,7 +152,8 @@ enum pyr_err recovery_load_uncommitted(struct partition *partition,
 
 /* -- Step 1: the checkpoint -- */
 
-/* Reject an entry that belongs to another shard, which would give one log two WALs. */
+/* Reject a checkpoint entry whose log belongs to another shard; otherwise two shards' WALs would
+ * cover one log. */
 static enum pyr_err entry_check_shard(const struct shard *shard,
                                       const struct log_state *state,
                                       struct pyr_error *reterr)

@@ -17,8 +17,9 @@ MUST_CHECK enum pyr_err recovery_run(struct shard *shard,
 /** Return whether the payload of a WAL entry is an intact batch; see wal_verify_fn. */
 bool recovery_verify(void *ctx, const struct wal_replay_entry *entry);
 
-/** Inspect the directories that the checkpoint does not list. Open those with empty or undeleted
- * logs, quarantine those that are not logs, and keep the rest for WAL replay. Blocks. */
+/** Inspect the log directories that the checkpoint does not list. Open a log that is empty or was
+ * restored after deletion. Quarantine a directory that is not a log, and keep the rest for WAL
+ * replay. Blocks. */
 MUST_CHECK enum pyr_err orphans_find(struct shard *shard,
                                      struct shard_report *report,
                                      struct pyr_error *reterr);

@@ -13,8 +13,8 @@
  * Only committed data can leave the cache. A deferred append therefore applies as much of the
  * following commit as it can, and also accepts commits from heartbeats; otherwise a lagging
  * follower would deadlock. The leader may fail before it sends that commit, so a deferred append is
- * abandoned after a timeout or when a newer epoch appears. The message then counts as a shorter
- * one, and the rest is resent.
+ * abandoned after a timeout or when a newer epoch appears. The follower keeps the batches that it
+ * has already appended, and the leader resends the rest.
  *
  * No commit is possible before the leader's epoch start batch, so the cache limit is raised for the
  * batches up to it (partition/shard/backpressure.c).
@@ -110,7 +110,8 @@ static enum pyr_err run_truncate(struct replica *replica, int64_t offset, struct
     return err;
 }
 
-/* Build the error for a rolled-back disk, naming the peer that detected it. */
+/* Build the error for a disk that has lost acknowledged writes (a rollback). The message names the
+ * peer that detected the loss. */
 static enum pyr_err rollback_error(const struct replica *replica,
                                    const struct replica_effect *effect,
                                    struct pyr_error *reterr)

@@ -6,9 +6,10 @@
  * whatever batches remain into new segments, and switches to them atomically (segment/install.h):
  *
  *   to catch up   The leader's INSTALL_SNAPSHOT carries a manifest of its segments, up to the last
- *                 compacted one. The follower keeps that message from the consensus state machine
- *                 until it has staged the segments, so it votes and acknowledges with its old log.
- *                 The leader repeats the message, which then resets the log to the staged segments.
+ *                 compacted one. The follower first stages (copies) those segments. Meanwhile it
+ *                 hides the message from the consensus state machine, and votes and acknowledges
+ *                 with its old log. When the leader repeats the message, the follower resets its
+ *                 log to the staged segments.
  *   to repair     The manifest lists the replica's own segments, up to the damaged or the last
  *                 compacted one. The rest of the log stays, and the replica keeps working.
  *
@@ -31,10 +32,12 @@ enum { REQUESTS_PER_PEER = 3, POLLS_PER_TIMEOUT = 8 };
 
 /* In the states marked "job", a background job is running or has just finished. */
 enum install_state {
-    INSTALL_STARTING,   /* Waiting for compaction to stop. */
-    INSTALL_ASKING,     /* Waiting for batches. */
-    INSTALL_WRITING,    /* Job: stage the batches. */
-    INSTALL_STAGED,     /* Waiting for the leader's message or, to repair, for a checkpoint. */
+    INSTALL_STARTING, /* Waiting for compaction to stop. */
+    INSTALL_ASKING,   /* Waiting for batches. */
+    INSTALL_WRITING,  /* Job: stage the batches. */
+    /* The segments are copied. A catch-up now waits for the leader to repeat INSTALL_SNAPSHOT; a
+     * repair waits for a checkpoint. */
+    INSTALL_STAGED,
     INSTALL_DISCARDING, /* Job: delete the staged files. */
     INSTALL_COMMITTING, /* Job: save the snapshot and install.state. */
     INSTALL_COMMITTED,  /* Waiting until the open log can switch. */
@@ -54,8 +57,9 @@ struct replica_install {
     enum pyr_err err; /* The result of the last job. */
     struct segment_install files;
     struct bytes_mut input; /* The batches or the snapshot that the job writes. */
-    int64_t internal_count; /* Internal entries before the batches in `input`. */
-    int64_t offset;         /* The next offset to request. */
+    /* Number of internal entries (record/control.h) in the log before the batches in `input`. */
+    int64_t internal_count;
+    int64_t offset; /* The next offset to request. */
     struct replica_id leader;
     uint32_t source;      /* Selects the replica to ask; see source_of(). */
     uint32_t failures;    /* Requests in a row that brought no batches. */
@@ -191,13 +195,15 @@ bool install_start_repair(struct replica *replica)
     struct replica_install *install = may_start ? install_create(replica, INSTALL_STARTING) : NULL;
     if (install) {
         install->is_repair = true;
-        /* Start with another source each time, in case the last attempt chose badly. */
+        /* Start each attempt with a different replica as the source, in case the last source caused
+         * the failure. */
         install->source = (uint32_t)replica->counts.installs_abandoned;
     }
     return install != NULL;
 }
 
-/* Describe the local segments that a repair replaces. Returns false on failure. */
+/* Prepare @install to replace the local segments up to the damaged one or the last compacted one,
+ * whichever is later. Returns false on failure. */
 static bool repair_init(struct replica_install *install)
 {
     struct replica *replica = install->replica;
@@ -217,7 +223,8 @@ static bool repair_init(struct replica_install *install)
                     segment_manifest_decode((struct bytes){data.data, data.count}, &manifest) &&
                     staging_init(install, &manifest);
     io_free(install->io, data.data);
-    /* The recovery point must reach the new segments' end, so that WAL replay continues there. */
+    /* Wait for a checkpoint whose recovery point is at or past the end of the new segments, so that
+     * WAL replay never starts inside them. */
     checkpoint_await(install);
     return is_ready;
 }
@@ -235,7 +242,8 @@ void install_free(struct replica *replica)
     if (!install) {
         return;
     }
-    /* The log stays open and may change, so a later recovery must not finish this install. */
+    /* The log stays open and may change, so a later recovery must not switch it to the copied
+     * segments. */
     if (install_is_committing(replica) &&
         segment_install_forget(install->io, install->dir, &error) != PYR_OK) {
         shard_fail(replica->partition->shard, &error);
@@ -271,7 +279,7 @@ static void request_send(struct replica_install *install)
         (struct consensus_repair){.offset = install->offset, .offset_end = end, .is_copy = true});
 }
 
-/* The source has not supplied the batches, so ask the next one. */
+/* The replica that was asked has not supplied the batches, so ask the next replica. */
 static void request_retry(struct replica_install *install)
 {
     uint32_t sources = (uint32_t)install->replica->consensus.peer_count + 1;
@@ -292,7 +300,8 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
         return;
     }
     struct segment_manifest *manifest = &install->files.manifest;
-    /* A batch's own checksum does not cover its offset, and gaps make any offset plausible. */
+    /* Verify the response's checksum too. A batch's own checksum does not cover its offset, and
+     * compaction leaves gaps, so a corrupt offset would look valid. */
     bool is_valid = response->offset_end > response->offset &&
                     response->offset_end <= manifest->end.offset &&
                     response->checksum == checksum_crc32c(0, msg->batches);
@@ -319,7 +328,7 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
 
 /* -- Catching up -- */
 
-/* Return whether the log must be reset to reach the committed position @end. */
+/* Return whether the log lacks the committed position @end, and so must be reset to reach it. */
 static bool log_lacks(const struct replica *replica, const struct digest_entry *end)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -328,8 +337,8 @@ static bool log_lacks(const struct replica *replica, const struct digest_entry *
            epochs_before(&consensus->epochs, end->offset) != end->epoch;
 }
 
-/* Return whether @install can still bring the log to a position that the leader has, given the
- * leader's latest manifest, @offered. */
+/* Return whether the segment copy @install is still worth finishing: this log must lack its end
+ * position, and the leader must still have it. @offered is the leader's latest list of segments. */
 static bool is_useful(const struct replica_install *install, const struct segment_manifest *offered)
 {
     const struct digest_entry *end = &install->files.manifest.end;
@@ -361,7 +370,8 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
     }
     install->leader = msg->envelope.from;
     install->is_canceled |= !is_useful(install, &offered);
-    /* A repair in place holds a segment that the switch would have to wait for. */
+    /* Wait for any in-place repair (repair.c): it is using a segment, which would block the switch
+     * to the copied segments. */
     if (install->is_canceled || install->state != INSTALL_STAGED || replica->repair) {
         return false; /* CMP-2 */
     }
@@ -407,7 +417,7 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
     if (err == PYR_ERR_BUSY || err == PYR_ERR_NO_MEMORY) {
         return err;
     }
-    install->state = INSTALL_APPLIED; /* After a failure, recovery finishes the install. */
+    install->state = INSTALL_APPLIED; /* Even on error: recovery will finish the switch. */
     if (err != PYR_OK) {
         return err;
     }
@@ -446,7 +456,7 @@ static bool is_needed(const struct replica_install *install)
     return log_lacks(replica, end);
 }
 
-/* Advance an install that is not committed yet. */
+/* Advance a segment copy whose new segments are not committed on disk yet. */
 static void staging_step(struct replica_install *install, bool is_due)
 {
     struct replica *replica = install->replica;
@@ -473,8 +483,8 @@ static void staging_step(struct replica_install *install, bool is_due)
     }
 }
 
-/* Advance an install that has started to commit. It can no longer be abandoned, so a job that
- * failed is repeated. */
+/* Advance a segment copy that has begun to commit its new segments. The copy can no longer be
+ * abandoned, so a failed job is retried. */
 static void switching_step(struct replica_install *install, bool is_due)
 {
     struct replica *replica = install->replica;
@@ -492,7 +502,8 @@ static void switching_step(struct replica_install *install, bool is_due)
             job_start(install, INSTALL_FINISHING);
         }
     } else {
-        /* To catch up, the deferred reset of the log calls install_apply(). */
+        /* A repair switches to the new segments now. A follower that is catching up switches later,
+         * when its deferred log reset calls install_apply(). */
         install->state = INSTALL_COMMITTED;
         if (install->is_repair) {
             (void)!install_apply(replica, &error);

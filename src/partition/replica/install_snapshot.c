@@ -34,7 +34,8 @@ void install_snapshot_send(struct replica *replica,
     int64_t position = head.as.install_snapshot.position.end;
     ASSERT(head.kind == CONSENSUS_INSTALL_SNAPSHOT);
 
-    /* A follower that is copying segments needs the message again only when it has finished. */
+    /* A follower that is copying segments does not need INSTALL_SNAPSHOT again until the copy has
+     * finished. */
     uint64_t copy_ns = replica->streams[number].copy_ns;
     bool is_copying =
         copy_ns > 0 && io_now_mono_ns(io) - copy_ns < replica->consensus.timeout_ns / 4;
@@ -64,8 +65,8 @@ void install_snapshot_send(struct replica *replica,
     }
 }
 
-/* Remove the manifest of segments from the start of *@payload, which leaves the snapshot. Returns
- * whether there was one. */
+/* If *@payload starts with a segment manifest, decode it and advance *@payload to the snapshot that
+ * follows. Returns whether there was a manifest. */
 static bool manifest_take(struct bytes *payload, struct segment_manifest *ret_manifest)
 {
     if (!segment_manifest_decode(*payload, ret_manifest)) {
@@ -125,7 +126,8 @@ static enum pyr_err reset_to_empty(struct replica *replica,
     return partition_reset(partition, &where, reterr);
 }
 
-/* Return PYR_OK if the log can be reset now, to copied segments if @has_segments. */
+/* Return PYR_OK if the log can be reset now. @has_segments is true if the log will be reset to
+ * segments copied from peers, rather than emptied. */
 static enum pyr_err reset_check(struct replica *replica,
                                 bool has_segments,
                                 struct pyr_error *reterr)
@@ -134,8 +136,8 @@ static enum pyr_err reset_check(struct replica *replica,
 
     replica_unreserve(replica);
     enum pyr_err err = partition_reset_check(partition, reterr);
-    /* Copied segments are committed outside the WAL, and must not have an epoch above the durable
-     * promise (PAR-8). */
+    /* Copied segments bypass the WAL. They must not have an epoch above the durable promised epoch
+     * (PAR-8), so wait until the current promise is durable. */
     bool is_busy = !replica_snapshot_is_idle(replica) || install_is_committing(replica) ||
                    (has_segments && partition_promise_durable(partition) < partition->epoch);
     if (err == PYR_OK && is_busy) {

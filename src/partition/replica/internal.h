@@ -113,7 +113,8 @@ struct replica {
     /* The configuration is unreadable because of damage. The replica does not participate until it
      * is repaired. */
     bool is_config_unknown;
-    /* The membership configuration is unreadable because the snapshot, not the log, is corrupt. */
+    /* True if the membership configuration is unreadable because the snapshot is corrupt, rather
+     * than the log. */
     bool lacks_snapshot;
     /* The peer that sent batches while this replica's membership configuration was unreadable. */
     struct replica_id presumed_leader;
@@ -122,10 +123,11 @@ struct replica {
     struct replica_repair *repair;
     struct peer_read *repair_sources; /* The reads for peers' repair requests, one per peer. */
     uint64_t start_retry_ns;          /* When to retry advancing the log start, or UINT64_MAX. */
-    /* Leader: since when advancing the log start has waited for the slowest voter, or 0. */
+    /* On the leader: when it began waiting for the slowest voter in order to advance the log start
+     * offset; 0 if it is not waiting. */
     uint64_t start_waits_ns;
-    /* Leader: since when compaction has waited for a follower, or 0; and how many such waits in a
-     * row have expired. */
+    /* On the leader: when compaction began waiting for a follower, or 0 if it is not waiting. The
+     * next field counts how many such waits in a row have timed out. */
     uint64_t compaction_waits_ns;
     uint32_t compaction_waits_expired;
 };
@@ -305,8 +307,9 @@ void replica_read_on_response(struct replica *replica, const struct peer_msg *ms
 
 /* -- propose.c -- */
 
-/** Before truncating at @offset, copy the records to be removed to the quarantine directory, and
- * count them, if an unclean election may have lost them; see quarantine_tail.c. Blocks. */
+/** Call before truncating the log at @offset. If the topic allows unclean elections, copy the
+ * records past @offset to the quarantine directory and count them; see quarantine_tail.c.
+ * Blocks. */
 MUST_CHECK enum pyr_err quarantine_tail(const struct replica *replica,
                                         int64_t offset,
                                         uint64_t *ret_records,
@@ -375,28 +378,32 @@ MUST_CHECK enum pyr_err install_snapshot_apply(struct replica *replica,
 
 /* -- install_segments.c -- */
 
-/** Start or continue to copy the segments that the INSTALL_SNAPSHOT @msg lists. Returns whether the
- * consensus state machine may see @msg, whose position is then that of the staged segments. */
+/** Start or continue copying the segments that the INSTALL_SNAPSHOT message @msg lists. Returns
+ * true once the copy is complete and @msg may be passed to the consensus state machine. In that
+ * case, the position in @msg is set to the end of the copied segments. */
 bool install_on_offer(struct replica *replica, struct peer_msg *msg);
 
-/** Start to replace the damaged segment, and all compacted ones. Returns false if that is not
- * possible now. */
+/** Start replacing the damaged segment, and all compacted segments, with copies from other
+ * replicas. Returns false if that is not possible now. */
 bool install_start_repair(struct replica *replica);
 
-/** Stage the batches that @msg returns for a copy. */
+/** Handle a peer's response to a segment copy request: write the batches in @msg to the new
+ * segments. */
 void install_on_batches(struct replica *replica, const struct peer_msg *msg);
 
-/** Start to save @snapshot and to commit the staged segments. Returns false if out of memory. */
+/** Start a job that saves @snapshot and commits the segments copied from peers. Returns false if
+ * out of memory. */
 bool install_commit(struct replica *replica, struct bytes snapshot);
 
-/** Switch the log to the committed segments. Returns PYR_ERR_BUSY until that is possible. Other
- * errors are those of partition_install(). */
+/** Switch the log to the copied segments, after install_commit(). Returns PYR_ERR_BUSY until that
+ * is possible. Other errors are those of partition_install(). */
 MUST_CHECK enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr);
 
-/** Return whether new segments are being staged or committed. */
+/** Return whether segments copied from peers are being written or committed. */
 bool install_is_copying(const struct replica *replica);
 
-/** Return whether new segments may be committed on disk, but are not in use yet. */
+/** Return whether copied segments may already be committed on disk, although the open log has not
+ * switched to them yet. */
 bool install_is_committing(const struct replica *replica);
 
 /** Advance the install, if there is one. */
@@ -405,17 +412,21 @@ void install_step(struct replica *replica);
 /** Return when install_step() is next due. */
 uint64_t install_due_ns(const struct replica *replica);
 
-/** Free the install, and revoke its commit if the log has not switched yet. May block. */
+/** Free the state of any segment copy in progress (replica->install). If the log has not switched
+ * to the copied segments yet, remove install.state so that recovery does not switch either. May
+ * block. */
 void install_free(struct replica *replica);
 
 /* -- repair.c -- */
 
-/** Ask @to for the batches of @range. For a copy, @to may be this replica. */
+/** Ask the replica @to for the batches of @range. When whole segments are being copied
+ * (install_segments.c), @to may be this replica. */
 void repair_send_request(struct replica *replica,
                          const struct replica_id *to,
                          struct consensus_repair range);
 
-/** Record that the segments below @offset_end were replaced, and with them any damage there. */
+/** Record that the segments below @offset_end were replaced with copies, so any damage in them is
+ * gone. */
 void repair_on_install(struct replica *replica, int64_t offset_end);
 
 /** Handle a peer's response with the batches for a damaged range. */
@@ -435,7 +446,8 @@ void repair_free(struct replica *replica);
 
 /* -- snapshot.c -- */
 
-/** Return the offset from which the log has every batch as it was appended. */
+/** Return the first offset from which the log can be replayed: no batch from there on has been
+ * deleted or compacted. */
 int64_t replica_replay_start(const struct replica *replica);
 
 /** Return whether a durable snapshot covers @offset. If not, start writing one if possible. */
@@ -460,7 +472,8 @@ void replica_state_stop(struct replica *replica);
 /** Return whether no snapshot is being written. */
 bool replica_snapshot_is_idle(const struct replica *replica);
 
-/** Free the state that @replica derived from its log, and any snapshot write. */
+/** Free the state that @replica derived from its log, and the buffer of any finished snapshot
+ * write. */
 void replica_state_free(struct replica *replica);
 
 #endif /* REPLICA_INTERNAL_H */

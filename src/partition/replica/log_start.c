@@ -14,7 +14,7 @@
  * node cannot fill the other disks.
  *
  * Each replica deletes whole segments, whose boundaries differ between replicas. Replication starts
- * at the first offset of the segment that holds the log start (`floor`).
+ * at the first offset of the segment that holds the log start (replica_first_position()).
  *
  * Invariants:
  *   STR-1  a replica's start offset always comes from a committed batch of its log
@@ -71,7 +71,8 @@ int64_t replica_start_limit(struct replica *replica, int64_t wanted)
     return has_timed_out ? wanted : slowest;
 }
 
-/* Check that @replica can propose @offset, which must not exceed @committed, as the log start. */
+/* Check that @replica can propose @offset as the new log start offset. @offset must not exceed the
+ * commit offset, @committed. */
 static enum pyr_err start_check(struct replica *replica,
                                 int64_t offset,
                                 int64_t committed,

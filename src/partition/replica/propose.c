@@ -6,11 +6,12 @@
  * is committed once W replicas have it on stable storage. No per-append state is kept: a proposal
  * is an epoch and an offset range, which the epoch table can check at any time.
  *
- *      epoch at its end    commit offset       status
- *      the same            at or past its end  committed
- *      the same            below its end       open, or acknowledged if W replicas hold it
- *      other or none       past its offset     lost: other data was committed there
- *      other or none       below               open: truncated here, but a later leader may have it
+ *      still in the log?  commit offset       status of the proposal
+ *      yes                at or past its end  committed
+ *      yes                below its end       pending, or acknowledged if W replicas hold it
+ *      no                 past its offset     lost: other data was committed there
+ *      no                 in a newer epoch    lost: it can no longer commit
+ *      no                 otherwise           pending: truncated, but a later leader may have it
  *
  * The status of a proposal before the start of the table, as after a log reset
  * (install_snapshot.c), is unknown.

@@ -2,8 +2,9 @@
 /*
  * Saves the records that an unclean election truncates.
  *
- *      <log>/quarantine/00000000000000004711.2051.log      from offset 4711, truncated in epoch
- *     2051
+ * For example, records from offset 4711 that were truncated in epoch 2051 are saved as:
+ *
+ *      <log>/quarantine/00000000000000004711.2051.log
  *
  * If the quorum settings allow elections to lose acknowledged writes (quorum/commit.h), a truncated
  * tail may hold the only copy of acknowledged records. The replica writes them to a file in segment

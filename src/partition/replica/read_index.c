@@ -5,8 +5,8 @@
  * A quorum read asks all voters for their log ends, retrying those that do not respond, and then
  * waits until the local commit offset reaches the resulting target (replication/quorum_read.h).
  * Each response is offered to every read in progress. A read restarts if the configuration changes.
- * The core can learn of a commit before the log has applied it (effects.c), so a read also waits
- * for the log.
+ * The consensus state machine can learn of a commit before the log has applied it (effects.c), so a
+ * read also waits for the log.
  */
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"

@@ -99,9 +99,9 @@ enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct 
 
 /* -- Reporting to the consensus state machine -- */
 
-/* Return the joint configuration before @row if a voter that @row removes may still be leader;
- * otherwise NULL. Such a leader is known to have stepped down only once @row is committed and a
- * remaining voter leads. */
+/* @row is the newest configuration. If a voter that @row removed may still be the leader, return
+ * the joint configuration before @row; otherwise return NULL. A removed voter is known not to lead
+ * once @row is committed and a remaining voter leads. */
 static const struct membership_row *unsettled_joint_config(const struct replica *replica,
                                                            const struct membership_row *row)
 {
@@ -222,8 +222,8 @@ void config_reset(struct replica *replica, const struct snapshot_info *cursor)
                      cursor->position.end);
 }
 
-/* After dropping a corrupt log tail, a replica waits for a checkpoint to record that. It checks
- * this many times per election timeout. */
+/* How many times per election timeout a replica checks whether a checkpoint has recorded that its
+ * corrupt log tail was dropped. */
 enum { POLLS_PER_TIMEOUT = 8 };
 
 enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)

@@ -20,8 +20,8 @@
  * are gone. The replica then replaces whole segments instead (install_segments.c).
  *
  * A replica repairs one range at a time, and serves one request per peer. If no peer supplies the
- * range, it retries later. A range that all peers have deleted disappears when the local log start
- * advances, unless it hides the configuration (see below).
+ * range, it retries later. If all peers have deleted the range, the damage goes away when the local
+ * log start advances, unless it makes the membership configuration unreadable (see below).
  *
  * Threads: the shard's thread; jobs run on the thread pool.
  */
@@ -77,11 +77,11 @@ static uint64_t now_of(const struct replica *replica)
 /* -- Repairing an unreadable configuration -- */
 
 /*
- * If damage hides a replica's configuration, it must not participate: removed voters of an older
- * configuration could elect it.
+ * A replica whose membership configuration is unreadable must not participate: under an older
+ * configuration, voters that have since been removed could elect it.
  *
- * It requests the damaged range from each peer of its initial configuration, and from any peer that
- * sends it batches. A peer that has the range returns it. A peer that has deleted it returns a
+ * The replica requests the damaged range from each peer of its initial configuration, and from any
+ * peer that sends it batches. A peer returns the range or, if it has deleted the range, a
  * snapshot as of its commit offset. Committed state is the same everywhere, so one response
  * suffices. The snapshot is accepted only if it extends past the damage, so that its configuration
  * is at least as new as any unreadable one (BLD-1). A damaged local snapshot is replaced in the
@@ -98,9 +98,9 @@ static uint64_t now_of(const struct replica *replica)
  * Threads: the shard's thread. Accepting a snapshot blocks for a write.
  */
 
-/* Respond to the repair request @msg with a snapshot if its sender cannot read its own membership
+/* Answer the repair request @msg with a snapshot, if the requester cannot read its own membership
  * configuration and this replica has deleted or compacted the requested batches. Returns true if
- * so. */
+ * the request was handled this way. */
 static bool send_snapshot_for_config(struct replica *replica, const struct peer_msg *msg)
 {
     struct partition *partition = replica->partition;
@@ -273,9 +273,9 @@ static void repair_seek(struct replica *replica, int64_t offset)
     }
 }
 
-/* Return whether nothing will write to the log before it is repaired, so that its last disk block
- * can be repaired too. That holds if the replica is fully flushed and is inactive because it cannot
- * read its membership configuration. */
+/* Return whether the log is certain not to be written during the repair, so that its last disk
+ * block can be repaired too. This is so if the log is fully flushed and the replica is inactive
+ * because its membership configuration is unreadable. */
 static bool is_quiescent(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -344,8 +344,8 @@ static void repair_on_seek_done(struct replica *replica)
 }
 
 /* Return how many repair requests to send before giving up. A replica that cannot read its
- * membership configuration also asks the node that replicates to it, because its original peers may
- * all be gone. */
+ * membership configuration also asks its presumed leader, because its original peers may all be
+ * gone. */
 static uint32_t requests_max(const struct replica *replica)
 {
     ASSERT(replica->consensus.peer_count <= CONSENSUS_PEERS_MAX);
@@ -589,7 +589,7 @@ static void repair_send_response(struct replica *replica, const struct peer_read
     } else if (read->log.err != PYR_OK || (run->data.count == 0 && !response->is_compacted)) {
         return;
     } else if (run->offset_next > response->offset && run->offset_next < response->offset_end) {
-        /* Otherwise the batches reach the end of the range, or compaction has removed the rest. */
+        /* The read stopped before the end of the requested range, so report where it stopped. */
         response->offset_end = run->offset_next;
     }
     response->internal_count = run->internal_count;
@@ -603,7 +603,7 @@ static void repair_send_response(struct replica *replica, const struct peer_read
     }
 }
 
-/* Return whether the finished @read for a peer may be sent now. */
+/* Return whether the batches that @read fetched for a peer's repair request may be sent now. */
 static bool source_is_ready(struct replica *replica, struct peer_read *read)
 {
     struct partition *partition = replica->partition;
@@ -611,7 +611,8 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
         return true;
     }
     if (read->log.err == PYR_ERR_CORRUPT && read->log.want.bytes_max > 1) {
-        /* The first batch may be intact, and every other replica may be damaged nearby. */
+        /* Retry with only the first batch, which may be intact. This replica may be its only
+         * source, because all the others may be damaged near this offset too. */
         partition_report_damage(partition, read->log.want.offset);
         read->log.want.bytes_max = 1;
         read->is_done = false;

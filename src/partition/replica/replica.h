@@ -46,12 +46,13 @@
 struct replica;
 struct partition_state;
 
-/* Default for how long advancing the log start waits for the slowest voter. It is long enough to
- * restart, repair or replace a node by hand, and short enough for a disk with an hour of space
- * left. */
+/* Default for how long the leader waits for the slowest voter before it advances the log start
+ * offset. That is long enough to restart, repair or replace a node by hand, and short enough for a
+ * disk with an hour of space left. */
 #define START_WAIT_NS UINT64_C(900000000000)
 
-/* A message between replicas. Its contents are valid only during the call. */
+/* A message between replicas. Its contents are valid only until the function that receives it
+ * returns. */
 struct peer_msg {
     struct consensus_envelope envelope;
     struct consensus_message message;
@@ -71,8 +72,8 @@ struct replica_options {
      * means START_WAIT_NS. */
     uint64_t start_wait_ns;
     uint64_t snapshot_interval_bytes; /* Bytes appended between snapshots; 0 means the default. */
-    /* The cluster has other nodes, so the log may have replicas unknown to this disk
-     * (replication/rollback_check.c). */
+    /* True if the cluster has other nodes. The log may then have replicas that the data on this
+     * disk does not list (replication/rollback_check.c). */
     bool has_peers;
     /** Send @msg to @to; delivery is not guaranteed. Must not call back into any replica of this
      * shard. */
@@ -91,8 +92,8 @@ struct replica_options {
     /** Called when replica_leads(), replica_follows(), replica_health() or the commit offset
      * changes, so that the owner need not poll every replica. */
     void (*changed)(void *ctx);
-    /** Optional. Return whether the caller wakes the replica as soon as a node that it depends on
-     * stops sending heartbeats. If so, an idle replica uses much longer timers. */
+    /** Optional. Return true if the replica's owner will wake it as soon as a peer node's
+     * heartbeats stop. An idle replica then uses much longer timers. */
     bool (*is_watched)(void *ctx);
 };
 
@@ -198,9 +199,9 @@ struct replica_proposal {
 enum replica_commit_status {
     COMMIT_STATUS_PENDING,
     COMMIT_STATUS_COMMITTED,
-    /* A write quorum has the batch, but only in memory (relaxed_ack.c) or where an unclean election
-     * could lose it (quorum/commit.h). It may be acknowledged to the client, but is not
-     * committed. */
+    /* A write quorum has the batch, so it may be acknowledged to the client. It is not committed
+     * yet: it is only in memory (relaxed_ack.c), or an unclean election could still lose it
+     * (quorum/commit.h). */
     COMMIT_STATUS_ACKNOWLEDGED,
     COMMIT_STATUS_LOST, /* Other data was committed at its offset. */
     /* The log no longer retains the append's offset, so its outcome is unknown. */
@@ -258,8 +259,8 @@ struct replica_receipt {
     uint32_t replicas_durable; /* Voters that have the append on stable storage. */
 };
 
-/** Return the current receipt for @proposal. Returns PYR_ERR_NOT_LEADER on a non-leader, or
- * PYR_ERR_NOT_FOUND if the append was overwritten. */
+/** Fill *@ret_receipt with how far @proposal has been replicated. Returns PYR_ERR_NOT_LEADER on a
+ * non-leader, or PYR_ERR_NOT_FOUND if the append was overwritten. */
 MUST_CHECK enum pyr_err replica_receipt(const struct replica *replica,
                                         const struct replica_proposal *proposal,
                                         struct replica_receipt *ret_receipt,
@@ -285,7 +286,9 @@ struct replica_request {
         expected_end;
     /* Arrival time of the first record, as for partition_append(); 0 means now. */
     uint64_t since_ns;
-    bool is_strict; /* This and the next field are as in struct producer_batch. */
+    /* True to apply the strict duplicate and ordering checks. For this field and the next, see
+     * struct producer_batch. */
+    bool is_strict;
     int64_t resume_position;
 };
 
@@ -295,7 +298,9 @@ enum replica_append_result {
     /* The fencing token or the expected end offset did not match. The producer's sequence numbers
      * are still consumed. */
     REPLICA_REFUSED,
-    REPLICA_OLD, /* This and the following values mean the same as in enum producer_result. */
+    /* The producer's sequence number is too old. This value and those below match enum
+     * producer_result. */
+    REPLICA_OLD,
     REPLICA_GAP,
     REPLICA_FENCED,
     REPLICA_UNKNOWN,
@@ -308,7 +313,8 @@ struct replica_response {
     /* Log position of the appended batch. For a refused append, the position of the control batch
      * that records the refusal. The offset is -1 if nothing was written. */
     struct replica_proposal proposal;
-    int64_t record_offset; /* proposal.offset as users see it; -1 if that is -1. */
+    /* proposal.offset as users see it (partition/log/offsets.h); -1 if nothing was written. */
+    int64_t record_offset;
 
     /* The remaining fields determine when the response may be sent; see
      * replica_response_status(). */
@@ -350,7 +356,7 @@ MUST_CHECK enum pyr_err replica_raise_token(struct replica *replica,
                                             struct pyr_error *reterr);
 
 /** Return whether @response may be sent to the client (COMMITTED or ACKNOWLEDGED), must wait
- * (OPEN), or is no longer valid, so that the request must be retried (LOST). */
+ * (PENDING), or is no longer valid, so that the request must be retried (LOST). */
 enum replica_commit_status replica_response_status(struct replica *replica,
                                                    const struct replica_response *response);
 
@@ -420,7 +426,8 @@ struct replica_config {
     int64_t offset_end;
 };
 
-/** Return the newest configuration in the log of @replica, which must be known. */
+/** Set *@ret_config to the newest membership configuration in the log of @replica. The
+ * configuration must be readable, not hidden by corruption. */
 void replica_config(const struct replica *replica, struct replica_config *ret_config);
 
 /** Return whether the newest membership configuration is @wanted and committed. Returns false while
@@ -488,9 +495,9 @@ const struct partition_state *replica_partition_state(const struct replica *repl
 /** Return the counters of @replica. */
 const struct replica_counts *replica_counts(const struct replica *replica);
 
-/** Return how far toward the committed offset @wanted the log of @replica may be compacted now. The
- * caller asks only when it is about to compact. Returns 0 if @replica is NULL. If the result is
- * below @wanted, the shard repeats its maintenance check soon. */
+/** Return the offset, at most the committed offset @wanted, up to which the log of @replica may be
+ * compacted now; 0 if @replica is NULL. Call only when about to compact. If the result is below
+ * @wanted, the shard repeats its maintenance check soon. */
 int64_t replica_compaction_limit(struct replica *replica, int64_t wanted);
 
 /** Report that @offset of @partition is unreadable. If the log has a replica, it repairs the range

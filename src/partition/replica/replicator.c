@@ -10,7 +10,8 @@
  * A follower that is still below the commit offset does not help any commit, so it is throttled
  * (throttle.h), unless commits are stalled and may be waiting for it.
  *
- * If a read fails, the core is told that nothing was sent, and retries when there is more to send.
+ * If a read fails, the consensus state machine is told that nothing was sent, and retries when
+ * there is more to send.
  *
  * Segments hold only committed data (PAR-9), so a job's range cannot be truncated during the read.
  * Cached data can be, but it is sent synchronously.
@@ -189,7 +190,7 @@ static bool is_far_behind(const struct replica *replica,
            behind > (int64_t)FOLLOWER_FAR_BEHIND_BYTES * records / view->info.end.position;
 }
 
-/* Send the queued batches to peer @number, or start reading them. */
+/* Send the queued batches to peer @number from the cache, or start reading them from a segment. */
 static void send_or_read(struct replica *replica, int32_t number)
 {
     struct follower_stream *stream = &replica->streams[number];
@@ -282,8 +283,8 @@ static bool is_peer(const struct replica *replica, const struct replica_id *owne
     return number != QUORUM_NO_MEMBER && number < replica->consensus.peer_count;
 }
 
-/* Return the index of the replication state of the follower @owner, searching from @first. If it
- * has none, return an unused index, which always exists. */
+/* Return the index in replica->streams of the follower @owner, searching from @first. If the
+ * follower has no entry, return an unused index; there always is one. */
 static int32_t stream_find(const struct replica *replica,
                            int32_t first,
                            const struct replica_id *owner)

@@ -134,7 +134,8 @@ static enum pyr_err snapshot_load(struct replica *replica)
                                      &replica->consensus.epochs, partition->offset_committed);
     }
     if (err == PYR_OK && replica->state.conditions.offset_end < replica_replay_start(replica)) {
-        /* Only a manually copied snapshot can be this old (STR-2, CMP-4). */
+        /* The snapshot ends before the log's first replayable batch. That happens only if it was
+         * copied here by hand (STR-2, CMP-4). */
         partition_state_clear(&replica->state);
         err = PYR_ERR_CORRUPT;
     }
@@ -232,7 +233,7 @@ static enum pyr_err apply_log(struct replica *replica)
     return err;
 }
 
-/* Build the state derived from the log: load the snapshot, then replay later batches. If those are
+/* Build the state derived from the log: load the snapshot, then replay later batches. If a batch is
  * corrupt and the saved snapshot is ahead of the log, wait for the log to catch up (repair.c). */
 static enum pyr_err load_state(struct replica *replica)
 {

@@ -55,8 +55,8 @@ static struct replica_proposal batch_before(const struct replica *replica, int64
     if (offset_end == 0) {
         return (struct replica_proposal){0};
     }
-    /* The epoch table covers every batch except one that this leader just appended to record the
-     * time. That batch has the current epoch. */
+    /* The epoch table covers every batch, except a control batch that this leader has just appended
+     * to record the time. That batch has the current epoch. */
     bool is_told = offset_end <= epochs->offset_end;
     return (struct replica_proposal){.epoch = is_told ? epochs_before(epochs, offset_end)
                                                       : replica->partition->epoch,
@@ -92,7 +92,8 @@ static enum replica_append_result append_result_of(enum producer_result verdict,
     return REPLICA_FULL;
 }
 
-/* Build the response to an append that validation (@result) decided not to write. */
+/* Build the response to an append that is not written to the log. @result is the outcome of its
+ * validation. */
 static struct replica_response response_of(const struct replica *replica,
                                            const struct condition_response *result)
 {

@@ -11,13 +11,13 @@
  * accept them even if its cache is smaller than the original leader's. The cache grows for them, by
  * at most CACHE_GROWTH_BYTES_MAX, and shrinks once they are flushed.
  *
- * Such old-epoch batches also get three times the usual limit. Otherwise two leaders that were
- * partitioned could each be full of data that only the other can help commit.
+ * Such old-epoch batches also get three times the usual limit. Otherwise, after a network
+ * partition, two nodes could each be full of data that cannot commit until the other accepts it.
  *
  * Many logs could still fill that space, each with too little of its backlog to commit. The second
  * half of the space therefore goes to one log at a time, until it has caught up. All nodes pick the
  * waiting log with the lowest id, so they work on the same one. A log loses its turn if it stops
- * asking.
+ * requesting space.
  */
 #include <string.h>
 
@@ -25,8 +25,8 @@
 #include "base/mutant.h"
 #include "partition/shard/internal.h"
 
-/* Claim the right to exceed the cache limit, which one lagging log at a time gets in order to reach
- * its leader's epoch. Returns false if a log with a lower id has it. */
+/* Claim the extra cache space that lets a lagging log reach its leader's epoch. Only one log at a
+ * time may use it. Returns false if a log with a lower id holds the claim. */
 static bool claim_catch_up_turn(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -104,8 +104,8 @@ bool uncommitted_grow_cache(struct partition *partition, size_t bytes)
     uint64_t wanted = align_up(UNCOMMITTED_SHARE * waiting + 1, BLOCK_BYTES);
     uint64_t held = cache->bytes + cache_chunk_needed(bytes);
     if (!cache->evictable_first && held > wanted) {
-        /* The cache's memory is used up by mostly empty chunks, so raise its limit based on
-         * allocated bytes rather than data size. */
+        /* Mostly empty chunks have used up the cache's memory. Base the new limit on the bytes
+         * allocated rather than on the size of the data. */
         wanted = held;
     }
     uint64_t most = shard->options.cache_bytes_max + CACHE_GROWTH_BYTES_MAX;

@@ -70,8 +70,8 @@ static int64_t sync_target(const struct partition *partition)
     return partition->checkpoint_target < end ? partition->checkpoint_target : end;
 }
 
-/* Return whether @partition is synced as far as the running checkpoint needs, apart from
- * uncommitted batches in the cache. */
+/* Return whether the running checkpoint can cover @partition: its segments are synced up to
+ * checkpoint_target, or up to the commit offset if that is lower. */
 static bool log_is_ready(const struct partition *partition)
 {
     ASSERT(partition->offset_synced <= partition->offset_written);
@@ -218,8 +218,8 @@ int64_t checkpoint_purge_offset(const struct partition *partition)
     return line > partition->purge_written ? line : partition->purge_written;
 }
 
-/* Fill @state with the log's checkpoint entry, as of the end of its synced data. A replicated log
- * also saves its retention time as of that offset, since control batches hold later updates. */
+/* Fill @state with the log's checkpoint entry, as of the end of its synced data. For a replicated
+ * log, the saved time is also as of that offset; later times are in the log's control batches. */
 void checkpoint_entry_fill(const struct partition *partition, struct log_state *state)
 {
     ASSERT(partition->offset_written <= partition->offset_end);

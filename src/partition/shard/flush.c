@@ -240,7 +240,7 @@ static int64_t parts_clock(const struct partition *partition, const struct work_
     struct batch_header header;
     enum pyr_err err = batch_header_read(first, &header, NULL);
     ASSERT(err == PYR_OK);
-    /* In one segment write, only the first batch can be a timestamp control batch. */
+    /* Look only at the first batch: parts_acquire() starts a new write at every clock record. */
     first.count = header.bytes;
     return clock_after_batches(first, partition->clock_written_ms);
 }
@@ -320,8 +320,8 @@ void flush_roll_idle(struct partition *partition)
     }
     int64_t base = 0;
     bool is_due = segment_roll_due_ms(partition->segments, &base) <= partition->clock_ms;
-    /* A segment that was written before the log's first clock record has no time, so retention uses
-     * the start time of the next segment. Roll now, so that there is one. */
+    /* A segment written before the log first recorded the time has no timestamp, so retention uses
+     * the start time of the next segment. Roll now to create that next segment. */
     is_due |= partition->clock_ms > 0 && segment_log_clock(partition->segments) == 0 &&
               segment_log_end(partition->segments).bytes > 0;
     work->parts.count = 0;
@@ -434,8 +434,8 @@ static void append_apply(struct partition *partition, struct work *work)
          * at once. */
         partition->dirty_since_ns =
             is_cut_short ? partition->dirty_since_ns : io_now_mono_ns(shard->io);
-        /* If only part of the log's cached data was written, put it first in the list of logs to
-         * flush, so that it sets the flush timer. */
+        /* If only part of the cached data was written, put the log first in the list of logs to
+         * flush. The first log's deadline sets the flush timer. */
         partition->flush_continues = is_cut_short;
         dirty_link(partition, is_cut_short || partition->is_large);
     }
@@ -484,8 +484,8 @@ static void sync_apply(struct partition *partition, struct work *work)
     shard_flush_timer(shard);
 }
 
-/* Finish removing segments. The background job only renamed their files, so run it a second time to
- * delete them. Reopening the log would also delete them. */
+/* Finish removing segments. The background job only renamed their files, so run the job again, on
+ * this thread, to delete them. Reopening the log would also delete them. */
 static void removal_apply(struct partition *partition, struct work *work)
 {
     enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, NULL);

@@ -64,8 +64,8 @@ struct shard_hints {
     bool may_exist; /* The file may exist. */
     /* The file that saves the scrub position and the deletion timers needs rewriting. */
     bool is_stale;
-    /* A log was restored or removed, but may still be listed in the file that saves how long each
-     * deleted log has waited for removal. */
+    /* True if the hints file may still list a log as deleted that has since been restored or
+     * removed. */
     bool may_list_live_logs;
     bool is_running; /* A job is saving the scrub position and deletion timers. */
     /* When to next save the scrub position and deletion timers; 0 if there is nothing to save. */
@@ -81,11 +81,13 @@ struct shard_hints {
 struct shard_cleaner {
     struct partition *logs[COMPACTIONS_MAX]; /* The logs that have a compaction in progress. */
     uint32_t running;                        /* The number of entries in `logs`. */
-    bool has_waiting;     /* Some log may be due, and waiting for its compaction to start. */
+    bool has_waiting;     /* True if some log may be due for a compaction that has not started. */
     uint64_t position;    /* The WAL position at the last check. */
     uint64_t checkpoints; /* The number of checkpoints at the last check. */
-    uint64_t wake_ns;     /* When the next lag or retention time expires, or IO_TIME_NEVER. */
-    uint64_t resume_ns;   /* The rate limit allows no step before this time. */
+    /* When compaction next needs a check, as when a log's max_lag_ms or tombstone retention
+     * expires; IO_TIME_NEVER if never. */
+    uint64_t wake_ns;
+    uint64_t resume_ns; /* The compaction rate limit allows no more work before this time. */
     struct shard_compaction_report report;
 };
 
@@ -216,7 +218,7 @@ MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
  * reached its leader's epoch. */
 void uncommitted_release_turn(struct partition *partition);
 
-/** Raise the cache limit to fit a batch of @bytes without which @partition cannot commit. Returns
+/** Raise the cache limit to fit a batch of @bytes that @partition needs in order to commit. Returns
  * false if a flush can free space instead, or if the limit is already sufficient or at its
  * maximum. */
 bool uncommitted_grow_cache(struct partition *partition, size_t bytes);

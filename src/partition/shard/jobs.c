@@ -7,7 +7,8 @@
 #include "base/limits.h"
 #include "io/full_io.h"
 
-/* Read the synced bytes of the segment's last disk block, for the checkpoint to back up. */
+/* Read the synced bytes of the segment's last, partly filled disk block. The checkpoint keeps a
+ * copy of them. */
 static void work_tail_read(struct work *work)
 {
     ASSERT(work->kind == WORK_SYNC);

@@ -84,7 +84,8 @@ struct partition_relaxed_ack {
     /* Whether acknowledging before fsync was allowed (`is_wanted`) when the newest checkpoint
      * started. */
     bool was_wanted;
-    /* The newest checkpoint records that writes may be acknowledged before fsync. */
+    /* True if the newest checkpoint, durable or not, records that this replica may acknowledge
+     * before fsync. */
     bool is_written;
     /* A durable checkpoint records that this replica may acknowledge before fsync. */
     bool is_saved;
@@ -172,7 +173,7 @@ struct partition {
     int64_t recovery_segment_durable;
     uint64_t compaction_due_ns;   /* When the log began to wait for a compaction, or 0. */
     int64_t compaction_failed_ms; /* The log's time when a compaction last failed, or 0. */
-    /* Bytes of the running compaction that the rate limit has counted. */
+    /* Bytes of the running compaction already charged to the compaction rate limit. */
     uint64_t compaction_charged;
     uint64_t records_compacted; /* Records dropped by compaction. */
     uint64_t quarantined;       /* Files in its quarantine directory. */
@@ -187,7 +188,7 @@ struct partition {
     int64_t purge_wanted;
     /* Offset below which tombstones may be dropped, as saved in the newest checkpoint. */
     int64_t purge_written;
-    /* The same offset, as saved in the newest durable checkpoint. */
+    /* Offset below which tombstones may be dropped, as saved in the newest durable checkpoint. */
     int64_t purge_durable;
     int64_t purged_to;    /* Tombstones may be gone below this offset. */
     int64_t keyless_end;  /* Records without a key may be dropped below this offset. */

@@ -9,8 +9,8 @@ enum {
      * value. */
     STEP_PARTS = 512,
     LATE_STEPS = 99,
-    /* One slow commit counts as at most this many, so that a single disk stall does not throttle
-     * followers for long. */
+    /* A very slow commit counts as several late commits, but at most this many, so that a single
+     * disk stall does not throttle followers for long. */
     LATE_COMMITS_MAX = 8,
     STEPS_MAX = STEP_PARTS / 2,
     /* The baseline commit latency adapts this many times more slowly than the pause between
@@ -19,8 +19,8 @@ enum {
     /* A throttled follower is sent at least this many records per record appended, so that it
      * catches up. */
     GAIN = 2,
-    /* A throttled follower must catch up at a minimum rate. It may fall at most this many messages
-     * behind that rate, and starts that far behind. */
+    /* A throttled follower must be sent GAIN records per record appended. The leader may owe it at
+     * most this many messages' worth of records, and owes that much at the start. */
     DEBT_PIECES = 16,
 };
 

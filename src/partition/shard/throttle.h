@@ -7,10 +7,10 @@
  * pauses between catch-up messages for as long as it takes to preserve that latency. A commit more
  * than 25% above the baseline lengthens the pause, and any other shortens it.
  *
- * Both values are estimated in the same way: one late commit weighs as much as 99 timely ones, so
- * the estimate settles where 1% are late. For the pause, a commit counts once per millisecond of
- * lateness. When commits are rare, elapsed time counts in their place, and without commits there is
- * no pause.
+ * The baseline and the pause are estimated in the same way: one late commit weighs as much as 99
+ * timely ones, so each estimate settles where 1% of commits are late. For the pause, a late commit
+ * counts once per millisecond of lateness. When commits are rare, a timely commit counts once per
+ * millisecond since the previous commit. Without commits there is no pause.
  *
  * The log is under-replicated meanwhile, so throttling is bounded: the pause is at most
  * THROTTLE_PAUSE_NS_MAX, and each follower is sent at least two records per record appended (struct

@@ -120,7 +120,8 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
 /** Return the committed log start offset, or 0 if it cannot be determined. */
 int64_t conditions_start(const struct conditions *conditions);
 
-/** Return the committed log start as a record offset, or 0 if it cannot be determined. */
+/** Like conditions_start(), but return a record offset: the offset that users see
+ * (partition/log/offsets.h). */
 int64_t conditions_record_start(const struct conditions *conditions);
 
 /** Advance the commit offset to @offset_end and drop the undo records below it. */

@@ -70,8 +70,8 @@ MUST_CHECK enum pyr_err membership_start(struct membership *membership,
                                          int64_t offset,
                                          int64_t committed);
 
-/** After a log reset, replace all stored membership configurations with @row (or NULL), the one
- * committed at @offset. Reserve space first. Later batches below @offset are ignored. */
+/** After a log reset, replace the history with @row, the configuration committed at @offset; @row
+ * may be NULL. Call membership_reserve() first. From then on, batches below @offset are ignored. */
 void membership_reset(struct membership *membership,
                       const struct membership_row *row,
                       int64_t offset);

@@ -11,7 +11,8 @@
 /* Sequences count modulo this: INT32_MAX is followed by 0. */
 #define SEQUENCE_MASK ((uint32_t)INT32_MAX)
 
-/* A sequence number at most this far behind is old; otherwise it counts as ahead. */
+/* A sequence number at most this far behind the expected one is PRODUCER_OLD. Sequence numbers
+ * wrap, so any other mismatch is PRODUCER_GAP. */
 #define SEQUENCES_BEHIND_MAX (INT32_MAX / 2)
 
 enum {
@@ -97,8 +98,9 @@ static bool is_expired(const struct producers *producers, const struct producer_
            producers->clock.stamp_ms - row->stamp_ms > producers->expiry_ms;
 }
 
-/* Choose the row for a new producer, as described in producers.h. Times increase with offsets, so
- * if the least recently used row has not expired, none has. */
+/* Choose the producer table row for a new producer, as described in producers.h. If the least
+ * recently used producer has not expired, no other has, because timestamps increase with
+ * offsets. */
 static int32_t row_for_new_producer(const struct producers *producers)
 {
     ASSERT(producers->row_count > 0);
@@ -254,7 +256,7 @@ void producers_copy(const struct producers *producers,
 
 /* -- Validation -- */
 
-/* Validate a batch of a producer that has no row. */
+/* Validate a batch whose producer is not in the producer table. */
 static struct producer_response check_unknown(const struct producers *producers,
                                               const struct producer_batch *batch)
 {

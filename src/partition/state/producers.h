@@ -64,7 +64,8 @@ struct producer_batch {
     int64_t offset_end;
     int64_t record_offset; /* offset_first as users see it (partition/log/offsets.h). */
 
-    /* Only producers_check() reads these fields, which come from the request. */
+    /* True if the producer asks for the strict checks of PRD-5 and PRD-6. This field and the next
+     * come from the request, and only producers_check() reads them. */
     bool is_strict;
     /* If not 0, the producer confirms that it has no earlier batch pending, and that this batch is
      * not in the log below this offset. */
@@ -95,8 +96,8 @@ struct producer_row {
     struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
 };
 
-/* Upper bounds on the producers that were evicted before they expired. Producer ids rise, so a new
- * producer is usually above `id`. */
+/* Summarizes the producers that were evicted from the table before they expired. Producer ids are
+ * assigned in increasing order, so a new producer's id is usually above `id`. */
 struct producer_evicted {
     int64_t id;         /* Highest evicted producer id; PRODUCER_NO_ID if none has been evicted. */
     int64_t offset_end; /* End offset of the newest batch of any evicted producer. */
