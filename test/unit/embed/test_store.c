@@ -266,15 +266,16 @@ TEST(store, runs_retention_and_compaction_while_idle)
 
     struct pyr_log_stat stat;
     /* The table's size limit allows for one active segment. */
-    bool was_written = false;
     bool is_done = false;
     for (int64_t waited_ms = 0; !is_done; waited_ms += 10) {
         CHECK(waited_ms < HANG_TIMEOUT_MS);
         (void)usleep(10000);
         int64_t old_bytes = bytes_of_files(dir, "old-0/*.log");
         int64_t keys_bytes = bytes_of_files(dir, "keys-0/*.log");
-        was_written |= old_bytes > 100000 && keys_bytes > 100000;
-        is_done = was_written && old_bytes == 0 && keys_bytes < 70000;
+        /* A segment near the end of each log shows that its records have reached the files. */
+        bool is_written = bytes_of_files(dir, "old-0/*04000.digest") > 0 &&
+                          bytes_of_files(dir, "keys-0/*03???.log") > 0;
+        is_done = is_written && old_bytes == 0 && keys_bytes < 70000;
     }
 
     pyr_log_stat(old, &stat);
