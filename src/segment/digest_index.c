@@ -126,21 +126,21 @@ static void narrow_search(struct search *search,
 
 static enum pyr_err bisect(const struct digest_index *points,
                            struct search *search,
+                           struct block *block,
                            struct pyr_error *reterr)
 {
     ASSERT(search->low < search->high);
     ASSERT(search->slot <= search->low);
 
-    struct block block;
     struct digest_entry point;
     while (search->high - search->low > BLOCK_ENTRIES && search->bad_count <= BAD_ENTRIES_MAX) {
         uint32_t middle = search->low + (search->high - search->low) / 2;
-        enum pyr_err err = read_block(points, middle, PROBE_ENTRIES, &block, reterr);
+        enum pyr_err err = read_block(points, middle, PROBE_ENTRIES, block, reterr);
         if (err != PYR_OK) {
             return err;
         }
         uint32_t slot = middle;
-        while (slot < middle + PROBE_ENTRIES && !block_entry(points, &block, slot, &point)) {
+        while (slot < middle + PROBE_ENTRIES && !block_entry(points, block, slot, &point)) {
             slot++;
         }
         if (slot < middle + PROBE_ENTRIES) {
@@ -161,11 +161,12 @@ static enum pyr_err search_from(const struct digest_index *points,
     ASSERT(search->low < search->high);
     ASSERT(search->bad_count == 0);
 
-    enum pyr_err err = bisect(points, search, reterr);
+    struct block block;
+    enum pyr_err err = bisect(points, search, &block, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    struct block block = {.count = 0};
+    block.count = 0;
     uint32_t first = search->low + 1;
     if (first < search->high && search->bad_count <= BAD_ENTRIES_MAX) {
         uint32_t count = search->high - first;
