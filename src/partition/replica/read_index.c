@@ -42,6 +42,14 @@ static void read_send_requests(struct replica *replica, struct replica_read *rea
     }
 }
 
+/* Return whether this replica is in its own configuration. A replica that is being added starts
+ * with a guess at the voters, who may all be as empty as it is, so it cannot use them as a
+ * quorum. */
+static bool is_member(const struct replica *replica)
+{
+    return replica->consensus.number != QUORUM_NO_MEMBER;
+}
+
 enum pyr_err replica_read_start(struct replica *replica,
                                 struct replica_read *read,
                                 struct pyr_error *reterr)
@@ -56,6 +64,11 @@ enum pyr_err replica_read_start(struct replica *replica,
                        "quorums do not overlap",
                        replica->partition->name);
     }
+    if (!is_member(replica)) {
+        return err_set(reterr, PYR_ERR_NOT_LEADER,
+                       "log '%s': this replica is being added or removed; ask another one",
+                       replica->partition->name);
+    }
     *read = (struct replica_read){.next = replica->quorum_reads};
     replica->quorum_reads = read;
     quorum_read_start(&read->inner, &replica->consensus, ++replica->quorum_read_count);
@@ -66,8 +79,8 @@ enum pyr_err replica_read_start(struct replica *replica,
 enum quorum_read_state replica_read_step(struct replica *replica, struct replica_read *read)
 {
     ASSERT(read->inner.number > 0);
-    /* The quorum sizes may have changed since the read started. */
-    bool is_allowed = quorum_set_reads_allowed(&replica->consensus.set);
+    /* The configuration may have changed since the read started. */
+    bool is_allowed = quorum_set_reads_allowed(&replica->consensus.set) && is_member(replica);
     if (replica->failure.code != PYR_OK || replica->is_stopping || !is_allowed) {
         /* This replica cannot complete the quorum read; report it as still in progress. */
         return QUORUM_READ_ASKING;

@@ -472,7 +472,8 @@ struct replica_read {
 };
 
 /** Start the quorum read @read. The caller must finish with replica_read_end(). Errors:
- * PYR_ERR_UNSUPPORTED (the log's quorums do not overlap), PYR_ERR_FAILED. */
+ * PYR_ERR_UNSUPPORTED (the log's quorums do not overlap), PYR_ERR_NOT_LEADER (this replica is not
+ * a member), PYR_ERR_FAILED. */
 MUST_CHECK enum pyr_err replica_read_start(struct replica *replica,
                                            struct replica_read *read,
                                            struct pyr_error *reterr);

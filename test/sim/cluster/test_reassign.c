@@ -169,6 +169,39 @@ static void controller_move(struct cluster_sim *cluster, int32_t nodes, int32_t 
     CHECK(replica_leads(cluster_sim_broker(cluster, to, 0)->manager->log->replica, &epoch));
 }
 
+/* All three replicas are replaced, and the new ones cannot reach the old ones. The new replicas are
+ * empty, and know only each other. They must not take each other for a read quorum. */
+TEST(cluster_sim, serves_no_quorum_read_before_joining)
+{
+    enum { NODES = 7 };
+    struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 37);
+    CHECK_INT(ask_create(cluster, NODES, ASK_TOPIC, 1), PYR_OK);
+    cluster_sim_run(cluster, 5 * S);
+    const struct assignment old = get_assignment(cluster, 0);
+    CHECK(ask_append(cluster, NODES, &old.log, "a") >= 0);
+    int32_t others[NODES]; /* The controller, and then the new replicas. */
+    for (int32_t number = 0, count = 0; number < NODES; number++) {
+        others[count] = number;
+        count += !is_holder(&old, number);
+    }
+    controller_move(cluster, NODES, others[0]);
+    for (int32_t link = 0; link < REPLICAS * REPLICAS; link++) {
+        cluster_sim_cut(cluster, old.nodes[link / REPLICAS], others[1 + link % REPLICAS], true);
+    }
+    CHECK_INT(move(cluster, NODES, others + 1, others[0]), PYR_OK);
+    cluster_sim_run(cluster, 3 * S);
+
+    struct wire_message request = {
+        .kind = WIRE_FETCH,
+        .shard = ASK_SHARD,
+        .as.fetch = {.log = old.log, .level = WIRE_LEVEL_QUORUM, .bytes_max = TEXT_BYTES}};
+    struct wire_message response;
+    CHECK(has_log(cluster, others[1], &old.log));
+    CHECK(cluster_sim_request(cluster, others[1], &request, 20 * S, &response));
+    CHECK_INT(response.as.fetch_response.error, PYR_ERR_NOT_LEADER);
+    cluster_sim_destroy(cluster);
+}
+
 /* MOV-2, NOD-5: node 0 is down while the partition moves from 0 1 2 to 0 3 4 and then to 0 1 3.
  * Node 1's new replica is still empty. If it had its old identity, 0 and 1 could form a quorum and
  * lose acknowledged records. */
