@@ -59,6 +59,7 @@ struct request {
             /* End offset of the writes that the leader had acknowledged before fsync when this
              * fetch arrived. */
             int64_t relaxed_ack_end;
+            int64_t cleaned_to; /* For the response; see partition_view_continue. */
             /* True once the fetch's consistency level is satisfied, so it may return records. */
             bool is_allowed;
         } fetch;

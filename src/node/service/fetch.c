@@ -34,7 +34,7 @@ static void fetch_respond(struct hosted_partition *hosted,
     struct wire_message response = {
         .kind = WIRE_FETCH_RESPONSE,
         .payload = {run->data.data, batches_export(run->data, 0, NULL)},
-        .as.fetch_response = {.cleaned_to = request->as.fetch.args.cleaned_to,
+        .as.fetch_response = {.cleaned_to = request->as.fetch.cleaned_to,
                               .offset_start = bounds.start,
                               .offset_committed = bounds.committed,
                               .offset_end = bounds.end,
@@ -294,7 +294,9 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
      * make the consumer reset its position. */
     *ret_raw = offset < bounds.committed ? partition_raw_floor(partition, offset)
                                          : partition->offset_committed;
-    int64_t *cleaned_to = &request->as.fetch.args.cleaned_to;
+    /* Start from the client's value in every attempt: a read that failed has returned nothing. */
+    int64_t *cleaned_to = &request->as.fetch.cleaned_to;
+    *cleaned_to = request->as.fetch.args.cleaned_to;
     if (*cleaned_to <= 0 && offset == bounds.start) {
         *cleaned_to = INT64_MAX; /* A consumer at the log start cannot miss a tombstone. */
     }

@@ -38,6 +38,15 @@ TEST(fuzz, converges_to_the_acknowledged_state)
     }
 }
 
+/* With this seed, a fetch waited for a repair and then failed, because its first attempt had
+ * changed its `cleaned_to`. */
+TEST(fuzz, retries_a_fetch_after_an_install)
+{
+    struct fuzz_options options;
+    fuzz_options_draw(UINT64_C(1798355993001441), &options);
+    run_fuzz(&options);
+}
+
 /* Seeds that once failed, with the cause. */
 TEST(fuzz, passes_regression_seeds)
 {
