@@ -44,6 +44,9 @@ static size_t guarded_copy(const struct segment_guard *guard,
             atomic_signal_fence(memory_order_seq_cst);
             done += count;
         }
+    } else {
+        /* ThreadSanitizer ignores SA_NODEFER, and leaves the signal blocked after the jump. */
+        this_thread.is_unblocked = false;
     }
     this_thread.jump = NULL;
     return done;
