@@ -63,9 +63,8 @@ static void measure(const char *name,
             struct batch_validation validation;
             struct pyr_error error;
             bench_must(batch_validate_header(batch, &validation, &error), &error, "header");
-            if (with_records) {
-                bench_must(batch_validate_records(&validation, scratch, &error), &error, "records");
-            }
+            bench_must(with_records ? batch_validate_records(&validation, scratch, &error) : PYR_OK,
+                       &error, "records");
             count += (uint64_t)validation.header.record_count;
         }
         spent_ns = bench_now_ns() - start_ns;

@@ -416,14 +416,16 @@ static enum pyr_err leaders_await(struct client *client,
             partitions[index] = client_topic_partition(client, topic, first + index);
         }
         err = client_find_ends(client, partitions, count, (uint32_t)left_ms + 1, ends, reterr);
-        for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
-            if (ends[index] < 0) {
-                err = err_set(reterr, PYR_ERR_TIMEOUT,
-                              "topic '%s' exists, but partition %" PRIu32 " of %" PRIu32
-                              " has no leader after %" PRIu32
-                              " ms; check that its nodes are up, or wait longer",
-                              topic->name, first + index, total, client->timeout_ms);
-            }
+        uint32_t index = 0;
+        while (err == PYR_OK && index < count && ends[index] >= 0) {
+            index++;
+        }
+        if (err == PYR_OK && index < count) {
+            err = err_set(reterr, PYR_ERR_TIMEOUT,
+                          "topic '%s' exists, but partition %" PRIu32 " of %" PRIu32
+                          " has no leader after %" PRIu32
+                          " ms; check that its nodes are up, or wait longer",
+                          topic->name, first + index, total, client->timeout_ms);
         }
     }
     return err;

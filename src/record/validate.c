@@ -85,7 +85,8 @@ enum pyr_err batch_validate_records(const struct batch_validation *validation,
     struct bytes records = validation->records;
     enum pyr_err err = PYR_OK;
     if (codec != BATCH_CODEC_NONE) {
-        struct bytes_mut workspace = {scratch, workspace_bytes(codec)};
+        struct bytes_mut workspace = {.count = workspace_bytes(codec)};
+        workspace.data = scratch;
         struct bytes_mut out = {scratch + workspace.count,
                                 validation->scratch_bytes - workspace.count};
         records.data = out.data;

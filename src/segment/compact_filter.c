@@ -145,22 +145,24 @@ enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
         offset_map_put(&rewrite->map, OFFSET_MAP_PRODUCER, producer_key(&header, memory),
                        header.base_offset);
     }
-    if (!must_keep && !batch_is_transactional(&header)) {
-        struct record_iter walk;
-        struct record_view view;
-        record_iter_init(&walk, &header, records);
-        while (record_iter_next(&walk, &view)) {
-            if (view.offset < *offset || record_is_null(view.key)) {
-                continue;
-            }
-            if (offset_map_space(&rewrite->map) == 0) {
-                *offset = MUTANT(compaction_skips_rest_of_batch)
-                              ? header.base_offset + header.last_offset_delta + 1
-                              : view.offset;
-                return PYR_OK;
-            }
-            offset_map_put(&rewrite->map, OFFSET_MAP_RECORD, view.key, view.offset);
+    if (must_keep || batch_is_transactional(&header)) {
+        *offset = header.base_offset + header.last_offset_delta + 1;
+        return PYR_OK;
+    }
+    struct record_iter walk;
+    struct record_view view;
+    record_iter_init(&walk, &header, records);
+    while (record_iter_next(&walk, &view)) {
+        if (view.offset < *offset || record_is_null(view.key)) {
+            continue;
         }
+        if (offset_map_space(&rewrite->map) == 0) {
+            *offset = MUTANT(compaction_skips_rest_of_batch)
+                          ? header.base_offset + header.last_offset_delta + 1
+                          : view.offset;
+            return PYR_OK;
+        }
+        offset_map_put(&rewrite->map, OFFSET_MAP_RECORD, view.key, view.offset);
     }
     *offset = header.base_offset + header.last_offset_delta + 1;
     return PYR_OK;

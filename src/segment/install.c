@@ -153,7 +153,7 @@ static bool is_consistent(const struct segment_manifest *manifest)
 
 bool segment_manifest_decode(struct bytes data, struct segment_manifest *ret_manifest)
 {
-    if (data.count < HEAD_BYTES || memcmp(data.data, magic, sizeof magic) != 0 ||
+    if (!data.data || data.count < HEAD_BYTES || memcmp(data.data, magic, sizeof magic) != 0 ||
         get_le32(data.data + 4) != VERSION) {
         return false;
     }

@@ -194,6 +194,14 @@ static int socket_open(int port, bool is_listener)
     return handle;
 }
 
+static void read_until_closed(int connection)
+{
+    uint8_t response = 0;
+    while (read(connection, &response, 1) > 0) {
+        /* Skip the error frame. The node must then close the connection. */
+    }
+}
+
 /* Garbage on a port closes that connection and does not affect the node. */
 TEST(serve, survives_malformed_frames)
 {
@@ -209,13 +217,10 @@ TEST(serve, survives_malformed_frames)
         CHECK(port != NULL);
         for (uint32_t bytes = 1; bytes < 64; bytes++) {
             uint8_t frame[4 + 64] = {(uint8_t)bytes};
-            uint8_t response = 0;
             int connection = socket_open((int)strtol(port + strlen(ports[which]), NULL, 10), false);
             CHECK_INT(write(connection, frame, 4 + bytes), 4 + bytes);
             CHECK_INT(shutdown(connection, SHUT_WR), 0);
-            while (read(connection, &response, 1) > 0) {
-                /* Skip the error frame. The node must then close the connection. */
-            }
+            read_until_closed(connection);
             (void)close(connection);
         }
     }

@@ -108,9 +108,9 @@ static void write_until_past(struct written *keys, int leader, const int64_t *ma
     for (int round = 0; *mark < end || node_of(leader)->log->compact; round++) {
         assert_true(round < GROUP_TICKS_MAX);
         for (int number = 0; number < REPLICAS; number++) {
-            if (!node_of(number)->replica) { /* Do not wait for a stopped follower to time out. */
-                node_of(leader)->replica->streams[number].heard_ns = 0;
-            }
+            /* Do not wait for a stopped follower to time out. */
+            uint64_t *heard_ns = &node_of(leader)->replica->streams[number].heard_ns;
+            *heard_ns = node_of(number)->replica ? *heard_ns : 0;
         }
         if (*mark < end) {
             put(keys, leader, (uint8_t)prng_below(&keys->prng, KEYS_HOT), round % 5 == 0);
@@ -200,7 +200,7 @@ TEST(replica_compaction, removes_internal_entries_and_keeps_record_offsets)
     trio_start(leader);
     log = node_of(leader)->log;
     CHECK(internal_count > 500 && log->cached.internal_count >= internal_count);
-    CHECK(batches_below(leader, end) <= 3 * KEYS_HOT);
+    CHECK(batches_below(leader, end) <= INT64_C(3) * KEYS_HOT);
     (void)trio_await_leader();
     check_replicas(&keys);
     trio_deinit();

@@ -28,6 +28,23 @@ struct replica_keys {
     int64_t removed_end; /* Compaction has removed no record at or above this offset. */
 };
 
+/* Note in @keys that @record is the newest one with its key on @side. */
+static enum pyr_err key_note(struct kv_map *keys,
+                             size_t side,
+                             const struct record_view *record,
+                             struct pyr_error *reterr)
+{
+    const uint64_t hash = checksum_hash64(0, record->key);
+    const struct bytes key = {(const uint8_t *)&hash, sizeof hash};
+    struct newest both[2] = {{0}, {0}};
+    struct kv_view view;
+    if (kv_map_get(keys, key, &view)) {
+        memcpy(both, view.value.data, sizeof both);
+    }
+    both[side] = (struct newest){record->offset + 1, record_is_null(record->value)};
+    return kv_map_put(keys, key, (struct bytes){(const uint8_t *)both, sizeof both}, 0, reterr);
+}
+
 /* Read the log of @cursor and store each key's newest record in @keys. Each value in @keys is a
  * pair with one element per replica; @side (0 or 1) selects the element. */
 static enum pyr_err keys_collect(struct cursor *cursor,
@@ -46,18 +63,7 @@ static enum pyr_err keys_collect(struct cursor *cursor,
         int64_t offset_end = 0;
         kv_replay_begin(&replay, keys->io, batch.data, 0);
         while (err == PYR_OK && kv_replay_next(&replay, &record)) {
-            const uint64_t hash = checksum_hash64(0, record.key);
-            const struct bytes key = {(const uint8_t *)&hash, sizeof hash};
-            struct newest both[2] = {{0}, {0}};
-            struct kv_view view;
-            if (kv_map_get(keys, key, &view)) {
-                memcpy(both, view.value.data, sizeof both);
-            }
-            both[side] = (struct newest){record.offset + 1, record_is_null(record.value)};
-            if (!record_is_null(record.key)) {
-                err = kv_map_put(keys, key, (struct bytes){(const uint8_t *)both, sizeof both}, 0,
-                                 reterr);
-            }
+            err = record_is_null(record.key) ? PYR_OK : key_note(keys, side, &record, reterr);
         }
         enum pyr_err end_err = kv_replay_end(&replay, &offset_end, err == PYR_OK ? reterr : NULL);
         err = err == PYR_OK ? end_err : err;
@@ -107,23 +113,25 @@ enum pyr_err log_compare_keys(struct cursor *const *cursors,
             .committed = log->is_replicated ? log->offset_committed : log->offset_end};
         cursor_close(cursors[side]);
         err = err == PYR_OK ? cursor_open(offline, log, cursors[side], reterr) : err;
-        err =
-            err == PYR_OK ? keys_collect(cursors[side], &keys, side, &replicas[side], reterr) : err;
+    }
+    for (size_t side = 0; side < 2 && err == PYR_OK; side++) {
+        err = keys_collect(cursors[side], &keys, side, &replicas[side], reterr);
     }
     ret_finding[0] = '\0';
     while (err == PYR_OK && ret_finding[0] == '\0' && kv_map_after(&keys, view.key, &view)) {
         struct newest both[2];
         memcpy(both, view.value.data, sizeof both);
         size_t side = both[1].offset_end > both[0].offset_end;
-        if (both[0].offset_end != both[1].offset_end &&
-            !may_lack(&replicas[side], both[side], &replicas[1 - side], both[1 - side])) {
-            (void)snprintf(
-                ret_finding, finding_bytes,
-                "only the %s has the %s at raw offset %" PRId64
-                ", which is the newest of its key; the other has %s record of that key",
-                side == 0 ? "first" : "second", both[side].is_tombstone ? "tombstone" : "record",
-                both[side].offset_end - 1, both[1 - side].offset_end > 0 ? "an older" : "no");
+        if (both[0].offset_end == both[1].offset_end ||
+            may_lack(&replicas[side], both[side], &replicas[1 - side], both[1 - side])) {
+            continue;
         }
+        (void)snprintf(ret_finding, finding_bytes,
+                       "only the %s has the %s at raw offset %" PRId64
+                       ", which is the newest of its key; the other has %s record of that key",
+                       side == 0 ? "first" : "second",
+                       both[side].is_tombstone ? "tombstone" : "record", both[side].offset_end - 1,
+                       both[1 - side].offset_end > 0 ? "an older" : "no");
     }
     kv_map_clear(&keys);
     return err;

@@ -39,7 +39,7 @@ static enum pyr_err epoch_add(struct offline_log *log,
         return PYR_OK;
     }
     internal_count += last ? last->internal_count : 0;
-    if (log->epoch_count == log->epoch_capacity) {
+    if (!log->epochs || log->epoch_count == log->epoch_capacity) {
         size_t capacity = log->epoch_capacity ? 2 * log->epoch_capacity : EPOCHS_MIN;
         struct segment_epoch *rows = realloc(log->epochs, capacity * sizeof *rows);
         if (!rows) {

@@ -411,10 +411,9 @@ static void compactions_start(struct shard *shard)
     while (shard->cleaner.has_waiting && shard->cleaner.running < COMPACTIONS_MAX) {
         struct partition *oldest = NULL;
         for (struct partition *at = shard->partitions; at; at = at->next) {
-            if (at->compaction_due_ns > 0 && !at->is_deleting && at->options.is_compacted &&
-                (!oldest || at->compaction_due_ns < oldest->compaction_due_ns)) {
-                oldest = at;
-            }
+            bool is_due = at->compaction_due_ns > 0 && !at->is_deleting && at->options.is_compacted;
+            bool is_older = !oldest || at->compaction_due_ns < oldest->compaction_due_ns;
+            oldest = is_due && is_older ? at : oldest;
         }
         if (!oldest) {
             shard->cleaner.has_waiting = false;
@@ -422,6 +421,18 @@ static void compactions_start(struct shard *shard)
         }
         oldest->compaction_due_ns = 0;
         compaction_start(oldest);
+    }
+}
+
+static void compactions_continue(struct shard *shard)
+{
+    /* Iterate backward: when a compaction ends, the last entry of cleaner->logs moves into its
+         * slot. */
+    for (uint32_t index = shard->cleaner.running; index > 0; index--) {
+        struct work *work = shard_work_free(shard);
+        if (work && compaction_plan(shard->cleaner.logs[index - 1], work)) {
+            work_start(work, shard->loop);
+        }
     }
 }
 
@@ -441,14 +452,7 @@ void shard_compaction_step(struct shard *shard, bool is_check_due)
     for (int round = 0; round < 2; round++) {
         compactions_start(shard);
         uint32_t running = cleaner->running;
-        /* Iterate backward: when a compaction ends, the last entry of cleaner->logs moves into its
-         * slot. */
-        for (uint32_t index = running; index > 0; index--) {
-            struct work *work = shard_work_free(shard);
-            if (work && compaction_plan(cleaner->logs[index - 1], work)) {
-                work_start(work, shard->loop);
-            }
-        }
+        compactions_continue(shard);
         if (cleaner->running == running) {
             break;
         }

@@ -125,18 +125,19 @@ enum pyr_err replica_receive(struct replica *replica,
         return err;
     }
     bool is_our_log = log_id_equal(&msg->envelope.log, &replica->partition->id);
-    if (is_our_log && msg->message.kind == CONSENSUS_REPAIR) {
+    enum consensus_message_kind kind = is_our_log ? msg->message.kind : CONSENSUS_MESSAGE_NONE;
+    if (kind == CONSENSUS_REPAIR) {
         repair_on_request(replica, msg);
-    } else if (is_our_log && msg->message.kind == CONSENSUS_REPAIR_RESPONSE) {
+    } else if (kind == CONSENSUS_REPAIR_RESPONSE) {
         repair_on_response(replica, msg);
     }
     if (replica->is_config_unknown) {
-        bool leads = is_our_log && msg->message.kind == CONSENSUS_APPEND;
+        bool leads = kind == CONSENSUS_APPEND;
         replica->presumed_leader = leads ? msg->envelope.from : replica->presumed_leader;
         replica_schedule(replica);
         return PYR_OK; /* The sender will retry. */
     }
-    if (is_our_log && msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
+    if (kind == CONSENSUS_INSTALL_SNAPSHOT) {
         struct peer_msg offer = *msg;
         return install_on_offer(replica, &offer) ? msg_dispatch(replica, &offer, reterr) : PYR_OK;
     }

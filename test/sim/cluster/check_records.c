@@ -119,21 +119,29 @@ static void scan_record(struct fuzz *fuzz,
     scan->record_count++;
 }
 
+static void scan_batch(struct fuzz *fuzz,
+                       struct fuzz_scan *scan,
+                       const struct batch_header *header,
+                       struct bytes batch)
+{
+    struct record_iter walk;
+    struct record_view record;
+    record_iter_init(&walk, header, batch_records(batch, header));
+    while (!batch_is_control(header) && record_iter_next(&walk, &record)) {
+        if (record.offset >= scan->offset) { /* A fetch returns whole batches. */
+            scan_record(fuzz, scan, header, &record);
+        }
+    }
+}
+
 void scan_batches(struct fuzz *fuzz, struct fuzz_scan *scan, struct bytes batches)
 {
     const struct fuzz_stream *stream = scan->stream;
     while (batches.count > 0) {
         struct batch_header header;
-        struct record_iter walk;
-        struct record_view record;
         enum pyr_err err = batch_header_read(batches, &header, NULL);
         ASSERT(err == PYR_OK);
-        record_iter_init(&walk, &header, batch_records(batches, &header));
-        while (!batch_is_control(&header) && record_iter_next(&walk, &record)) {
-            if (record.offset >= scan->offset) { /* A fetch returns whole batches. */
-                scan_record(fuzz, scan, &header, &record);
-            }
-        }
+        scan_batch(fuzz, scan, &header, batches);
         bool is_dense = stream->is_compacted || batch_offset_end(&header) == scan->record_count;
         if (batch_is_control(&header) || !is_dense || batch_offset_end(&header) <= scan->offset) {
             fuzz_violate(fuzz, "'%s-%d': after offset %lld, a fetch returned %s at %lld",

@@ -25,7 +25,7 @@ static struct fixture fixture_open(uint64_t seed)
     struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
                                   .as.topic_create = {.name = ask_text(ASK_TOPIC),
                                                       .partition_count = 1,
-                                                      .settings.segment_bytes = 64 * 1024,
+                                                      .settings.segment_bytes = 64 * KIB,
                                                       .timeout_ms = 5000}};
     CHECK_INT(ask_topic_change(fixture.cluster, NODES, &create), PYR_OK);
     cluster_sim_run(fixture.cluster, 5 * NS_PER_S);

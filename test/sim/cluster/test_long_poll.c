@@ -68,7 +68,7 @@ TEST(waits, end_after_the_requested_time)
 TEST(waits, end_when_the_leader_is_cut_off)
 {
     static struct readers readers;
-    for (uint8_t level = WIRE_LEVEL_LEADER; level <= WIRE_LEVEL_QUORUM; level++) {
+    for (uint8_t level = WIRE_LEVEL_LEADER; level <= (uint8_t)WIRE_LEVEL_QUORUM; level++) {
         struct counters counters = {0};
         struct log_id log;
         int32_t leader = -1;

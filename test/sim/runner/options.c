@@ -71,8 +71,8 @@ enum group {
 };
 
 static const char *const headings[] = {
-    [GROUP_CLUSTER] = "Replication (here and below, an option selects the replica simulator; "
-                      "values that you omit\nare drawn from the seed):",
+    [GROUP_CLUSTER] = ("Replication (here and below, an option selects the replica simulator; "
+                       "values that you omit\nare drawn from the seed):"),
     [GROUP_NODES] = "Nodes:",
     [GROUP_NETWORK] = "Network:",
     [GROUP_CLIENTS] = "Workload:",

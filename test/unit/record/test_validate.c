@@ -44,7 +44,7 @@ static enum pyr_err validate(const struct sample *sample, int format, struct pyr
     if (format != UNCOMPRESSED) {
         struct bytes_mut packed = pack((enum pack_format)format, sample->records);
         memcpy(memory + BATCH_HEADER_BYTES, packed.data, packed.count);
-        bytes = (size_t)((int)packed.count + sample->stream_bytes_added);
+        bytes = (size_t)((int64_t)packed.count + sample->stream_bytes_added);
         header.attributes |= (uint16_t)pack_codec((enum pack_format)format);
         free(packed.data);
     }
