@@ -4,6 +4,8 @@
  * outside the configuration are in the last columns. scripted.h explains the tables.
  */
 #include "lib/case.h"
+#include "model.h"
+#include "replication/internal.h"
 #include "scripted.h"
 
 /* D replaces C. The joint configuration (&) needs two of A, B, C and two of A, B, D. Once it is
@@ -208,4 +210,26 @@ TEST(members, learn_of_their_removal)
         "talk                L+1A:1Ao&=&=|     F1A:1Ao&=&|=      F1A:1Ao&=&=|      F1A:1Ao&=&|=\n"
         "talk                .                 .                 .                 .\n";
     scripted_play(3, 2, table);
+}
+
+/* A replica that an uncommitted configuration leaves out may campaign, because it is being removed.
+ * It must not if it is left out only because its disk was moved to another node. */
+TEST(members, disk_on_another_node_does_not_campaign)
+{
+    static struct model model;
+    const struct quorum_rules rules = {.voter_count = 3, .write_quorum = 2, .read_quorum = 2};
+    model_init(&model, 1, &rules);
+    model_add_spare_nodes(&model, 1);
+    struct consensus *consensus = &model.nodes[rules.voter_count].consensus;
+    struct consensus_event event = {.kind = CONSENSUS_EVENT_CONFIG,
+                                    .now_ns = model.now_ns,
+                                    .config = &model.configs[0].config,
+                                    .offset_end = 1};
+
+    model_dispatch(&model, rules.voter_count, event, NULL);
+    CHECK(peers_can_campaign(consensus));
+
+    event.has_node_id_mismatch = true;
+    model_dispatch(&model, rules.voter_count, event, NULL);
+    CHECK(!peers_can_campaign(consensus));
 }
