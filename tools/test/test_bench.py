@@ -118,7 +118,7 @@ class TestBench(unittest.TestCase):
                 targets[cells[0]] = f"{targets.get(cells[0], '')} {cells[2]}"
         measured = {entry["row"] for entry in bench.ROWS}
         self.assertEqual(measured - set(targets),
-                         {"core", "machine", "peers", "scrub", "transport", "wire"})
+                         {"core", "machine", "peers", "scrub", "transport", "validate", "wire"})
         wanted = {row for row, text in targets.items() if FIGURE.search(text)}
         self.assertEqual(wanted - measured, set())
         for entry in bench.ROWS:
