@@ -30,11 +30,11 @@ MAY_INCLUDE = {
     "embed": _TO_5,
     "node": _TO_5 + ["metadata", "group"],
     "client": ["base", "record", "wire", "transport", "io"],
-    "kafka": _TO_7,
-    "server": _TO_7 + ["client", "kafka"],
+    "protocol": _TO_7,
+    "server": _TO_7 + ["client", "protocol"],
     # The load tool shares cli/common: argument parsing and formatting.
     "load": _TO_7 + ["client", "server", "cli"],
-    "cli": _TO_7 + ["client", "kafka", "server", "load", "sim"],
+    "cli": _TO_7 + ["client", "protocol", "server", "load", "sim"],
 }
 
 # R1. The subdirectories of src/partition, lowest first (see its README.md). Each may use only those
@@ -55,7 +55,8 @@ HEADERS_OF_MODULE = {
     "record": PURE_HEADERS | {"stdio.h"}, "quorum": PURE_HEADERS, "replication": PURE_HEADERS,
     "wire": PURE_HEADERS | {"stdio.h"},
     "segment": DRIVEN_HEADERS, "wal": DRIVEN_HEADERS, "partition": DRIVEN_HEADERS,
-    "stats": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "metadata": DRIVEN_HEADERS, "node": DRIVEN_HEADERS, "base": BASE_HEADERS,
+    "stats": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "metadata": DRIVEN_HEADERS, "node": DRIVEN_HEADERS, "protocol": DRIVEN_HEADERS,
+    "base": BASE_HEADERS,
 }
 
 # The libraries and the modules that may know them. A key that ends in / stands for a directory.
@@ -64,7 +65,7 @@ LIBRARY_MODULES = {
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
     "cjson/": ["cli", "load", "config"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
-    "microhttpd.h": ["server"], "openssl/": ["kafka", "transport"],
+    "microhttpd.h": ["server"], "openssl/": ["protocol", "transport"],
 }
 
 

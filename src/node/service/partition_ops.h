@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The service operations that write and read partitions. All offsets are record offsets
+ * (partition/log/offsets.h). See service.h for the life cycle of an operation.
+ */
+#ifndef SERVICE_PARTITION_OPS_H
+#define SERVICE_PARTITION_OPS_H
+
+#include <stdatomic.h>
+
+#include "node/service/service.h"
+#include "partition/log/offsets.h"
+
+enum acks {
+    ACKS_NONE,   /* The client gets no response, but the operation completes as with ACKS_LEADER. */
+    ACKS_LEADER, /* The leader has appended the batch in memory. */
+    ACKS_ALL,    /* The write quorum has the batch, as durably as the topic's sync policy asks. */
+};
+
+/* OP_PRODUCE, OP_RAISE_TOKEN and OP_DELETE_RECORDS. */
+struct produce_op {
+    struct op op;
+
+    /* Arguments. */
+    struct bytes batch; /* One record batch, as the client sent it. */
+    enum acks acks;
+    uint64_t token;          /* The fencing token, or 0. */
+    int64_t expected_end;    /* Append only if the log ends at this offset; -1 for any offset. */
+    bool is_strict;          /* See replication/producers.h. */
+    int64_t resume_position; /* Likewise. Also a result, with STATUS_UNKNOWN_PRODUCER. */
+    /* For OP_DELETE_RECORDS: the new log start offset, or -1 for the high watermark. */
+    int64_t delete_before;
+
+    /* Results. */
+    int64_t offset; /* The offset of the first record. */
+    int64_t offset_end;
+    int32_t epoch;
+    bool is_old_duplicate;  /* The batch was appended earlier, and its offset is no longer known. */
+    int64_t append_time_ms; /* -1 unless the topic replaces the records' timestamps. */
+    uint32_t replicas_in_memory;
+    uint32_t replicas_durable;
+    struct record_bounds bounds; /* The log's offsets at completion. */
+};
+
+enum read_level {
+    READ_LOCAL,  /* Any replica returns what it knows to be committed. */
+    READ_LEADER, /* The leader returns everything acknowledged before the fetch arrived. */
+    READ_QUORUM, /* Any replica returns the same, after asking a read quorum. */
+};
+
+/* A limit on the total size of several fetches, which may run on different shards. */
+struct fetch_budget {
+    _Atomic int64_t bytes_left;
+    /* Whether any of the fetches has returned a batch. The first batch may exceed all limits, so
+     * that the client always makes progress. */
+    atomic_bool has_records;
+};
+
+/* The end of a leader epoch in a log. */
+struct epoch_end {
+    int32_t epoch;
+    int64_t offset;
+};
+
+/* OP_FETCH. Waits up to op.timeout_ms for `bytes_min` bytes, but at least for one batch. */
+struct fetch_op {
+    struct op op;
+
+    /* Arguments. */
+    int64_t offset;
+    enum read_level level;
+    uint32_t bytes_min;
+    uint32_t bytes_max;          /* Without a budget, the first batch may exceed this. */
+    struct fetch_budget *budget; /* May be NULL. */
+    int32_t last_epoch;          /* The epoch of the last batch that the client read, or 0. */
+    /* See partition_view_continue; also a result. A client that cannot keep this value passes
+     * INT64_MAX, and is not told if it has missed a tombstone. */
+    int64_t cleaned_to;
+
+    /* Results. The pieces, joined, are whole batches. They stay valid until service_release. */
+    const struct bytes *pieces;
+    uint32_t piece_count;
+    size_t bytes;
+    int64_t offset_next; /* Where the next fetch continues. */
+    struct record_bounds bounds;
+    /* With STATUS_OFFSET_OUT_OF_RANGE: the client has read records that this log does not have. */
+    bool has_diverged;
+    struct epoch_end divergence;
+};
+
+enum offset_query {
+    OFFSET_START,         /* The log start offset. */
+    OFFSET_END,           /* The high watermark. */
+    OFFSET_AT_TIME,       /* The first record whose timestamp is at least `timestamp_ms`. */
+    OFFSET_MAX_TIMESTAMP, /* The first record that has the largest timestamp. */
+    OFFSET_EPOCH_END,     /* The end of the newest epoch that is not above `epoch`. */
+};
+
+/* OP_FIND_OFFSET. */
+struct find_offset_op {
+    struct op op;
+
+    /* Arguments. */
+    enum offset_query query;
+    bool needs_leader; /* Otherwise any replica answers OFFSET_START and OFFSET_END. */
+
+    /* Arguments for some queries, and results. */
+    int64_t timestamp_ms; /* -1 in the result unless a record was found by its timestamp. */
+    int32_t epoch;        /* In the result, the leader epoch at `offset`, or -1. */
+
+    /* Results. */
+    int64_t offset;
+};
+
+/* OP_PRODUCER_ID: returns a new producer id, or the next epoch of an existing one. */
+struct producer_id_op {
+    struct op op;
+    int64_t producer; /* -1 for a new id. Also a result. */
+    int32_t epoch;    /* Also a result. */
+};
+
+#endif /* SERVICE_PARTITION_OPS_H */

@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The interface between a front end, which speaks one wire protocol, and its host, which moves the
+ * bytes. The host is the server or the cluster simulator. A front end performs no I/O.
+ *
+ *     host                                       front end
+ *     accepts a connection     --- open ----->
+ *     reads a whole frame      --- receive -->   decodes it, and submits service operations
+ *     writes the response      <-- send ------   when the operations have completed
+ *     the connection is gone   --- close ---->   cancels the operations, then frees its state
+ *
+ * The host stops reading a connection while it has too many requests or unsent bytes, and stops
+ * reading all connections while the shard is overloaded. It never drops a response.
+ *
+ * Invariants:
+ *   PRO-1  the front end releases each frame exactly once, and the host each response
+ *   PRO-2  the host sends the responses of a connection in the order in which it was given them
+ *
+ * Threads: everything runs on the thread of the shard that owns the connection.
+ */
+#ifndef PROTOCOL_PROTOCOL_H
+#define PROTOCOL_PROTOCOL_H
+
+#include "node/broker_shard.h"
+
+/* The state that a front end keeps for one connection. */
+struct protocol_session;
+
+/* An encoded response. Its pieces may point into the write cache, so that records are not
+ * copied. */
+struct response {
+    const struct bytes *pieces;
+    uint32_t piece_count;
+    size_t bytes; /* The total size of the pieces. */
+    /** Called by the host once the response is sent or its connection has closed. The host may call
+     * it from inside `send`. */
+    void (*release)(struct response *response);
+    struct response *next; /* For the host. */
+};
+
+/* What a front end can ask of its host. @connection is the pointer that was passed to `open`. The
+ * functions never call `receive` or `close` before they return. */
+struct protocol_host {
+    /** Queue @response. After the connection has closed, this only releases it. */
+    void (*send)(void *connection, struct response *response);
+    /** Release a frame that was passed to `receive`. Until then, it counts against the limits on
+     * the connection's pending requests. */
+    void (*frame_release)(void *connection, const struct broker_frame *frame);
+    /** Stop reading, send the queued responses, close the connection, and log @reason. */
+    void (*disconnect)(void *connection, const char *reason);
+    /** Called once after `close`, possibly from inside it, when all frames and responses have been
+     * released. The session no longer exists, and the host may free @connection. */
+    void (*closed)(void *connection);
+};
+
+/* A front end. Listeners differ only by this table. */
+struct protocol {
+    const char *name;
+
+    /* Framing. Every frame starts with a prefix of this size, which tells the size of the frame. */
+    uint32_t prefix_bytes;
+    /** Store the size of the frame that starts with @prefix, including the prefix. An error means
+     * that the client does not speak this protocol, or that the frame is too large. */
+    enum pyr_err (*frame_bytes)(const uint8_t *prefix, size_t *ret_bytes, struct pyr_error *reterr);
+    /* The bytes that both ends send on an idle connection; empty if the protocol has no keepalive.
+     * The host sends them, and discards those that it receives. */
+    struct bytes keepalive;
+    uint32_t idle_ms; /* Close a connection that has been silent this long. */
+    /** Write the message that tells a client why the host closes its connection into @out, and
+     * return its size. NULL if the protocol has no such message. */
+    size_t (*encode_error)(const struct broker_node *node,
+                           const struct pyr_error *error,
+                           struct bytes_mut out);
+
+    /** Start a session, or return NULL if memory runs out. @address must outlive the session. */
+    struct protocol_session *(*open)(struct broker_shard *broker,
+                                     const struct protocol_host *host,
+                                     void *connection,
+                                     const char *address);
+    /** Handle an untrusted @frame, which includes its prefix, and take ownership of it. */
+    void (*receive)(struct protocol_session *session, const struct broker_frame *frame);
+    /** End @session, because its connection has closed. */
+    void (*close)(struct protocol_session *session);
+};
+
+extern const struct protocol protocol_native;
+extern const struct protocol protocol_kafka;
+
+#endif /* PROTOCOL_PROTOCOL_H */
