@@ -10,7 +10,8 @@
 #   run     build and run Pyralog
 #   test    run, plus the test suite
 #   peers   test, plus the systems that the benchmarks compare against
-#   long    test, plus the file systems, cross compilers and emulator for `tools/test.sh --long`
+#   interop test, plus the tools that install the Kafka clients for `tools/test.sh --interop`
+#   long    interop, plus the file systems, cross compilers and emulator for `tools/test.sh --long`
 #
 # The script runs apt-get as root or through `sudo -n`. If neither is possible, it prints the command
 # to run and exits with status 2. If nothing is missing, it needs no network or privileges. It does
@@ -31,12 +32,16 @@ packages_test=(
     libcmocka-dev librdkafka-dev kcat mandoc cppcheck spin e2fsprogs mount util-linux procps
 )
 packages_peers=(librocksdb-dev liblmdb-dev mmdebstrap)
+packages_interop=(ca-certificates make patch dpkg-dev python3-venv openjdk-17-jdk-headless maven)
+# Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
+command -v go >/dev/null || packages_interop+=(golang-go)
+command -v npm >/dev/null || packages_interop+=(npm)
 packages_long=(
     xfsprogs btrfs-progs gcc-aarch64-linux-gnu gcc-s390x-linux-gnu qemu-user-static
 )
 
 usage() {
-    printf 'usage: %s [run|test|peers|long] | --list LEVEL\n' "${0##*/}" >&2
+    printf 'usage: %s [run|test|peers|interop|long] | --list LEVEL\n' "${0##*/}" >&2
     exit 2
 }
 
@@ -46,7 +51,8 @@ level_packages() {
     run) printf '%s\n' "${packages_run[@]}" ;;
     test) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" ;;
     peers) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" "${packages_peers[@]}" ;;
-    long) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" "${packages_long[@]}" ;;
+    interop) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" "${packages_interop[@]}" ;;
+    long) level_packages interop && printf '%s\n' "${packages_long[@]}" ;;
     *) usage ;;
     esac
 }

@@ -25,7 +25,7 @@ ROOT = Path(__file__).resolve().parent.parent
 PARTS_FILE = "tools/parts.txt"
 SKIPS_FILE = "test/skips.txt"
 # The share of its iterations that a randomized test runs, in percent (case_scale in test/lib/case.h).
-MODE_PERCENT = {"fast": 10, "default": 100, "deep": 100, "long": 1000}
+MODE_PERCENT = {"fast": 10, "default": 100, "deep": 100, "interop": 100, "long": 1000}
 KIND_PERCENT = {"asan": 10, "tsan": 10, "mutants": 10, "coverage": 10, "arm64": 1, "s390x": 1}
 KIND_SLOWDOWN = {"asan": 3, "tsan": 10, "coverage": 3, "arm64": 10, "s390x": 10}
 # Added to every time limit, so that only a hang can reach one.
@@ -321,6 +321,7 @@ def parse_arguments():
     modes = parser.add_mutually_exclusive_group()
     for mode, text in (("fast", "run only the style checks and shortened unit tests"),
                        ("deep", "run the sanitizers, linters, model checker, mutants and fuzzers instead"),
+                       ("interop", "run third-party Kafka clients, tools and test suites instead"),
                        ("long", "run everything, with ten times the iterations (takes hours)")):
         modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=text)
     subset = parser.add_mutually_exclusive_group()

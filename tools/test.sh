@@ -10,6 +10,7 @@ level=test
 for argument in "$@"; do
     case "$argument" in
     --long) level=long ;;
+    --interop) level=interop ;;
     --list | -h | --help) exec python3 "$root/tools/suite.py" "$@" ;;
     esac
 done
