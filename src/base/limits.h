@@ -645,6 +645,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define GROUP_MEMBERS_MAX 1024
 #define GROUP_BYTES_MAX   ((size_t)(1 * MIB))
 
+/* The length of a member's ids and of a protocol's name, and the protocols per member. */
+#define GROUP_ID_BYTES_MAX  256
+#define GROUP_PROTOCOLS_MAX 16
+
 /* Bounds on a member's session timeout, as in Kafka, and on its rebalance timeout. */
 #define GROUP_SESSION_MS_MIN   1000
 #define GROUP_SESSION_MS_MAX   1800000
@@ -748,7 +752,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * response. */
 #define WIRE_GROUP_BYTES_MAX (256 * KIB)
 #define WIRE_MEMBERS_MAX     GROUP_MEMBERS_MAX
-#define WIRE_PROTOCOLS_MAX   16
+#define WIRE_PROTOCOLS_MAX   GROUP_PROTOCOLS_MAX
 #define WIRE_GROUPS_MAX      4096
 
 /* -- Server -- */

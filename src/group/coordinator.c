@@ -79,7 +79,7 @@ void group_destroy(struct group *group)
         /* Detach the pending requests without completing them; the caller owns them. */
         member->joining = NULL;
         member->syncing = NULL;
-        group_member_remove(member, WIRE_VERDICT_NO_MEMBER);
+        group_member_remove(member, GROUP_UNKNOWN_MEMBER);
     }
     ASSERT(group->bytes == 0);
     if (list_is_linked(&group->unsaved)) {
@@ -138,9 +138,9 @@ static struct group_member *instance_find(const struct group *group, struct byte
     return NULL;
 }
 
-/* Find the sender of a request in @group, which may be NULL. Returns WIRE_VERDICT_DONE if the
+/* Find the sender of a request in @group, which may be NULL. Returns GROUP_OK if the
  * sender is a member of the current generation. */
-static enum wire_verdict caller_find(const struct group *group,
+static enum group_result caller_find(const struct group *group,
                                      const struct group_caller *caller,
                                      struct group_member **ret_member)
 {
@@ -148,38 +148,38 @@ static enum wire_verdict caller_find(const struct group *group,
     const struct group_member *static_member =
         group ? instance_find(group, caller->instance) : NULL;
     if (static_member && static_member != member) {
-        return WIRE_VERDICT_FENCED;
+        return GROUP_FENCED;
     }
     if (!member) {
-        return WIRE_VERDICT_NO_MEMBER;
+        return GROUP_UNKNOWN_MEMBER;
     }
     bool is_newest = caller->generation > 0 && caller->generation == group->generation;
     if (!is_newest && !MUTANT(old_generation_accepted)) { /* GRP-4 */
-        return WIRE_VERDICT_OLD;
+        return GROUP_STALE_GENERATION;
     }
     *ret_member = member;
-    return WIRE_VERDICT_DONE;
+    return GROUP_OK;
 }
 
 /* -- Joining -- */
 
-/* Validate the fields of a join request. Returns WIRE_VERDICT_DONE if they are valid. */
-static enum wire_verdict validate_join(const struct group_join_request *request)
+/* Validate the fields of a join request. Returns GROUP_OK if they are valid. */
+static enum group_result validate_join(const struct group_join_request *request)
 {
     if (request->session_ms < GROUP_SESSION_MS_MIN || request->session_ms > GROUP_SESSION_MS_MAX ||
         request->rebalance_ms > GROUP_REBALANCE_MS_MAX) {
-        return WIRE_VERDICT_SESSION;
+        return GROUP_INVALID_TIMEOUT;
     }
     if (request->type.count == 0 || request->protocol_count == 0 ||
-        request->protocol_count > WIRE_PROTOCOLS_MAX) {
-        return WIRE_VERDICT_PROTOCOL;
+        request->protocol_count > GROUP_PROTOCOLS_MAX) {
+        return GROUP_NO_COMMON_PROTOCOL;
     }
-    return request->caller.member.count == 0 ? WIRE_VERDICT_NO_MEMBER : WIRE_VERDICT_DONE;
+    return request->caller.member.count == 0 ? GROUP_UNKNOWN_MEMBER : GROUP_OK;
 }
 
-/* Return WIRE_VERDICT_DONE if @group can accept @request, or else the reason why not. @member is
+/* Return GROUP_OK if @group can accept @request, or else the reason why not. @member is
  * the existing member, or NULL for a new one. */
-static enum wire_verdict group_admits(const struct group *group,
+static enum group_result group_admits(const struct group *group,
                                       const struct group_join_request *request,
                                       const struct group_member *member)
 {
@@ -187,21 +187,21 @@ static enum wire_verdict group_admits(const struct group *group,
     bool is_alone = group->member_count == (member != NULL);
     if (!is_alone &&
         !(bytes_equal(type, request->type) && protocol_is_common(group, request, member))) {
-        return WIRE_VERDICT_PROTOCOL;
+        return GROUP_NO_COMMON_PROTOCOL;
     }
     size_t freed = member ? group_member_join_bytes(member) : 0;
     ASSERT(freed <= group->bytes);
     bool is_full = (!member && group->member_count == GROUP_MEMBERS_MAX) ||
                    !group_has_space(group, group_join_request_bytes(request), freed);
-    return is_full ? WIRE_VERDICT_FULL : WIRE_VERDICT_DONE;
+    return is_full ? GROUP_FULL : GROUP_OK;
 }
 
 /* Hold the join request @wait until the group's state has been saved to `__offsets`. */
 static void park_join(struct group_member *member, struct group_wait *wait, uint64_t now_ns)
 {
-    ASSERT(wait->verdict == WIRE_VERDICT_WAIT);
+    ASSERT(wait->result == GROUP_PENDING);
     /* The new request supersedes an earlier one. */
-    group_wait_complete(&member->joining, WIRE_VERDICT_REJOIN);
+    group_wait_complete(&member->joining, GROUP_REBALANCING);
     member->joining = wait;
     wait->member = member;
     group_member_touch(member, now_ns);
@@ -232,7 +232,7 @@ static void join_new_member(struct group *group,
     struct group_member *member = group_member_add(group, request);
     uint64_t now_ns = request->caller.now_ns;
     if (!member) {
-        wait->verdict = WIRE_VERDICT_FULL;
+        wait->result = GROUP_FULL;
         return;
     }
     if (group->state == GROUP_STATE_PREPARING_REBALANCE && group->join_delay_ns > now_ns) {
@@ -255,11 +255,11 @@ static void join_known_member(struct group_member *member,
     bool is_leader = group->leader == member;
     ASSERT(!group->is_saving);
     if (is_restarted) {
-        group_wait_complete(&member->joining, WIRE_VERDICT_FENCED);
-        group_wait_complete(&member->syncing, WIRE_VERDICT_FENCED);
+        group_wait_complete(&member->joining, GROUP_FENCED);
+        group_wait_complete(&member->syncing, GROUP_FENCED);
     }
     if (!group_member_update(member, request)) {
-        wait->verdict = WIRE_VERDICT_FULL;
+        wait->result = GROUP_FULL;
         return;
     }
     bool is_stable = group->state == GROUP_STATE_STABLE && (is_restarted || !is_leader);
@@ -271,7 +271,7 @@ static void join_known_member(struct group_member *member,
     if (is_same &&
         (is_stable || (group->state == GROUP_STATE_COMPLETING_REBALANCE && !is_restarted))) {
         group_member_touch(member, request->caller.now_ns);
-        wait->verdict = WIRE_VERDICT_DONE; /* A retry: the member missed the earlier response. */
+        wait->result = GROUP_OK; /* A retry: the member missed the earlier response. */
         return;
     }
     join_rebalance(member, request, wait);
@@ -283,8 +283,8 @@ bool coordinator_join(struct coordinator *coordinator,
 {
     const struct group_caller *caller = &request->caller;
     struct group *group = group_find(coordinator, caller->group);
-    *wait = (struct group_wait){.verdict = validate_join(request)};
-    if (wait->verdict != WIRE_VERDICT_DONE) {
+    *wait = (struct group_wait){.result = validate_join(request)};
+    if (wait->result != GROUP_OK) {
         return true;
     }
     if (group && group->is_saving) {
@@ -293,18 +293,18 @@ bool coordinator_join(struct coordinator *coordinator,
     struct group_member *member = group ? member_find(group, caller->member) : NULL;
     struct group_member *static_member = group ? instance_find(group, caller->instance) : NULL;
     if (static_member && static_member != member && !request->is_new) {
-        wait->verdict = WIRE_VERDICT_FENCED;
+        wait->result = GROUP_FENCED;
         return true;
     }
     member = static_member ? static_member : member;
     if (!member && !request->is_new) {
-        wait->verdict = WIRE_VERDICT_NO_MEMBER;
+        wait->result = GROUP_UNKNOWN_MEMBER;
         return true;
     }
     group = group ? group : group_create(coordinator, caller->group, caller->now_ns);
-    wait->verdict = group ? group_admits(group, request, member) : WIRE_VERDICT_FULL;
-    if (wait->verdict == WIRE_VERDICT_DONE) {
-        wait->verdict = WIRE_VERDICT_WAIT;
+    wait->result = group ? group_admits(group, request, member) : GROUP_FULL;
+    if (wait->result == GROUP_OK) {
+        wait->result = GROUP_PENDING;
         if (member) {
             join_known_member(member, request, wait);
         } else {
@@ -317,8 +317,8 @@ bool coordinator_join(struct coordinator *coordinator,
 /* -- Assignments -- */
 
 /* Store the leader's @count assignments. Members that are not listed get an empty one. */
-static enum wire_verdict store_assignments(struct group *group,
-                                           const struct wire_group_assignment *shares,
+static enum group_result store_assignments(struct group *group,
+                                           const struct group_assignment *shares,
                                            uint32_t count)
 {
     size_t bytes = 0;
@@ -327,21 +327,21 @@ static enum wire_verdict store_assignments(struct group *group,
         bytes += shares[index].assignment.count;
     }
     if (!group_has_space(group, bytes, 0)) {
-        return WIRE_VERDICT_FULL;
+        return GROUP_FULL;
     }
     for (uint32_t index = 0; index < count; index++) {
         struct group_member *member = member_find(group, shares[index].member);
         if (member && !group_member_set_assignment(member, shares[index].assignment)) {
             /* Out of memory; the group leader will resend the assignments. */
-            return WIRE_VERDICT_FULL;
+            return GROUP_FULL;
         }
     }
-    return WIRE_VERDICT_DONE;
+    return GROUP_OK;
 }
 
 bool coordinator_sync(struct coordinator *coordinator,
                       const struct group_caller *caller,
-                      const struct wire_group_assignment *assignments,
+                      const struct group_assignment *assignments,
                       uint32_t count,
                       struct group_wait *wait)
 {
@@ -350,25 +350,25 @@ bool coordinator_sync(struct coordinator *coordinator,
     if (group && group->is_saving) {
         return false;
     }
-    *wait = (struct group_wait){.verdict = caller_find(group, caller, &member)};
-    if (wait->verdict != WIRE_VERDICT_DONE) {
+    *wait = (struct group_wait){.result = caller_find(group, caller, &member)};
+    if (wait->result != GROUP_OK) {
         return true;
     }
     ASSERT(member && group->state != GROUP_STATE_EMPTY);
     group_member_touch(member, caller->now_ns);
     member->has_synced = true;
     if (group->state == GROUP_STATE_PREPARING_REBALANCE) {
-        wait->verdict = WIRE_VERDICT_REJOIN;
+        wait->result = GROUP_REBALANCING;
     } else if (group->state == GROUP_STATE_COMPLETING_REBALANCE) {
-        wait->verdict = group->leader == member ? store_assignments(group, assignments, count)
-                                                : WIRE_VERDICT_DONE;
-        if (wait->verdict == WIRE_VERDICT_DONE) {
-            wait->verdict = WIRE_VERDICT_WAIT;
+        wait->result =
+            group->leader == member ? store_assignments(group, assignments, count) : GROUP_OK;
+        if (wait->result == GROUP_OK) {
+            wait->result = GROUP_PENDING;
             wait->member = member;
-            group_wait_complete(&member->syncing, WIRE_VERDICT_REJOIN);
+            group_wait_complete(&member->syncing, GROUP_REBALANCING);
             member->syncing = wait;
         }
-        if (wait->verdict == WIRE_VERDICT_WAIT && group->leader == member) {
+        if (wait->result == GROUP_PENDING && group->leader == member) {
             group->state = GROUP_STATE_STABLE;
             group_save(group); /* GRP-5 */
         }
@@ -387,12 +387,12 @@ bool coordinator_heartbeat(struct coordinator *coordinator,
     if (group && group->is_saving) {
         return false;
     }
-    *wait = (struct group_wait){.verdict = caller_find(group, caller, &member)};
-    if (wait->verdict == WIRE_VERDICT_DONE) {
+    *wait = (struct group_wait){.result = caller_find(group, caller, &member)};
+    if (wait->result == GROUP_OK) {
         ASSERT(member);
         group_member_touch(member, caller->now_ns);
         bool must_rejoin = group->state == GROUP_STATE_PREPARING_REBALANCE && !member->has_joined;
-        wait->verdict = must_rejoin ? WIRE_VERDICT_REJOIN : WIRE_VERDICT_DONE;
+        wait->result = must_rejoin ? GROUP_REBALANCING : GROUP_OK;
     }
     return true;
 }
@@ -402,7 +402,7 @@ bool coordinator_leave(struct coordinator *coordinator,
                        struct group_wait *wait)
 {
     struct group *group = group_find(coordinator, caller->group);
-    *wait = (struct group_wait){.verdict = WIRE_VERDICT_NO_MEMBER};
+    *wait = (struct group_wait){.result = GROUP_UNKNOWN_MEMBER};
     if (!group) {
         return true;
     }
@@ -413,10 +413,10 @@ bool coordinator_leave(struct coordinator *coordinator,
     struct group_member *member =
         caller->member.count > 0 ? member_find(group, caller->member) : static_member;
     if (static_member && static_member != member) {
-        wait->verdict = WIRE_VERDICT_FENCED;
+        wait->result = GROUP_FENCED;
     } else if (member) {
-        wait->verdict = WIRE_VERDICT_DONE;
-        group_member_remove(member, WIRE_VERDICT_NO_MEMBER);
+        wait->result = GROUP_OK;
+        group_member_remove(member, GROUP_UNKNOWN_MEMBER);
         if (group->state != GROUP_STATE_PREPARING_REBALANCE) {
             group_rebalance_start(group, caller->now_ns);
         }
@@ -434,17 +434,17 @@ bool coordinator_validate_commit(struct coordinator *coordinator,
     if (group && group->is_saving) {
         return false;
     }
-    *wait = (struct group_wait){.verdict = WIRE_VERDICT_DONE};
+    *wait = (struct group_wait){.result = GROUP_OK};
     if (caller->member.count == 0) {
         bool has_members = group && group->member_count > 0;
-        wait->verdict = has_members ? WIRE_VERDICT_HAS_MEMBERS : WIRE_VERDICT_DONE;
+        wait->result = has_members ? GROUP_NOT_EMPTY : GROUP_OK;
         return true;
     }
-    wait->verdict = caller_find(group, caller, &member); /* GRP-4 */
-    if (wait->verdict == WIRE_VERDICT_DONE) {
+    wait->result = caller_find(group, caller, &member); /* GRP-4 */
+    if (wait->result == GROUP_OK) {
         group_member_touch(member, caller->now_ns);
         bool is_rebalancing = group->state == GROUP_STATE_COMPLETING_REBALANCE;
-        wait->verdict = is_rebalancing ? WIRE_VERDICT_REJOIN : WIRE_VERDICT_DONE;
+        wait->result = is_rebalancing ? GROUP_REBALANCING : GROUP_OK;
     }
     return true;
 }
@@ -454,7 +454,7 @@ void coordinator_cancel_wait(struct coordinator *coordinator,
                              uint64_t now_ns)
 {
     struct group_member *member = wait->member;
-    ASSERT(wait->verdict == WIRE_VERDICT_WAIT);
+    ASSERT(wait->result == GROUP_PENDING);
     ASSERT(member->group->coordinator == coordinator);
     struct group_wait **slot = member->joining == wait ? &member->joining : &member->syncing;
     ASSERT(*slot == wait);
@@ -524,9 +524,9 @@ void coordinator_saved(struct coordinator *coordinator, struct group *group, uin
     }
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
-        group_wait_complete(&member->joining, WIRE_VERDICT_DONE);
+        group_wait_complete(&member->joining, GROUP_OK);
         if (group->state == GROUP_STATE_STABLE) {
-            group_wait_complete(&member->syncing, WIRE_VERDICT_DONE);
+            group_wait_complete(&member->syncing, GROUP_OK);
         }
         if (member->has_joined || member->has_synced) {
             group_member_touch(member, now_ns);
@@ -555,35 +555,35 @@ struct group_view group_get_description(const struct group *group)
                                .member_count = group->member_count};
 }
 
-static struct wire_group_member member_to_wire(const struct group_member *member)
+static struct group_member_view member_describe(const struct group_member *member)
 {
     const struct group *group = member->group;
     struct bytes metadata = {0};
     ASSERT(group->protocol_bytes <= sizeof group->protocol);
     (void)protocol_find(member, (struct bytes){group->protocol, group->protocol_bytes}, &metadata);
-    return (struct wire_group_member){.member = member->id,
+    return (struct group_member_view){.member = member->id,
                                       .instance = member->instance,
                                       .client = member->client,
                                       .metadata = metadata,
                                       .assignment = member->assignment};
 }
 
-void group_members(const struct group *group, struct wire_group_member *ret_members)
+void group_members(const struct group *group, struct group_member_view *ret_members)
 {
     uint32_t count = 0;
     LIST_FOREACH (node, &group->members) {
-        ret_members[count++] = member_to_wire(container_of(node, struct group_member, node));
+        ret_members[count++] = member_describe(container_of(node, struct group_member, node));
     }
     ASSERT(count == group->member_count);
 }
 
 bool group_member_find(const struct group *group,
                        struct bytes id,
-                       struct wire_group_member *ret_member)
+                       struct group_member_view *ret_member)
 {
     const struct group_member *member = member_find(group, id);
     if (member) {
-        *ret_member = member_to_wire(member);
+        *ret_member = member_describe(member);
     }
     return member != NULL;
 }

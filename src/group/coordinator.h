@@ -19,7 +19,7 @@
  *
  *     1. Call coordinator_join, coordinator_sync and so on. False means that the group is being
  *        saved; call again after coordinator_saved.
- *     2. Read the result from wait->verdict. If it is WIRE_VERDICT_WAIT, check again after
+ *     2. Read the result from wait->result. If it is GROUP_PENDING, check again after
  *        later calls.
  *     3. Append the record of each group returned by coordinator_next_unsaved. Once it is committed
  *        and applied, call coordinator_saved.
@@ -38,8 +38,8 @@
 #ifndef GROUP_COORDINATOR_H
 #define GROUP_COORDINATOR_H
 
+#include "base/limits.h"
 #include "io/io.h"
-#include "wire/messages.h"
 
 struct coordinator;
 struct group;
@@ -51,6 +51,33 @@ enum group_state {
     GROUP_STATE_PREPARING_REBALANCE,
     GROUP_STATE_COMPLETING_REBALANCE,
     GROUP_STATE_STABLE,
+};
+
+/* The result of a request. These values also appear in the native protocol. */
+enum group_result {
+    GROUP_OK,
+    GROUP_PENDING,     /* The request is waiting for other members. */
+    GROUP_REBALANCING, /* The member must rejoin. */
+    GROUP_UNKNOWN_MEMBER,
+    GROUP_STALE_GENERATION,
+    GROUP_FENCED, /* Another member has taken over the instance id. */
+    GROUP_NO_COMMON_PROTOCOL,
+    GROUP_INVALID_TIMEOUT,
+    GROUP_FULL,
+    GROUP_NOT_EMPTY,
+    GROUP_NOT_FOUND,
+};
+
+/* An assignment protocol that a member supports. */
+struct group_protocol {
+    struct bytes name;
+    struct bytes metadata; /* For a consumer, its subscription. */
+};
+
+/* The group leader's assignment for one member. */
+struct group_assignment {
+    struct bytes member;
+    struct bytes assignment;
 };
 
 /* Identifies the sender of a request. */
@@ -74,14 +101,14 @@ struct group_join_request {
     uint32_t session_ms;
     uint32_t rebalance_ms;
     struct bytes type;
-    const struct wire_group_protocol *protocols; /* In order of preference. */
+    const struct group_protocol *protocols; /* In order of preference. */
     uint32_t protocol_count;
 };
 
-/* The result of a request, which may arrive later. While the verdict is WIRE_VERDICT_WAIT, the
+/* The result of a request, which may arrive later. While the result is GROUP_PENDING, the
  * caller must keep this struct valid, until coordinator_cancel_wait or coordinator_clear. */
 struct group_wait {
-    enum wire_verdict verdict;
+    enum group_result result;
     struct group_member *member; /* Private to the coordinator. */
 };
 
@@ -109,10 +136,10 @@ bool coordinator_join(struct coordinator *coordinator,
                       struct group_wait *wait);
 
 /** Handle a sync request. The group leader's request carries the @count @assignments. Once the
- * result is WIRE_VERDICT_DONE, get the member's assignment with group_member_find. */
+ * result is GROUP_OK, get the member's assignment with group_member_find. */
 bool coordinator_sync(struct coordinator *coordinator,
                       const struct group_caller *caller,
-                      const struct wire_group_assignment *assignments,
+                      const struct group_assignment *assignments,
                       uint32_t count,
                       struct group_wait *wait);
 
@@ -185,6 +212,15 @@ struct group_view {
     uint32_t member_count;
 };
 
+/* A summary of a member. */
+struct group_member_view {
+    struct bytes member;
+    struct bytes instance;
+    struct bytes client;
+    struct bytes metadata; /* For the protocol that the group has chosen. */
+    struct bytes assignment;
+};
+
 /** Return the group @name, or NULL if it has no members. */
 const struct group *coordinator_find(const struct coordinator *coordinator, struct bytes name);
 
@@ -192,12 +228,12 @@ const struct group *coordinator_find(const struct coordinator *coordinator, stru
 struct group_view group_get_description(const struct group *group);
 
 /** Fill @ret_members, which must have one element per member, with the members of @group. */
-void group_members(const struct group *group, struct wire_group_member *ret_members);
+void group_members(const struct group *group, struct group_member_view *ret_members);
 
 /** Fill @ret_member with the member @id of @group. Returns false if there is no such member. */
 bool group_member_find(const struct group *group,
                        struct bytes id,
-                       struct wire_group_member *ret_member);
+                       struct group_member_view *ret_member);
 
 /** Return the number of loaded groups. */
 uint32_t coordinator_group_count(const struct coordinator *coordinator);

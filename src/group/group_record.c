@@ -115,7 +115,7 @@ enum pyr_err group_record_head(struct bytes record,
     bool has_state = is_empty || head.state == GROUP_STATE_COMPLETING_REBALANCE ||
                      head.state == GROUP_STATE_STABLE;
     struct bytes rest = {record.data + HEAD_BYTES, record.count - HEAD_BYTES};
-    if (!get_string(&rest, WIRE_NAME_BYTES_MAX, &head.type) || !has_state || head.generation < 0 ||
+    if (!get_string(&rest, GROUP_ID_BYTES_MAX, &head.type) || !has_state || head.generation < 0 ||
         head.members > GROUP_MEMBERS_MAX || is_empty != (head.members == 0) ||
         (!is_empty && head.leader >= head.members)) {
         return err_set(reterr, PYR_ERR_CORRUPT, "group record has an invalid header");
@@ -128,16 +128,16 @@ enum pyr_err group_record_head(struct bytes record,
  * they are malformed or do not include @chosen. */
 static bool protocols_get(struct bytes text,
                           struct bytes chosen,
-                          struct wire_group_protocol *rows,
+                          struct group_protocol *rows,
                           struct group_join_request *request)
 {
     bool has_chosen = false;
-    struct protocol protocol;
+    struct group_protocol protocol;
     request->protocols = rows;
-    while (request->protocol_count < WIRE_PROTOCOLS_MAX && protocol_next(&text, &protocol)) {
+    while (request->protocol_count < GROUP_PROTOCOLS_MAX && protocol_next(&text, &protocol)) {
         has_chosen = has_chosen || bytes_equal(protocol.name, chosen);
         rows[request->protocol_count++] =
-            (struct wire_group_protocol){.name = protocol.name, .metadata = protocol.metadata};
+            (struct group_protocol){.name = protocol.name, .metadata = protocol.metadata};
     }
     return has_chosen && text.count == 0;
 }
@@ -145,7 +145,7 @@ static bool protocols_get(struct bytes text,
 /* Consume the next member from @rest and add it to @group. */
 static enum pyr_err member_get(struct group *group, struct bytes *rest, uint64_t now_ns)
 {
-    struct wire_group_protocol rows[WIRE_PROTOCOLS_MAX];
+    struct group_protocol rows[GROUP_PROTOCOLS_MAX];
     struct group_join_request request = {0};
     struct bytes protocols;
     struct bytes assignment;
@@ -157,9 +157,9 @@ static enum pyr_err member_get(struct group *group, struct bytes *rest, uint64_t
     request.session_ms = get_le32(rest->data);
     request.rebalance_ms = get_le32(rest->data + sizeof(uint32_t));
     *rest = (struct bytes){rest->data + MEMBER_HEAD_BYTES, rest->count - MEMBER_HEAD_BYTES};
-    bool is_read = get_string(rest, WIRE_NAME_BYTES_MAX, &request.caller.member) &&
-                   get_string(rest, WIRE_NAME_BYTES_MAX, &request.caller.instance) &&
-                   get_string(rest, WIRE_NAME_BYTES_MAX, &request.client) &&
+    bool is_read = get_string(rest, GROUP_ID_BYTES_MAX, &request.caller.member) &&
+                   get_string(rest, GROUP_ID_BYTES_MAX, &request.caller.instance) &&
+                   get_string(rest, GROUP_ID_BYTES_MAX, &request.client) &&
                    get_string(rest, GROUP_BYTES_MAX, &protocols) &&
                    get_string(rest, GROUP_BYTES_MAX, &assignment) &&
                    protocols_get(protocols, chosen, rows, &request);

@@ -47,8 +47,8 @@ struct group {
     uint64_t join_delay_ns; /* The join phase waits for more members until at least this time. */
     uint64_t rebalance_deadline_ns; /* When the current rebalance phase times out. */
     uint64_t deadline_ns;           /* No timeout expires before this time. */
-    uint8_t type[WIRE_NAME_BYTES_MAX];
-    uint8_t protocol[WIRE_NAME_BYTES_MAX];
+    uint8_t type[GROUP_ID_BYTES_MAX];
+    uint8_t protocol[GROUP_ID_BYTES_MAX];
     size_t type_bytes;
     size_t protocol_bytes;
     size_t name_bytes;
@@ -102,26 +102,20 @@ bool group_member_update(struct group_member *member, const struct group_join_re
 /** Store a copy of @assignment in @member. Returns false if out of memory. */
 bool group_member_set_assignment(struct group_member *member, struct bytes assignment);
 
-/** Free @member, and complete its pending requests with @verdict. */
-void group_member_remove(struct group_member *member, enum wire_verdict verdict);
+/** Free @member, and complete its pending requests with @result. */
+void group_member_remove(struct group_member *member, enum group_result result);
 
-/** Complete the request *@wait, if there is one, with @verdict, and clear the pointer. */
-void group_wait_complete(struct group_wait **wait, enum wire_verdict verdict);
+/** Complete the request *@wait, if there is one, with @result, and clear the pointer. */
+void group_wait_complete(struct group_wait **wait, enum group_result result);
 
 /** Restart the session timeout of @member at @now_ns. */
 void group_member_touch(struct group_member *member, uint64_t now_ns);
 
 /* -- Protocols -- */
 
-/* An assignment protocol that a member supports. */
-struct protocol {
-    struct bytes name;
-    struct bytes metadata;
-};
-
 /** Consume the next protocol from @rest. Returns false at the end, or if the data is malformed, in
  * which case @rest is not empty. */
-bool protocol_next(struct bytes *rest, struct protocol *ret_protocol);
+bool protocol_next(struct bytes *rest, struct group_protocol *ret_protocol);
 
 /** Find the metadata of @member for the protocol @name. Returns false if the member does not
  * support it. */

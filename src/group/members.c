@@ -11,13 +11,13 @@
 
 /* -- Pending requests -- */
 
-void group_wait_complete(struct group_wait **wait, enum wire_verdict verdict)
+void group_wait_complete(struct group_wait **wait, enum group_result result)
 {
-    ASSERT(verdict != WIRE_VERDICT_WAIT);
+    ASSERT(result != GROUP_PENDING);
     if (*wait) {
-        ASSERT((*wait)->verdict == WIRE_VERDICT_WAIT);
+        ASSERT((*wait)->result == GROUP_PENDING);
         (*wait)->member->group->coordinator->has_completions = true;
-        (*wait)->verdict = verdict;
+        (*wait)->result = result;
         (*wait)->member = NULL;
         *wait = NULL;
     }
@@ -42,7 +42,7 @@ void group_member_touch(struct group_member *member, uint64_t now_ns)
 
 /* -- Protocols -- */
 
-bool protocol_next(struct bytes *rest, struct protocol *ret_protocol)
+bool protocol_next(struct bytes *rest, struct group_protocol *ret_protocol)
 {
     ASSERT(rest->data || rest->count == 0);
     struct bytes left = *rest;
@@ -67,7 +67,7 @@ bool protocol_next(struct bytes *rest, struct protocol *ret_protocol)
 bool protocol_find(const struct group_member *member, struct bytes name, struct bytes *ret_data)
 {
     struct bytes rest = member->protocols;
-    struct protocol protocol;
+    struct group_protocol protocol;
     while (protocol_next(&rest, &protocol)) {
         if (bytes_equal(protocol.name, name)) {
             *ret_data = protocol.metadata;
@@ -100,7 +100,7 @@ bool protocol_is_common(const struct group *group,
 static size_t protocols_bytes(const struct group_join_request *request)
 {
     size_t bytes = 0;
-    ASSERT(request->protocol_count <= WIRE_PROTOCOLS_MAX);
+    ASSERT(request->protocol_count <= GROUP_PROTOCOLS_MAX);
     for (uint32_t index = 0; index < request->protocol_count; index++) {
         bytes += sizeof(uint16_t) + request->protocols[index].name.count + sizeof(uint32_t) +
                  request->protocols[index].metadata.count;
@@ -122,7 +122,7 @@ static struct bytes put_bytes(uint8_t **cursor, struct bytes data)
 static void protocols_put(const struct group_join_request *request, uint8_t *cursor)
 {
     for (uint32_t index = 0; index < request->protocol_count; index++) {
-        const struct wire_group_protocol *protocol = &request->protocols[index];
+        const struct group_protocol *protocol = &request->protocols[index];
         put_le16(cursor, (uint16_t)protocol->name.count);
         cursor += sizeof(uint16_t);
         (void)put_bytes(&cursor, protocol->name);
@@ -136,7 +136,7 @@ bool group_member_has_same_protocols(const struct group_member *member,
                                      const struct group_join_request *request)
 {
     struct bytes rest = member->protocols;
-    struct protocol protocol = {0};
+    struct group_protocol protocol = {0};
     for (uint32_t index = 0; index < request->protocol_count; index++) {
         if (!protocol_next(&rest, &protocol) ||
             !bytes_equal(protocol.name, request->protocols[index].name) ||
@@ -238,13 +238,13 @@ struct group_member *group_member_add(struct group *group, const struct group_jo
     return member;
 }
 
-void group_member_remove(struct group_member *member, enum wire_verdict verdict)
+void group_member_remove(struct group_member *member, enum group_result result)
 {
     struct group *group = member->group;
     struct io *io = group->coordinator->io;
     ASSERT(group->member_count > 0);
-    group_wait_complete(&member->joining, verdict);
-    group_wait_complete(&member->syncing, verdict);
+    group_wait_complete(&member->joining, result);
+    group_wait_complete(&member->syncing, result);
     count_bytes(member, 0, group_member_join_bytes(member) + member->assignment.count);
     list_remove(&member->node);
     group->member_count--;

@@ -45,7 +45,7 @@ void group_rebalance_start(struct group *group, uint64_t now_ns)
     ASSERT(group->state != GROUP_STATE_PREPARING_REBALANCE);
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
-        group_wait_complete(&member->syncing, WIRE_VERDICT_REJOIN);
+        group_wait_complete(&member->syncing, GROUP_REBALANCING);
         member->has_joined = false;
         member->has_synced = false;
     }
@@ -63,7 +63,7 @@ static bool remove_late_members(struct group *group)
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
         if (!member->has_joined && member->instance.count == 0) {
-            group_member_remove(member, WIRE_VERDICT_NO_MEMBER);
+            group_member_remove(member, GROUP_UNKNOWN_MEMBER);
             continue;
         }
         has_any = has_any || member->has_joined;
@@ -99,7 +99,7 @@ static uint32_t preferred_protocol(const struct group_member *member,
                                    uint32_t count)
 {
     struct bytes rest = member->protocols;
-    struct protocol protocol;
+    struct group_protocol protocol;
     while (protocol_next(&rest, &protocol)) {
         uint32_t index = name_find(names, count, protocol.name);
         if (index < count) {
@@ -115,17 +115,17 @@ static void protocol_choose(struct group *group)
     struct list_node *node = list_first(&group->members);
     ASSERT(node);
     const struct group_member *first = container_of(node, struct group_member, node);
-    struct bytes names[WIRE_PROTOCOLS_MAX];
+    struct bytes names[GROUP_PROTOCOLS_MAX];
     uint32_t name_count = 0;
     struct bytes rest = first->protocols;
-    struct protocol protocol;
-    while (name_count < WIRE_PROTOCOLS_MAX && protocol_next(&rest, &protocol)) {
+    struct group_protocol protocol;
+    while (name_count < GROUP_PROTOCOLS_MAX && protocol_next(&rest, &protocol)) {
         if (is_supported_by_all(group, protocol.name)) {
             names[name_count++] = protocol.name;
         }
     }
     ASSERT(name_count > 0); /* A member without a common protocol is rejected when it joins. */
-    uint32_t votes[WIRE_PROTOCOLS_MAX] = {0};
+    uint32_t votes[GROUP_PROTOCOLS_MAX] = {0};
     uint32_t most = 0;
     LIST_FOREACH (other, &group->members) {
         votes[preferred_protocol(container_of(other, struct group_member, node), names,
@@ -212,7 +212,7 @@ void group_expire_members(struct group *group, uint64_t now_ns)
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
         if (has_timed_out(member, now_ns)) {
-            group_member_remove(member, WIRE_VERDICT_NO_MEMBER);
+            group_member_remove(member, GROUP_UNKNOWN_MEMBER);
             has_removed = true;
         } else if (!member->joining && !member->syncing) {
             next_ns = member->deadline_ns < next_ns ? member->deadline_ns : next_ns;

@@ -331,7 +331,7 @@ static void expire_idle_group(struct groups *groups)
 void groups_wait(struct groups *groups, struct request *request)
 {
     uint64_t due_ns = request->deadline_ns;
-    ASSERT(request->as.group.wait.verdict == WIRE_VERDICT_WAIT);
+    ASSERT(request->as.group.wait.result == GROUP_PENDING);
 
     queue_push(&groups->waiting, request);
     groups->waiting_ns = due_ns < groups->waiting_ns ? due_ns : groups->waiting_ns;
@@ -352,11 +352,11 @@ static void poll_waiting(struct groups *groups)
     while (queue.first) {
         struct request *request = queue_pop(&queue);
         struct group_wait *wait = &request->as.group.wait;
-        if (wait->verdict == WIRE_VERDICT_WAIT && request->deadline_ns > now_ns) {
+        if (wait->result == GROUP_PENDING && request->deadline_ns > now_ns) {
             groups_wait(groups, request);
             continue;
         }
-        if (wait->verdict == WIRE_VERDICT_WAIT) {
+        if (wait->result == GROUP_PENDING) {
             coordinator_cancel_wait(groups->coordinator, wait, now_ns);
         }
         group_respond(groups, request);

@@ -75,7 +75,7 @@ const struct log_id *group_log(const struct wire_message *message);
 /** Build the response to a group request of @kind. The response reports @error or, if the error
  * code is PYR_OK, the coordinator's @verdict. */
 struct wire_message group_make_response(enum wire_kind kind,
-                                        enum wire_verdict verdict,
+                                        enum group_result verdict,
                                         const struct pyr_error *error,
                                         struct node_id leader);
 

@@ -34,29 +34,29 @@ const struct log_id *group_log(const struct wire_message *message)
 }
 
 /* Return the error message for @verdict, or NULL if it is not an error. */
-static const char *verdict_text(enum wire_verdict verdict)
+static const char *verdict_text(enum group_result verdict)
 {
     switch (verdict) {
-    case WIRE_VERDICT_DONE:
-    case WIRE_VERDICT_WAIT:
+    case GROUP_OK:
+    case GROUP_PENDING:
         return NULL;
-    case WIRE_VERDICT_REJOIN:
+    case GROUP_REBALANCING:
         return "the group is rebalancing: rejoin";
-    case WIRE_VERDICT_NO_MEMBER:
+    case GROUP_UNKNOWN_MEMBER:
         return "the group has no such member";
-    case WIRE_VERDICT_OLD:
+    case GROUP_STALE_GENERATION:
         return "the request's generation is not the group's current one: rejoin";
-    case WIRE_VERDICT_FENCED:
+    case GROUP_FENCED:
         return "fenced by another member with the same instance id";
-    case WIRE_VERDICT_PROTOCOL:
+    case GROUP_NO_COMMON_PROTOCOL:
         return "none of these protocols is supported by the group's members";
-    case WIRE_VERDICT_SESSION:
+    case GROUP_INVALID_TIMEOUT:
         return "the session timeout is out of range";
-    case WIRE_VERDICT_FULL:
+    case GROUP_FULL:
         return "the group has reached its member or storage limit";
-    case WIRE_VERDICT_HAS_MEMBERS:
+    case GROUP_NOT_EMPTY:
         return "the group has members";
-    case WIRE_VERDICT_NO_GROUP:
+    case GROUP_NOT_FOUND:
         return "there is no such group";
     }
     ASSERT(false);
@@ -64,7 +64,7 @@ static const char *verdict_text(enum wire_verdict verdict)
 }
 
 struct wire_message group_make_response(enum wire_kind kind,
-                                        enum wire_verdict verdict,
+                                        enum group_result verdict,
                                         const struct pyr_error *error,
                                         struct node_id leader)
 {
@@ -123,13 +123,29 @@ void group_enqueue(struct hosted_partition *hosted, struct request *request)
 
 /* -- Join and sync responses -- */
 
+/* Return the members of @group in the shard's scratch space. */
+static const struct wire_group_member *members_to_wire(struct broker_shard *broker,
+                                                       const struct group *group)
+{
+    struct wire_group_member *rows = (struct wire_group_member *)(void *)broker->rows;
+    struct group_member_view *views = (struct group_member_view *)(void *)&rows[GROUP_MEMBERS_MAX];
+
+    group_members(group, views);
+    for (uint32_t index = 0; index < group_get_description(group).member_count; index++) {
+        rows[index] = (struct wire_group_member){.member = views[index].member,
+                                                 .instance = views[index].instance,
+                                                 .client = views[index].client,
+                                                 .metadata = views[index].metadata,
+                                                 .assignment = views[index].assignment};
+    }
+    return rows;
+}
+
 static void fill_join_response(const struct groups *groups,
                                const struct wire_group_join *join,
                                struct wire_group_join_response *body)
 {
     const struct group *group = coordinator_find(groups->coordinator, join->group);
-    struct wire_group_member *members =
-        (struct wire_group_member *)(void *)groups->hosted->broker->rows;
     ASSERT(group);
 
     const struct group_view view = group_get_description(group);
@@ -138,8 +154,7 @@ static void fill_join_response(const struct groups *groups,
     body->group_leader = view.leader;
     body->has_assignment = view.state == GROUP_STATE_STABLE;
     if (bytes_equal(view.leader, join->member)) {
-        group_members(group, members);
-        body->members = members;
+        body->members = members_to_wire(groups->hosted->broker, group);
         body->member_count = view.member_count;
     }
 }
@@ -149,7 +164,7 @@ static void fill_sync_response(const struct groups *groups,
                                struct wire_group_sync_response *body)
 {
     const struct group *group = coordinator_find(groups->coordinator, sync->group);
-    struct wire_group_member member = {0};
+    struct group_member_view member = {0};
     ASSERT(group);
 
     bool is_found = group_member_find(group, sync->member, &member);
@@ -160,13 +175,13 @@ static void fill_sync_response(const struct groups *groups,
 void group_respond(struct groups *groups, struct request *request)
 {
     struct broker_shard *broker = groups->hosted->broker;
-    enum wire_verdict verdict = request->as.group.wait.verdict;
+    enum group_result verdict = request->as.group.wait.result;
     const struct pyr_error none = {0};
     struct wire_message response =
         group_make_response(request->kind, verdict, &none, (struct node_id){0});
     struct wire_message args;
     bool is_member = request->kind == WIRE_GROUP_JOIN || request->kind == WIRE_GROUP_SYNC;
-    if (is_member && verdict == WIRE_VERDICT_DONE) {
+    if (is_member && verdict == GROUP_OK) {
         bool is_read = broker_decode(broker, &request->frame, &args);
         ASSERT(is_read); /* Cannot fail: the frame was decoded successfully when it arrived. */
         if (request->kind == WIRE_GROUP_JOIN) {
@@ -187,7 +202,7 @@ static bool append_for(struct groups *groups,
                        const struct offsets_batch *batch)
 {
     struct pyr_error error;
-    ASSERT(request->as.group.wait.verdict == WIRE_VERDICT_DONE);
+    ASSERT(request->as.group.wait.result == GROUP_OK);
 
     if (batch->batch.count == 0) {
         group_respond(groups, request);
@@ -329,19 +344,16 @@ static void groups_list(struct groups *groups, struct request *request, struct b
 
 static void group_describe(struct groups *groups, struct request *request, struct bytes name)
 {
-    struct wire_group_member *members =
-        (struct wire_group_member *)(void *)groups->hosted->broker->rows;
     const struct group *group = coordinator_find(groups->coordinator, name);
     struct group_offset row = {.partition = -1};
     struct group_record_head head = {0};
     struct bytes record;
     struct wire_message response = {.kind = WIRE_GROUP_DESCRIBE_RESPONSE};
     struct wire_group_describe_response *body = &response.as.group_describe_response;
-    ASSERT(GROUP_MEMBERS_MAX * sizeof *members <= BROKER_ROWS_BYTES);
 
     if (group) {
         const struct group_view view = group_get_description(group);
-        group_members(group, members);
+        const struct wire_group_member *members = members_to_wire(groups->hosted->broker, group);
         *body = (struct wire_group_describe_response){.state = (uint8_t)view.state,
                                                       .generation = view.generation,
                                                       .type = view.type,
@@ -354,7 +366,7 @@ static void group_describe(struct groups *groups, struct request *request, struc
         *body =
             (struct wire_group_describe_response){.generation = head.generation, .type = head.type};
     } else if (!offsets_next(groups->offsets, name, &row)) {
-        request->as.group.wait.verdict = WIRE_VERDICT_NO_GROUP;
+        request->as.group.wait.result = GROUP_NOT_FOUND;
         group_respond(groups, request);
         return;
     }
@@ -375,7 +387,7 @@ static bool group_delete(struct groups *groups, struct request *request, struct 
         return false;
     }
     if (group) {
-        wait->verdict = WIRE_VERDICT_HAS_MEMBERS;
+        wait->result = GROUP_NOT_EMPTY;
         group_respond(groups, request);
         return true;
     }
@@ -388,7 +400,7 @@ static bool group_delete(struct groups *groups, struct request *request, struct 
                                       &error)
                : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory deleting a group");
     bool is_handled = true;
-    wait->verdict = batch.batch.count > 0 ? WIRE_VERDICT_DONE : WIRE_VERDICT_NO_GROUP;
+    wait->result = batch.batch.count > 0 ? GROUP_OK : GROUP_NOT_FOUND;
     if (err != PYR_OK) {
         request_fail(hosted->broker, request, &error, (struct node_id){0});
     } else if (batch.batch.count == 0) {
@@ -421,6 +433,11 @@ static bool handle_join(struct groups *groups,
 {
     struct group_wait *wait = &request->as.group.wait;
     uint64_t now_ns = groups->hosted->broker->now_ns;
+    struct group_protocol protocols[GROUP_PROTOCOLS_MAX];
+    for (uint32_t index = 0; index < join->protocol_count; index++) {
+        protocols[index] =
+            (struct group_protocol){join->protocols[index].name, join->protocols[index].metadata};
+    }
     const struct group_join_request joining = {.caller = {.group = join->group,
                                                           .member = join->member,
                                                           .instance = join->instance,
@@ -430,11 +447,11 @@ static bool handle_join(struct groups *groups,
                                                .session_ms = join->session_ms,
                                                .rebalance_ms = join->rebalance_ms,
                                                .type = join->type,
-                                               .protocols = join->protocols,
+                                               .protocols = protocols,
                                                .protocol_count = join->protocol_count};
 
     if (join->is_new && offsets_is_full(groups->offsets)) {
-        wait->verdict = WIRE_VERDICT_FULL;
+        wait->result = GROUP_FULL;
         return true;
     }
     load_group(groups, join->group); /* GRP-3 */
@@ -476,13 +493,18 @@ static bool handle_member_request(struct groups *groups,
                                             .instance = sync->instance,
                                             .generation = sync->generation,
                                             .now_ns = now_ns};
+        struct group_assignment *rows =
+            (struct group_assignment *)(void *)groups->hosted->broker->rows;
+        for (uint32_t index = 0; index < sync->share_count; index++) {
+            rows[index] = (struct group_assignment){sync->shares[index].member,
+                                                    sync->shares[index].assignment};
+        }
         wait_ms = sync->wait_ms;
-        is_handled =
-            coordinator_sync(groups->coordinator, &caller, sync->shares, sync->share_count, wait);
+        is_handled = coordinator_sync(groups->coordinator, &caller, rows, sync->share_count, wait);
     } else {
         is_handled = handle_heartbeat_or_leave(groups, request, &message->as.group_request);
     }
-    if (is_handled && wait->verdict == WIRE_VERDICT_WAIT) {
+    if (is_handled && wait->result == GROUP_PENDING) {
         bool may_wait = !broker_is_overloaded(groups->hosted->broker);
         request->deadline_ns = request_until_ns(request, may_wait ? wait_ms : 0);
         groups_wait(groups, request);
@@ -505,7 +527,7 @@ static bool handle_offsets_commit(struct groups *groups,
     if (!coordinator_validate_commit(groups->coordinator, &caller, &request->as.group.wait)) {
         return false;
     }
-    if (request->as.group.wait.verdict != WIRE_VERDICT_DONE) {
+    if (request->as.group.wait.result != GROUP_OK) {
         group_respond(groups, request);
         return true;
     }

@@ -150,7 +150,7 @@ static struct wire_message error_response(enum wire_kind kind,
         break;
     default:
         if (kind > WIRE_TOPIC_ALTER && kind < WIRE_PARTITION_MOVE) {
-            return group_make_response(kind, WIRE_VERDICT_DONE, error, leader);
+            return group_make_response(kind, GROUP_OK, error, leader);
         }
         ASSERT(kind >= WIRE_TOPIC_CREATE);
         response.as.topic_response = (struct wire_topic_response){.error = error->code,

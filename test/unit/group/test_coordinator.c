@@ -100,13 +100,13 @@ __attribute__((format(printf, 2, 3))) static void trace_printf(struct fixture *f
 
 /* -- Responses -- */
 
-static const char *reason_of(enum wire_verdict verdict)
+static const char *reason_of(enum group_result result)
 {
     static const char *const reasons[] = {"done", "wait",    "rejoin",   "unknown",
                                           "old",  "fenced",  "protocol", "session",
                                           "full", "members", "group"};
-    CHECK(verdict < sizeof reasons / sizeof *reasons);
-    return reasons[verdict];
+    CHECK(result < sizeof reasons / sizeof *reasons);
+    return reasons[result];
 }
 
 /* Record the generation in a join response. */
@@ -130,7 +130,7 @@ static void on_joined(struct fixture *fixture, struct consumer *consumer)
 static void assigned(struct fixture *fixture, struct consumer *consumer)
 {
     const struct group *group = coordinator_find(fixture->coordinator, GROUP);
-    struct wire_group_member member;
+    struct group_member_view member;
     CHECK(group && group_member_find(group, bytes_of_text(consumer->id), &member));
     bool is_owner = member.assignment.count > 0;
     char *owner = &fixture->owner[(size_t)consumer->generation % sizeof fixture->owner];
@@ -145,15 +145,15 @@ static void assigned(struct fixture *fixture, struct consumer *consumer)
 static void deliver_response(struct fixture *fixture, struct consumer *consumer)
 {
     enum pending pending = consumer->pending;
-    enum wire_verdict verdict = consumer->wait.verdict;
-    if (pending == PENDING_NONE || verdict == WIRE_VERDICT_WAIT) {
+    enum group_result result = consumer->wait.result;
+    if (pending == PENDING_NONE || result == GROUP_PENDING) {
         return;
     }
     consumer->pending = PENDING_NONE;
     consumer->is_new = false;
-    if (verdict != WIRE_VERDICT_DONE) {
-        trace_printf(fixture, " %c?%s", consumer->label, reason_of(verdict));
-        consumer->has_id = consumer->has_id && verdict != WIRE_VERDICT_NO_MEMBER;
+    if (result != GROUP_OK) {
+        trace_printf(fixture, " %c?%s", consumer->label, reason_of(result));
+        consumer->has_id = consumer->has_id && result != GROUP_UNKNOWN_MEMBER;
     } else if (pending == PENDING_JOIN) {
         on_joined(fixture, consumer);
     } else {
@@ -224,7 +224,7 @@ static void cancel_pending(struct fixture *fixture, struct consumer *consumer)
 
 static void join(struct fixture *fixture, struct consumer *consumer)
 {
-    const struct wire_group_protocol protocols[] = {
+    const struct group_protocol protocols[] = {
         {bytes_of_text("sticky"), bytes_of_text(consumer->id)},
         {bytes_of_text("range"), bytes_of_text("")}};
     if (!consumer->has_id) {
@@ -252,11 +252,10 @@ static void join(struct fixture *fixture, struct consumer *consumer)
 /* Send a sync request. The leader assigns the partition to the last member. */
 static void sync(struct fixture *fixture, struct consumer *consumer)
 {
-    struct wire_group_member members[MEMBERS];
+    struct group_member_view members[MEMBERS];
     const struct group *group = coordinator_find(fixture->coordinator, GROUP);
     const struct group_caller caller = caller_of(fixture, consumer);
-    struct wire_group_assignment share = {.member = caller.member,
-                                          .assignment = bytes_of_text("x")};
+    struct group_assignment share = {.member = caller.member, .assignment = bytes_of_text("x")};
     uint32_t count = group && consumer->is_leader ? group_get_description(group).member_count : 0;
     CHECK(count <= MEMBERS);
     if (count > 0) {
@@ -292,15 +291,15 @@ static void call(struct fixture *fixture, struct consumer *consumer, char word)
     default:
         caller.generation = word == '~' ? consumer->generation_old : caller.generation;
         is_taken = coordinator_validate_commit(fixture->coordinator, &caller, &wait);
-        CHECK(word != '~' || wait.verdict != WIRE_VERDICT_DONE); /* GRP-4 */
+        CHECK(word != '~' || wait.result != GROUP_OK); /* GRP-4 */
         break;
     }
     CHECK(is_taken);
-    if (wait.verdict == WIRE_VERDICT_DONE) {
+    if (wait.result == GROUP_OK) {
         trace_printf(fixture, " %c%c", consumer->label, word);
     } else {
-        trace_printf(fixture, " %c?%s", consumer->label, reason_of(wait.verdict));
-        consumer->has_id = consumer->has_id && wait.verdict != WIRE_VERDICT_NO_MEMBER;
+        trace_printf(fixture, " %c?%s", consumer->label, reason_of(wait.result));
+        consumer->has_id = consumer->has_id && wait.result != GROUP_UNKNOWN_MEMBER;
     }
 }
 
@@ -458,8 +457,8 @@ TEST(coordinator, never_assigns_a_partition_twice)
 
 /* -- Memory limits -- */
 
-/* Save all pending group records and return the verdict of @wait. */
-static enum wire_verdict save_all(struct fixture *fixture, const struct group_wait *wait)
+/* Save all pending group records and return the result of @wait. */
+static enum group_result save_all(struct fixture *fixture, const struct group_wait *wait)
 {
     struct group *group = NULL;
     fixture->now_ns += 250 * MS;
@@ -467,18 +466,18 @@ static enum wire_verdict save_all(struct fixture *fixture, const struct group_wa
     while ((group = coordinator_next_unsaved(fixture->coordinator)) != NULL) {
         coordinator_saved(fixture->coordinator, group, fixture->now_ns);
     }
-    return wait->verdict;
+    return wait->result;
 }
 
 /* Join and sync as the only member of group @name, with the metadata @metadata and the assignment
- * @assigned. Returns the last verdict. */
-static enum wire_verdict join_and_sync_alone(struct fixture *fixture,
+ * @assigned. Returns the last result. */
+static enum group_result join_and_sync_alone(struct fixture *fixture,
                                              struct bytes name,
                                              struct bytes metadata,
                                              struct bytes assigned)
 {
-    const struct wire_group_protocol protocol = {bytes_of_text("range"), metadata};
-    const struct wire_group_assignment share = {bytes_of_text("m"), assigned};
+    const struct group_protocol protocol = {bytes_of_text("range"), metadata};
+    const struct group_assignment share = {bytes_of_text("m"), assigned};
     struct group_wait wait;
     struct group_join_request joining = {
         .caller = {.group = name, .member = bytes_of_text("m"), .now_ns = fixture->now_ns},
@@ -489,15 +488,15 @@ static enum wire_verdict join_and_sync_alone(struct fixture *fixture,
         .protocols = &protocol,
         .protocol_count = 1};
     CHECK(coordinator_join(fixture->coordinator, &joining, &wait));
-    if (wait.verdict != WIRE_VERDICT_WAIT) {
-        return wait.verdict;
+    if (wait.result != GROUP_PENDING) {
+        return wait.result;
     }
-    CHECK_INT(save_all(fixture, &wait), WIRE_VERDICT_DONE);
+    CHECK_INT(save_all(fixture, &wait), GROUP_OK);
     joining.caller.now_ns = fixture->now_ns;
     joining.caller.generation =
         group_get_description(coordinator_find(fixture->coordinator, name)).generation;
     CHECK(coordinator_sync(fixture->coordinator, &joining.caller, &share, 1, &wait));
-    return wait.verdict == WIRE_VERDICT_WAIT ? save_all(fixture, &wait) : wait.verdict;
+    return wait.result == GROUP_PENDING ? save_all(fixture, &wait) : wait.result;
 }
 
 /* A rejoining member's old metadata does not count against the limit. */
@@ -511,7 +510,7 @@ TEST(coordinator, lets_a_member_rejoin_near_the_limit)
         CHECK_INT(join_and_sync_alone(&fixture, GROUP,
                                       (struct bytes){text, GROUP_BYTES_MAX * 3 / 4},
                                       (struct bytes){text, GROUP_BYTES_MAX / 8}),
-                  WIRE_VERDICT_DONE);
+                  GROUP_OK);
     }
     fixture_destroy(&fixture);
 }
@@ -528,10 +527,10 @@ TEST(coordinator, limits_total_assignment_bytes)
 
     for (uint32_t number = 1; number <= FIT; number++) {
         const uint8_t name = (uint8_t)number;
-        enum wire_verdict verdict =
+        enum group_result result =
             join_and_sync_alone(&fixture, (struct bytes){&name, 1}, (struct bytes){0},
                                 (struct bytes){text, GROUP_BYTES_MAX / 2});
-        CHECK_INT(verdict, number < FIT ? WIRE_VERDICT_DONE : WIRE_VERDICT_FULL);
+        CHECK_INT(result, number < FIT ? GROUP_OK : GROUP_FULL);
     }
     fixture_destroy(&fixture);
 }
@@ -542,12 +541,12 @@ TEST(coordinator, limits_members_without_metadata)
     enum { LEAST_BYTES = 256 };
     static struct fixture fixture;
     static struct group_wait waits[OFFSETS_BYTES_MAX / LEAST_BYTES];
-    const struct wire_group_protocol protocol = {bytes_of_text("r"), {0}};
+    const struct group_protocol protocol = {bytes_of_text("r"), {0}};
     uint32_t count = 0;
-    enum wire_verdict verdict = WIRE_VERDICT_WAIT;
+    enum group_result result = GROUP_PENDING;
     fixture_init(&fixture);
 
-    while (verdict == WIRE_VERDICT_WAIT && count < sizeof waits / sizeof *waits) {
+    while (result == GROUP_PENDING && count < sizeof waits / sizeof *waits) {
         const struct bytes name = {(const uint8_t *)&count, sizeof count};
         const struct group_join_request joining = {
             .caller = {.group = name, .member = bytes_of_text("m"), .now_ns = fixture.now_ns},
@@ -557,10 +556,10 @@ TEST(coordinator, limits_members_without_metadata)
             .protocols = &protocol,
             .protocol_count = 1};
         CHECK(coordinator_join(fixture.coordinator, &joining, &waits[count]));
-        verdict = waits[count++].verdict;
+        result = waits[count++].result;
     }
 
-    CHECK_INT(verdict, WIRE_VERDICT_FULL);
+    CHECK_INT(result, GROUP_FULL);
     fixture_destroy(&fixture);
 }
 
