@@ -1,0 +1,163 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Installs and runs Apache Kafka, the reference for the interoperability tests and a peer in the benchmarks.
+
+    apache_kafka.py [BROKERS [KEY=VALUE]...]    start a cluster, print its bootstrap address, and run until interrupted
+
+    with apache_kafka.Cluster(1) as kafka:
+        kafka.start()
+        ... kafka.bootstrap ...
+
+Maven copies the jars that java/pom.xml lists into build/interop/kafka. Released artifacts name exact versions of their
+dependencies, and JARS_SHA256 pins the resulting set.
+"""
+import fcntl
+import hashlib
+import os
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(HERE.parent / "harness"))
+import harness  # noqa: E402
+
+HOME = Path(os.environ.get("PYRALOG_INTEROP_CACHE", harness.ROOT / "build" / "interop")) / "kafka"
+LIBS = HOME / "libs"
+JARS_SHA256 = "3dce350db1a7ba14165af2218eacdb09ed24083b3aa1e742ff998c425cfa16cd"
+COPY_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
+CLUSTER_ID = "cHlyYWxvZy1pbnRlcm9wIQ"
+START_SECONDS_MAX = 300
+# A test pays mostly for the startup of a JVM, so it uses only the first compiler tier and the simplest collector.
+JVM_FOR_TESTS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-XX:-UsePerfData", "-Xmx1g"]
+# The options of Kafka's own kafka-server-start.sh.
+JVM_FOR_BENCHMARKS = ["-server", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
+                      "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15"]
+
+
+def jars_sha256():
+    digest = hashlib.sha256()
+    for jar in sorted(LIBS.glob("*.jar")):
+        digest.update(jar.read_bytes())
+    return digest.hexdigest()
+
+
+def install():
+    """Install a JDK, Maven and Kafka's jars, unless they are present."""
+    HOME.mkdir(parents=True, exist_ok=True)
+    with open(HOME / "lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not shutil.which("javac") or not shutil.which("mvn"):
+            subprocess.run([harness.ROOT / "tools" / "setup.sh", "interop"], check=True)
+        if jars_sha256() == JARS_SHA256:
+            return
+        shutil.rmtree(LIBS, ignore_errors=True)
+        subprocess.run(["mvn", "--batch-mode", "--quiet", "--strict-checksums", "--file", HERE / "java" / "pom.xml",
+                        f"-Dmaven.repo.local={HOME / 'maven'}", f"-DoutputDirectory={LIBS}", COPY_GOAL],
+                       env={**os.environ, "MAVEN_OPTS": " ".join(JVM_FOR_TESTS)}, stdout=sys.stderr, check=True)
+        if (found := jars_sha256()) != JARS_SHA256:
+            raise harness.ClusterError(f"the jars in {LIBS} have the digest {found}, not {JARS_SHA256}; "
+                                       "if you changed pom.xml, update JARS_SHA256")
+
+
+def java(main_class, *arguments, jvm=JVM_FOR_TESTS, log_level="warn"):
+    """Return the command that runs @main_class with Kafka's jars. The process dies with the thread that starts it."""
+    return ["setpriv", "--pdeathsig", "KILL", "java", *jvm, f"-Dorg.slf4j.simpleLogger.defaultLogLevel={log_level}",
+            "-Dorg.slf4j.simpleLogger.showDateTime=true", "-cp", f"{LIBS}/*:{HOME / 'classes'}", main_class, *map(str, arguments)]
+
+
+def write_properties(path, properties):
+    path.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
+    return path
+
+
+def count_brokers(port):
+    """Return the number of brokers in a Metadata response from @port, or 0 if there is no response."""
+    try:
+        with socket.create_connection((harness.HOST, port.number), timeout=5) as connection:
+            connection.sendall(struct.pack(">ihhihi", 14, 3, 1, 0, 0, 0))  # Metadata version 1, for no topics.
+            return struct.unpack(">iii", connection.recv(12, socket.MSG_WAITALL))[2]
+    except (OSError, struct.error):
+        return 0
+
+
+class Cluster:
+    """A KRaft cluster of @count brokers, not yet started. Broker 1 is also the controller. @settings are broker properties."""
+
+    def __init__(self, count=1, settings=None, jvm=JVM_FOR_TESTS, parent=None):
+        install()
+        self.directory = Path(tempfile.mkdtemp(prefix="apache-kafka-", dir=parent))
+        self.ports = {number: harness.Port() for number in range(1, count + 1)}
+        self.controller, self.jvm, self.processes = harness.Port(), jvm, {}
+        self.bootstrap = ",".join(map(str, self.ports.values()))
+        for number, port in self.ports.items():
+            write_properties(self.directory / f"{number}.properties", {
+                "node.id": number,
+                "process.roles": "broker,controller" if number == 1 else "broker",
+                "listeners": f"PLAINTEXT://{port}" + (f",CONTROLLER://{self.controller}" if number == 1 else ""),
+                "controller.listener.names": "CONTROLLER",
+                "controller.quorum.voters": f"1@{self.controller}",
+                "log.dirs": self.directory / f"data{number}",
+                "default.replication.factor": count,
+                "offsets.topic.replication.factor": count,
+                "offsets.topic.num.partitions": 4,
+                "transaction.state.log.replication.factor": count,
+                "transaction.state.log.min.isr": 1,
+                "group.initial.rebalance.delay.ms": 0,
+                **(settings or {})})
+
+    def start(self):
+        """Format the data directories, start the brokers, and wait until each of them knows all others."""
+        subprocess.run(java("kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_ID, "--config",
+                            self.directory / "1.properties"), stdout=subprocess.DEVNULL, check=True)
+        for number in self.ports:
+            if number > 1:  # This is all that StorageTool writes for a broker that is not a controller.
+                (self.directory / f"data{number}").mkdir()
+                write_properties(self.directory / f"data{number}" / "meta.properties",
+                                 {"version": 1, "cluster.id": CLUSTER_ID, "node.id": number})
+            self.launch(number)
+        for number in self.ports:
+            harness.wait_for(f"Kafka broker {number} is ready", lambda: self.is_ready(number), START_SECONDS_MAX)
+
+    def launch(self, number):
+        with open(self.directory / f"{number}.log", "ab") as log:
+            self.processes[number] = subprocess.Popen(java("kafka.Kafka", self.directory / f"{number}.properties", jvm=self.jvm),
+                                                      stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def is_ready(self, number):
+        if self.processes[number].poll() is not None:
+            raise harness.ClusterError(f"Kafka broker {number} exited:\n{(self.directory / f'{number}.log').read_text()[-4000:]}")
+        return count_brokers(self.ports[number]) == len(self.ports)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
+
+    def close(self):
+        """Kill the brokers and remove their files."""
+        for process in self.processes.values():
+            process.kill()
+            process.wait()
+        for port in (self.controller, *self.ports.values()):
+            port.holder.close()
+        shutil.rmtree(self.directory, ignore_errors=True)
+
+
+def main(arguments):
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    with Cluster(int(arguments[0]) if arguments else 1, dict(word.split("=", 1) for word in arguments[1:])) as kafka:
+        kafka.start()
+        print(kafka.bootstrap, flush=True)
+        signal.pause()
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
