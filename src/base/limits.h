@@ -690,8 +690,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Nodes that can bootstrap a cluster; more can join later. */
 #define CONFIG_NODES_MAX 16
 
-/* Default ports, and the step between nodes on one machine. Port 9092 is left free for Kafka
- * clients. */
+/* Default ports, and the step between nodes on one machine. */
+#define PORT_KAFKA   9092
 #define PORT_CLIENTS 9192
 #define PORT_PEERS   9193
 #define PORT_HTTP    9194

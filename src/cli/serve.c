@@ -79,7 +79,8 @@ static void warn_if_insecure(const struct serving *serving)
 {
     const struct config_node *config = &serving->settings->loaded.config.node;
     if (!config_is_local(config->client_address) || !config_is_local(config->peer_address) ||
-        !config_is_local(config->http_address)) {
+        !config_is_local(config->http_address) ||
+        (config_has_kafka(config) && !config_is_local(config->kafka_address))) {
         LOG(serving->logger, LOGGER_WARNING, "insecure_listener",
             LOGGER_STRING("text", "network.allow_insecure: any client that can reach this node can "
                                   "read, write and delete all data"));

@@ -20,6 +20,7 @@ static const struct {
     {"node.node_id", "node.cluster_nodes"},
     {"network.peer_address", "network.allow_insecure"},
     {"network.client_address", "network.allow_insecure"},
+    {"network.kafka_address", "network.allow_insecure"},
     {"network.http_address", "network.allow_insecure"},
 };
 

@@ -32,4 +32,7 @@ void config_report_invalid(const struct config_target *target,
                            const char *what,
                            struct config_problems *problems);
 
+/** Return whether @node listens for Kafka clients. */
+bool config_has_kafka(const struct config_node *node);
+
 #endif /* CONFIG_VALIDATE_H */

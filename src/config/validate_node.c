@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/parse.h"
 #include "config/errors.h"
 #include "config/nodes.h"
 #include "config/validate.h"
@@ -44,6 +45,9 @@ static void fill_addresses(struct config_node *node)
     int64_t place = is_alone || has_addresses ? 1 : node->node_id;
     if (node->client_address[0] == '\0') {
         set_default_address(node->client_address, PORT_CLIENTS, place);
+    }
+    if (node->kafka_address[0] == '\0') {
+        set_default_address(node->kafka_address, PORT_KAFKA, place);
     }
     if (node->http_address[0] == '\0') {
         set_default_address(node->http_address, PORT_HTTP, place);
@@ -83,6 +87,29 @@ static void check_listener(const struct config_target *target,
     }
 }
 
+bool config_has_kafka(const struct config_node *node)
+{
+    return strcmp(node->kafka_address, "off") != 0;
+}
+
+/* The Kafka protocol describes a broker by a host and a port, so no other address will do. */
+static void check_kafka_advertised(const struct config_target *target,
+                                   struct config_problems *problems)
+{
+    const struct config_node *node = &((const struct config *)target->values)->node;
+    bool is_own = node->kafka_advertised_address[0] != '\0';
+    const char *address = is_own ? node->kafka_advertised_address : node->kafka_address;
+    const char *colon = strrchr(address, ':');
+    const struct parse_range ports = {.min = is_own ? 1 : 0, .max = UINT16_MAX};
+    int64_t port = 0;
+    if (address[0] != '\0' &&
+        (!colon || colon == address || parse_number(colon + 1, ports, &port, NULL) != PYR_OK)) {
+        config_report_invalid(target,
+                              is_own ? "network.kafka_advertised_address" : "network.kafka_address",
+                              "a host and a port, such as a.example:9092", problems);
+    }
+}
+
 void config_validate_node(struct config_target *target, struct config_problems *problems)
 {
     struct config *config = target->values;
@@ -101,6 +128,10 @@ void config_validate_node(struct config_target *target, struct config_problems *
     }
     check_listener(target, "network.peer_address", config->node.peer_address, problems);
     check_listener(target, "network.client_address", config->node.client_address, problems);
+    if (config_has_kafka(&config->node)) {
+        check_listener(target, "network.kafka_address", config->node.kafka_address, problems);
+        check_kafka_advertised(target, problems);
+    }
     check_listener(target, "network.http_address", config->node.http_address, problems);
     if (config->node.heartbeat_ms * HEARTBEATS_PER_TIMEOUT > config->node.election_timeout_ms) {
         config_report_invalid(target, "replication.heartbeat_ms",

@@ -115,6 +115,7 @@ struct broker_node {
     /* Advertised to peers. */
     const char *cluster_name;
     const char *client_address;
+    const char *kafka_address; /* "host:port"; empty if the node has no Kafka listener. */
     const char *rack;
     const struct seed_node *seeds; /* The `cluster_nodes` setting, with this node, sorted by id. */
     uint32_t seed_count;
@@ -122,7 +123,9 @@ struct broker_node {
     /* Defaults for new topics. Zeros select the defaults of metadata/topics.h. */
     struct quorum_rules topic_rules;
     struct cluster_settings topic_settings;
-    bool use_mmap; /* Read the segments of all topics through memory mappings. */
+    uint32_t topic_partitions; /* For a Kafka client that does not give a partition count. */
+    bool auto_create_topics;   /* Create a missing topic when a Kafka client asks for it. */
+    bool use_mmap;             /* Read the segments of all topics through memory mappings. */
 
     /* Metadata log limits. Zeros select those of base/limits.h; tests use small values to trigger
      * trimming early. */

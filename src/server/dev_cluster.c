@@ -20,7 +20,7 @@
 #include "server/server.h"
 
 /* Maximum settings per node: those that this file generates, and the total. */
-enum { OWN_MAX = 10, ASSIGNMENTS_MAX = 128 };
+enum { OWN_MAX = 12, ASSIGNMENTS_MAX = 128 };
 
 /* Range searched for free ports, below the kernel's ephemeral range. */
 enum { PORT_ANY = 10000, PORT_LAST = 32000, PORT_TRIES = 100 };
@@ -30,6 +30,7 @@ enum port_use {
     PORT_USE_CLIENTS,
     PORT_USE_PEERS,
     PORT_USE_HTTP,
+    PORT_USE_KAFKA,
 };
 
 ASSERT_STATIC(PORT_PEERS == PORT_CLIENTS + PORT_USE_PEERS, "default ports are consecutive");
@@ -81,6 +82,9 @@ static bool port_is_free(int64_t port)
 
 static int64_t port_at(const struct dev_cluster *dev_cluster, int64_t index, enum port_use use)
 {
+    if (use == PORT_USE_KAFKA && dev_cluster->port == PORT_CLIENTS) {
+        return PORT_KAFKA + PORT_STEP * index;
+    }
     return dev_cluster->port + PORT_STEP * index + use;
 }
 
@@ -117,7 +121,7 @@ static bool ports_reserve(struct dev_cluster *dev_cluster, int64_t port)
     dev_cluster->port_holder = lock_port_range(port);
     bool are_free = dev_cluster->port_holder >= 0;
     for (int64_t index = 0; index < dev_cluster->options.nodes; index++) {
-        for (enum port_use use = PORT_USE_CLIENTS; use <= PORT_USE_HTTP; use++) {
+        for (enum port_use use = PORT_USE_CLIENTS; use <= PORT_USE_KAFKA; use++) {
             are_free = are_free && port_is_free(port_at(dev_cluster, index, use));
         }
     }
@@ -184,6 +188,11 @@ static void fill_settings(const struct dev_cluster *dev_cluster,
     text = add_setting(node_settings);
     strbuf_format(&text, "network.http_address=127.0.0.1:%" PRId64,
                   port_at(dev_cluster, index, PORT_USE_HTTP));
+    text = add_setting(node_settings);
+    strbuf_format(&text, "network.kafka_address=127.0.0.1:%" PRId64,
+                  port_at(dev_cluster, index, PORT_USE_KAFKA));
+    text = add_setting(node_settings);
+    strbuf_put(&text, "network.kafka_advertised_address=");
     text = add_setting(node_settings);
     strbuf_put(&text, "network.peer_address=");
     text = add_setting(node_settings);
@@ -370,6 +379,12 @@ const char *dev_cluster_client_address(const struct dev_cluster *dev_cluster, in
 {
     ASSERT(index >= 0 && index < dev_cluster->options.nodes);
     return server_client_address(dev_cluster->nodes[index].server);
+}
+
+const char *dev_cluster_kafka_address(const struct dev_cluster *dev_cluster, int64_t index)
+{
+    ASSERT(index >= 0 && index < dev_cluster->options.nodes);
+    return server_kafka_address(dev_cluster->nodes[index].server);
 }
 
 const char *dev_cluster_http_address(const struct dev_cluster *dev_cluster, int64_t index)

@@ -3,8 +3,9 @@
  * A development cluster in one process, used by `pyralog dev`.
  *
  * Each node is a full server that talks to the others over loopback. Node N keeps its data in
- * nodeN/ and logs to nodeN.log. The first node uses three consecutive ports (clients, peers, HTTP),
- * and each further node's ports are ten higher.
+ * nodeN/ and logs to nodeN.log. The first node uses four consecutive ports (clients, peers, HTTP,
+ * Kafka), and each further node's ports are ten higher. On the default ports, the Kafka listeners
+ * start at 9092 instead.
  *
  * Threads: start and stop from one thread.
  */
@@ -48,6 +49,9 @@ const struct config *dev_cluster_config(const struct dev_cluster *dev_cluster);
 
 /** Return the client address of node @index (zero-based). */
 const char *dev_cluster_client_address(const struct dev_cluster *dev_cluster, int64_t index);
+
+/** Return the Kafka address of node @index, or "off". */
+const char *dev_cluster_kafka_address(const struct dev_cluster *dev_cluster, int64_t index);
 
 /** Return the HTTP address of node @index. */
 const char *dev_cluster_http_address(const struct dev_cluster *dev_cluster, int64_t index);

@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "config/nodes.h"
+#include "config/validate.h"
 #include "io/system.h"
 #include "partition/reshard.h"
 #include "server/dispatch.h"
@@ -49,6 +50,7 @@ struct server {
     struct broker_node node;
     struct stats *stats;
     struct port client_port;
+    struct port kafka_port;
     struct network network;
     struct worker *workers;
     uint32_t worker_count;
@@ -285,7 +287,12 @@ static void node_fill(struct server *server)
         .cluster_name = config->cluster_name,
         .client_address = config->advertised_address[0] ? config->advertised_address
                                                         : server->client_port.address,
+        .kafka_address = config->kafka_advertised_address[0] && config_has_kafka(config)
+                             ? config->kafka_advertised_address
+                             : server->kafka_port.address,
         .rack = config->rack,
+        .topic_partitions = (uint32_t)config->topic_partitions,
+        .auto_create_topics = config->auto_create_topics,
         .seeds = server->seeds,
         .use_mmap = config->use_mmap,
         .topic_rules = settings_quorums(server->options.config),
@@ -322,6 +329,13 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         port_hold(server->options.config->node.client_address, &server->client_port, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "network.client_address");
+        return err;
+    }
+    if (config_has_kafka(&server->options.config->node)) {
+        err = port_hold(server->options.config->node.kafka_address, &server->kafka_port, reterr);
+    }
+    if (err != PYR_OK) {
+        err_wrap(reterr, "network.kafka_address");
         return err;
     }
     node_fill(server);
@@ -481,6 +495,7 @@ static bool workers_stop(struct server *server)
 static bool server_teardown(struct server *server)
 {
     http_close(server->http);
+    port_release(&server->kafka_port);
     port_release(&server->client_port);
     if (server->progress >= PROGRESS_WORKERS && !workers_stop(server)) {
         return false;
@@ -542,6 +557,7 @@ enum pyr_err server_start(const struct server_options *options,
     }
     server->options = *options;
     server->client_port.held = -1;
+    server->kafka_port.held = -1;
     server->io = io;
     server->start_ns = io_now_mono_ns(io);
     err = start_all(server, reterr);
@@ -553,6 +569,7 @@ enum pyr_err server_start(const struct server_options *options,
     LOG(options->logger, LOGGER_INFO, "node_started",
         LOGGER_STRING("clients", server_client_address(server)),
         LOGGER_STRING("peers", transport_address(server->network.transport, TRANSPORT_PEER_IN)),
+        LOGGER_STRING("kafka", server_kafka_address(server)),
         LOGGER_STRING("http", server_http_address(server)));
     *ret_server = server;
     return PYR_OK;
@@ -574,6 +591,11 @@ bool server_stop(struct server *server)
 const char *server_client_address(const struct server *server)
 {
     return transport_address(server->network.transport, TRANSPORT_CLIENT);
+}
+
+const char *server_kafka_address(const struct server *server)
+{
+    return server->kafka_port.address[0] ? server->kafka_port.address : "off";
 }
 
 const char *server_http_address(const struct server *server)

@@ -40,6 +40,9 @@ MUST_CHECK bool server_stop(struct server *server);
 /** Return the bound client address, valid as long as @server. */
 const char *server_client_address(const struct server *server);
 
+/** Return the bound Kafka address, valid as long as @server, or "off". */
+const char *server_kafka_address(const struct server *server);
+
 /** Return the bound HTTP address, valid as long as @server. */
 const char *server_http_address(const struct server *server);
 

@@ -90,6 +90,7 @@ static struct test_node start_node(void)
                                         "--set=network.client_address=127.0.0.1:0",
                                         "--set=network.peer_address=127.0.0.1:0",
                                         "--set=network.http_address=127.0.0.1:0",
+                                        "--set=network.kafka_address=127.0.0.1:0",
                                         "--set=log.file=/dev/stdout",
                                         NULL};
     struct test_node test_node = {.log = -1};

@@ -25,6 +25,7 @@ JSON = re.compile(r"^```json\n(.*?)^```$", re.S | re.M)
 BLOCK = re.compile(r"^```console\n(.*?)^```$", re.S | re.M)
 SECONDS_MAX = 120
 FIRST_PORT = 9192  # The port shown in the documentation.
+KAFKA_PORT = 9092  # Likewise, for Kafka clients.
 PORTS = 40         # Enough for a four-node development cluster.
 
 
@@ -79,6 +80,8 @@ class Page:
 
     def printed(self, text):
         """Replace the actual ports in @text with the documented ones."""
+        for number in range(0, PORTS, 10):  # Away from the default ports, the Kafka port is the fourth of each node.
+            text = text.replace(f"{harness.HOST}:{self.port + number + 3}", f"{harness.HOST}:{KAFKA_PORT + number}")
         for number in range(PORTS):
             text = text.replace(f"{harness.HOST}:{self.port + number}", f"{harness.HOST}:{FIRST_PORT + number}")
         return re.sub(r"  export PYRALOG_SERVER=.*\n", "", text)
@@ -86,6 +89,7 @@ class Page:
     def type(self, command):
         """Run @command and return its status and what it printed."""
         command = command.replace(f"{harness.HOST}:{FIRST_PORT}", f"{harness.HOST}:{self.port}")
+        command = re.sub(rf"(localhost|{harness.HOST}):{KAFKA_PORT}", f"{harness.HOST}:{self.port + 3}", command)
         if not command.startswith("pyralog dev"):
             done = subprocess.run(["bash", "-o", "pipefail", "-c", command], cwd=self.directory, env=self.environment, text=True,
                                   stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,

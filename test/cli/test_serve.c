@@ -30,6 +30,7 @@ static pid_t node_start(int *ret_log)
                                         "--set=network.client_address=127.0.0.1:0",
                                         "--set=network.peer_address=127.0.0.1:0",
                                         "--set=network.http_address=127.0.0.1:0",
+                                        "--set=network.kafka_address=127.0.0.1:0",
                                         "--set=log.file=/dev/stdout",
                                         NULL};
     return program_start(words, ret_log);
@@ -104,10 +105,11 @@ TEST(serve, recovers_after_a_kill)
 /* Start a node with @assignment; it must fail with @message and @status. */
 static void check_refused(const char *assignment, const char *message, int status)
 {
-    struct program *program = PROGRAM(
-        "pyralog", "serve", "--set=node.data_dir=data", "--set=storage.wal.file_bytes=1MiB",
-        "--set=network.client_address=127.0.0.1:0", "--set=network.peer_address=127.0.0.1:0",
-        "--set=network.http_address=127.0.0.1:0", "--set=log.file=node.log", assignment);
+    struct program *program =
+        PROGRAM("pyralog", "serve", "--set=node.data_dir=data", "--set=storage.wal.file_bytes=1MiB",
+                "--set=network.client_address=127.0.0.1:0",
+                "--set=network.peer_address=127.0.0.1:0", "--set=network.http_address=127.0.0.1:0",
+                "--set=network.kafka_address=127.0.0.1:0", "--set=log.file=node.log", assignment);
     if (!strstr(program->err, message)) {
         CHECK_TEXT(program->err, message);
     }
@@ -268,6 +270,7 @@ static void nodes_start(struct nodes *nodes, int index)
                                  settings[2],
                                  settings[3],
                                  settings[4],
+                                 "--set=network.kafka_address=off",
                                  "--set=storage.wal.file_bytes=1MiB",
                                  "--set=storage.wal.files_max=2",
                                  "--set=log.file=/dev/stdout",

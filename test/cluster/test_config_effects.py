@@ -10,6 +10,7 @@ import json
 import os
 import re
 import socket
+import subprocess
 import time
 import unittest
 from pathlib import Path
@@ -92,6 +93,7 @@ key("node.cluster_nodes", [], nodes=2)(says("cluster 'pyralog' of 1 node\\b"))
 key("node.cluster_name", lambda node: f"of{node.number}", nodes=2)(says("of2"))
 listens("network.peer_address")
 listens("network.client_address")
+listens("network.kafka_address")
 listens("network.http_address")
 key("network.allow_insecure", True, beside={"network.http_address": lambda node: f"0.0.0.0:{node.http.number}"})(says("node_started"))
 key("limits.network_bytes", "1000000GiB")(says("pyralog: serve: .*memory"))
@@ -116,6 +118,26 @@ def spreads_over_racks(cluster):
 def is_known_by_name(cluster):
     begin(cluster)
     return lambda: typed(cluster, "cluster", "status")["nodes"][0]["address"].startswith("localhost")
+
+
+def kafka_metadata(cluster, *words):
+    """Return what kcat prints about the cluster."""
+    return subprocess.run(["kcat", "-b", cluster.kafka_bootstrap, "-L", *words], capture_output=True, text=True, timeout=SECONDS_MAX, check=False).stdout
+
+
+@key("network.kafka_advertised_address", lambda node: f"localhost:{node.kafka.number}")
+def is_known_to_kafka_clients_by_name(cluster):
+    return cluster.start() or (lambda: "broker 1 at localhost" in kafka_metadata(cluster))
+
+
+@key("kafka.auto_create_topics", True, beside={"kafka.auto_create_topics": False})
+def creates_topics(cluster):
+    return cluster.start() or (lambda: "partition 0" in kafka_metadata(cluster, "-t", "new"))
+
+
+@key("kafka.default_partitions", 3)
+def creates_more_partitions(cluster):
+    return cluster.start() or (lambda: "with 3 partitions" in kafka_metadata(cluster, "-t", "new"))
 
 
 @key("network.backend", "socket")

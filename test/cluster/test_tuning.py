@@ -68,7 +68,7 @@ class Tuning(unittest.TestCase):
             node = cluster.nodes[1]
             node.config.write_text(text)
             node.environment.update(PYRALOG_NETWORK_PEER_ADDRESS=str(node.peer), PYRALOG_NETWORK_CLIENT_ADDRESS=str(node.client),
-                                    PYRALOG_NETWORK_HTTP_ADDRESS=str(node.http))
+                                    PYRALOG_NETWORK_HTTP_ADDRESS=str(node.http), PYRALOG_NETWORK_KAFKA_ADDRESS=node.kafka_address)
             cluster.start()
             harness.wait_for("the startup lines", lambda: "node_started" in node.log.read_text())
             yield cluster, node.log.read_text()

@@ -123,7 +123,8 @@ class Node:
     def __init__(self, number, directory):
         self.number, self.directory = number, directory
         self.data, self.log, self.config = directory / "data", directory / "log", directory / "node.json"
-        self.peer, self.client, self.http = Port(), Port(), Port()
+        self.peer, self.client, self.http, self.kafka = Port(), Port(), Port(), Port()
+        self.kafka_address = str(self.kafka)
         self.environment = dict(os.environ)
         self.process, self.log_position = None, 0  # Log file position at the last launch.
         self.crashes_ns = []  # Times at which the node was killed.
@@ -134,7 +135,7 @@ class Node:
             "node": {"node_id": self.number, "data_dir": str(self.data),
                      "cluster_nodes": [{"id": number, "address": str(address)} for number, address in peers.items()]},
             "network": {"peer_address": str(self.peer), "client_address": str(self.client),
-                        "http_address": str(self.http)}}
+                        "http_address": str(self.http), "kafka_address": self.kafka_address}}
         for key, value in settings.items():
             *sections, last = key.split(".")
             place = config
@@ -244,6 +245,11 @@ class Cluster:
             return str(self.nodes[target].peer)
         return f"{HOST}:{self.network.ports[source, target]}"
 
+    @property
+    def kafka_bootstrap(self):
+        """The value of bootstrap.servers for Kafka clients."""
+        return ",".join(node.kafka_address for node in self.nodes.values())
+
     def __enter__(self):
         return self
 
@@ -254,7 +260,7 @@ class Cluster:
         """Kill all processes and remove all temporary files."""
         for node in self.nodes.values():
             node.kill()
-            for port in (node.peer, node.client, node.http):
+            for port in (node.peer, node.client, node.http, node.kafka):
                 port.holder.close()
         if self.network:
             self.network.close()

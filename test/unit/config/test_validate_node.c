@@ -29,6 +29,7 @@ TEST(config_validate_node, gives_a_lone_node_the_default_ports)
     CHECK_TEXT(node->peer_address, "127.0.0.1:9193");
     CHECK_TEXT(node->client_address, "127.0.0.1:9192");
     CHECK_TEXT(node->http_address, "127.0.0.1:9194");
+    CHECK_TEXT(node->kafka_address, "127.0.0.1:9092");
 }
 
 TEST(config_validate_node, assigns_distinct_ports_on_one_machine)
@@ -42,6 +43,7 @@ TEST(config_validate_node, assigns_distinct_ports_on_one_machine)
     CHECK_TEXT(node->peer_address, "127.0.0.1:9213");
     CHECK_TEXT(node->client_address, "127.0.0.1:9212");
     CHECK_TEXT(node->http_address, "127.0.0.1:9214");
+    CHECK_TEXT(node->kafka_address, "127.0.0.1:9112");
 }
 
 /* The listen address defaults to the one in cluster_nodes, but may differ, as behind NAT. */
@@ -80,6 +82,19 @@ TEST(config_validate_node, requires_allow_insecure_for_remote_access)
     (void)parse_and_validate("{\"network\": {\"peer_address\": \"[::1]:9193\", \"client_address\": "
                              "\"localhost:1\", \"http_address\": \"127.0.0.2:0\"}}");
     config_case_check(&one, NULL);
+}
+
+TEST(config_validate_node, checks_the_kafka_listener)
+{
+    CHECK(!config_has_kafka(parse_and_validate("{\"network\": {\"kafka_address\": \"off\"}}")));
+    config_case_check(&one, NULL);
+    (void)parse_and_validate("{\"network\": {\"kafka_address\": \"0.0.0.0:9092\"}}");
+    CHECK_INT(one.problems.count, 1);
+    (void)parse_and_validate("{\"network\": {\"kafka_address\": \"ipc://kafka\"}}");
+    CHECK_INT(one.problems.count, 1);
+    (void)parse_and_validate("{\"network\": {\"kafka_advertised_address\": \"a.example\"}}");
+    config_case_check(&one, "c.json:1:42: network.kafka_advertised_address: found \"a.example\"; "
+                            "allowed: a host and a port, such as a.example:9092");
 }
 
 TEST(config_validate_node, rejects_conflicting_settings)
