@@ -755,6 +755,21 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define WIRE_PROTOCOLS_MAX   GROUP_PROTOCOLS_MAX
 #define WIRE_GROUPS_MAX      4096
 
+/* -- Kafka protocol -- */
+
+/* Kafka's defaults for socket.request.max.bytes and connections.max.idle.ms. */
+#define KAFKA_REQUEST_BYTES_MAX (100 * MIB)
+#define KAFKA_IDLE_MS           600000
+
+/* Array elements in one request: enough to name every topic and partition of a cluster. */
+#define KAFKA_ELEMENTS_MAX 262144
+
+/* Memory for one request's decoded fields, operations and response, without its records. */
+#define KAFKA_CALL_BYTES_MAX ((size_t)(128 * MIB))
+
+/* A connection starts no further request while more than this much of its responses is unsent. */
+#define KAFKA_UNSENT_BYTES_MAX ((size_t)(256 * KIB))
+
 /* -- Server -- */
 
 /* How often a shard publishes its statistics, which takes about 0.1% of its time. The period grows

@@ -316,6 +316,11 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker)
     return poll_ns < broker->heartbeat_ns ? poll_ns : broker->heartbeat_ns;
 }
 
+struct io_loop *broker_loop(const struct broker_shard *broker)
+{
+    return broker->loop;
+}
+
 struct shard *broker_storage_shard(struct broker_shard *broker)
 {
     return broker->shard;

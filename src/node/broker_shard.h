@@ -185,6 +185,9 @@ void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg);
 /** Free an undelivered inter-shard message. */
 void shard_msg_free(struct broker_shard *broker, struct shard_msg *msg);
 
+/** Return the event loop that @broker runs on. */
+struct io_loop *broker_loop(const struct broker_shard *broker);
+
 /** Return the struct shard (the WAL and the logs that share it) that @broker owns. */
 struct shard *broker_storage_shard(struct broker_shard *broker);
 

@@ -6,6 +6,7 @@ fuzz_targets = {
   'batch': record_dep,
   'config': config_dep,
   'index': segment_dep,
+  'kafka': kafka_codec_dep,
   'replica': [partition_dep, sim_dep],
   'segment': [segment_dep, sim_dep],
   'table': kv_dep,

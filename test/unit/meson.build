@@ -17,6 +17,7 @@ foreach module : [
   'metadata',
   'group',
   'node',
+  'protocol',
   'client',
   'embed',
   'server',

@@ -55,7 +55,8 @@ HEADERS_OF_MODULE = {
     "record": PURE_HEADERS | {"stdio.h"}, "quorum": PURE_HEADERS, "replication": PURE_HEADERS,
     "wire": PURE_HEADERS | {"stdio.h"},
     "segment": DRIVEN_HEADERS, "wal": DRIVEN_HEADERS, "partition": DRIVEN_HEADERS,
-    "stats": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "metadata": DRIVEN_HEADERS, "node": DRIVEN_HEADERS, "protocol": DRIVEN_HEADERS,
+    "stats": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "metadata": DRIVEN_HEADERS, "node": DRIVEN_HEADERS,
+    "protocol": DRIVEN_HEADERS | {"setjmp.h"},  # See decision 0031.
     "base": BASE_HEADERS,
 }
 

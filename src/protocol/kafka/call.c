@@ -1,0 +1,193 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "protocol/kafka/call.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/time_units.h"
+#include "protocol/kafka/session.h"
+
+enum { FORMAT_BYTES_MAX = 1024 };
+
+/* An operation that a call has submitted. */
+struct call_op {
+    struct call_op *next;
+    struct call_state *state;
+    struct op *op;
+    kafka_op_fn *on_done;
+    void *ctx;
+    bool is_pending;
+};
+
+/* -- Running the handler's code -- */
+
+/* Run the callback of @done, or the next step if @done is NULL. A failed allocation ends up here
+ * (decision 0031). */
+static void run(struct call_state *state, const struct call_op *done)
+{
+    jmp_buf on_no_memory;
+    state->on_no_memory = &on_no_memory;
+    if (setjmp(on_no_memory) != 0) {
+        kafka_disconnect(&state->call, "the node is out of memory, or the request needs more "
+                                       "memory than one request may use");
+        call_abort(state);
+    } else if (done) {
+        done->on_done(&state->call, done->op, done->ctx);
+    } else {
+        kafka_step_fn *step = state->step;
+        state->step = NULL;
+        step(&state->call);
+    }
+    state->on_no_memory = NULL;
+}
+
+void call_run_steps(struct call_state *state)
+{
+    while (state->step && state->pending_count == 0 && !state->sleep.is_started) {
+        run(state, NULL);
+    }
+}
+
+bool call_is_finished(const struct call_state *state)
+{
+    return !state->step && state->pending_count == 0;
+}
+
+void call_interrupt(struct call_state *state)
+{
+    state->call.is_interrupted = true;
+    io_timer_stop(state->session->loop, &state->sleep);
+    kafka_cancel_ops(&state->call);
+    call_run_steps(state);
+}
+
+void call_abort(struct call_state *state)
+{
+    state->is_aborted = true;
+    state->step = NULL;
+    io_timer_stop(state->session->loop, &state->sleep);
+    kafka_cancel_ops(&state->call);
+}
+
+void call_release(struct call_state *state)
+{
+    ASSERT(call_is_finished(state));
+
+    for (struct call_op *entry = state->ops; entry; entry = entry->next) {
+        service_release(entry->op);
+    }
+    region_clear(&state->region);
+}
+
+/* -- Memory -- */
+
+static void *check_memory(struct kafka_call *call, void *memory)
+{
+    if (!memory) {
+        longjmp(*call_state_of(call)->on_no_memory, 1);
+    }
+    return memory;
+}
+
+void *kafka_alloc(struct kafka_call *call, size_t count, size_t bytes)
+{
+    return check_memory(call, region_alloc(&call_state_of(call)->region, count, bytes));
+}
+
+void *kafka_alloc_rows(struct kafka_call *call, enum kafka_struct type, size_t count)
+{
+    return check_memory(call, kafka_rows_create(&call_state_of(call)->region, type, count));
+}
+
+struct bytes kafka_copy(struct kafka_call *call, struct bytes text)
+{
+    if (text.data) {
+        text.data = memcpy(kafka_alloc(call, text.count + 1, 1), text.data, text.count);
+    }
+    return text;
+}
+
+struct bytes kafka_format(struct kafka_call *call, const char *format, ...)
+{
+    char text[FORMAT_BYTES_MAX];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+    return kafka_copy(call, bytes_of_text(text));
+}
+
+/* -- Operations and steps -- */
+
+static void on_op_done(struct op *op)
+{
+    struct call_op *entry = op->ctx;
+    struct call_state *state = entry->state;
+    entry->is_pending = false;
+    state->pending_count--;
+    if (entry->on_done && !state->is_aborted) {
+        run(state, entry);
+    }
+    call_run_steps(state);
+    kafka_session_advance(state->session);
+}
+
+void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, void *ctx)
+{
+    struct call_state *state = call_state_of(call);
+    struct call_op *entry = KAFKA_NEW(call, struct call_op, 1);
+    *entry = (struct call_op){state->ops, state, op, on_done, ctx, .is_pending = true};
+    state->ops = entry;
+    state->pending_count++;
+    op->done = on_op_done;
+    op->ctx = entry;
+    service_submit(call->session, op);
+}
+
+void kafka_cancel_ops(struct kafka_call *call)
+{
+    for (struct call_op *entry = call_state_of(call)->ops; entry; entry = entry->next) {
+        if (entry->is_pending) {
+            service_cancel(entry->op);
+        }
+    }
+}
+
+void kafka_then(struct kafka_call *call, kafka_step_fn *step)
+{
+    call_state_of(call)->step = step;
+}
+
+static void on_sleep_end(struct io_timer *timer)
+{
+    struct call_state *state = timer->ctx;
+    call_run_steps(state);
+    kafka_session_advance(state->session);
+}
+
+static uint64_t now_ns(const struct call_state *state)
+{
+    return io_now_mono_ns(state->region.io);
+}
+
+void kafka_sleep(struct kafka_call *call, uint32_t delay_ms, kafka_step_fn *step)
+{
+    struct call_state *state = call_state_of(call);
+    state->step = step;
+    state->sleep.fire = on_sleep_end;
+    state->sleep.ctx = state;
+    io_timer_start(state->session->loop, &state->sleep,
+                   now_ns(state) + delay_ms * (uint64_t)NS_PER_MS);
+}
+
+uint32_t kafka_remaining_ms(const struct kafka_call *call, int32_t timeout_ms)
+{
+    const struct call_state *state = call_state_of(bytes_unconst(call));
+    int64_t left = timeout_ms - (int64_t)((now_ns(state) - state->start_ns) / NS_PER_MS);
+    return left > 0 ? (uint32_t)left : 0;
+}
+
+struct bytes kafka_message_of(const struct op *op)
+{
+    return op->status == STATUS_OK ? (struct bytes){0} : bytes_of_text(op->message);
+}

@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A call is one Kafka request on its way to a response. This is the interface for the handlers.
+ *
+ * A handler reads call->request and fills in call->response, which starts with its defaults. It may
+ * submit service operations, and may name a step that continues the call when they have completed.
+ * The response is sent when no operation is pending and no step is left:
+ *
+ *     static void on_producer_id(struct kafka_call *call, struct op *op, void *ctx)
+ *     {
+ *         call->response.init_producer_id.error_code = kafka_error_of(op->status);
+ *     }
+ *
+ *     void kafka_handle_init_producer_id(struct kafka_call *call)
+ *     {
+ *         struct producer_id_op *id = KAFKA_NEW(call, struct producer_id_op, 1);
+ *         id->op.kind = OP_PRODUCER_ID;
+ *         kafka_submit(call, &id->op, on_producer_id, NULL);
+ *     }
+ *
+ * Memory: the request, the call's allocations and the results of its operations stay valid until
+ * the call ends, so the response may point to them. Copy anything else with kafka_copy.
+ *
+ * Allocations never return NULL. As with PostgreSQL's palloc, an allocation that fails does not
+ * return at all: the call is aborted, and its connection is closed. Handlers, steps and callbacks
+ * must therefore hold no lock, and no memory except the call's, while they use these functions.
+ *
+ * After an abort, or once the connection has closed, the pending operations are canceled and no
+ * further step or callback of the call runs.
+ *
+ * Invariants:
+ *   KAF-1  a connection's responses are sent in the order of its requests
+ *   KAF-2  a call starts only when all earlier calls of its connection have finished, except that
+ *          consecutive Produce calls run together and submit their operations in order
+ *
+ * Threads: everything runs on the thread of the shard that owns the connection.
+ */
+#ifndef KAFKA_CALL_H
+#define KAFKA_CALL_H
+
+#include "node/service/service.h"
+#include "protocol/kafka/messages.h"
+
+struct kafka_call {
+    int16_t version;
+    struct bytes client_id;  /* Empty if the client sent null. */
+    struct session *session; /* Has the client's address. */
+    struct broker_shard *broker;
+    union kafka_request request;
+
+    /* The handler sets the following fields. */
+    union kafka_response response;
+    void *state;          /* Whatever the handler's steps and callbacks share. */
+    bool has_no_response; /* For Produce with acks=0. */
+    /* The call only waits for records. If a request of another API arrives behind it, the call's
+     * operations are canceled and its sleep is cut short. */
+    bool is_interruptible;
+
+    /* Set when that has happened. The handler should then respond with what it has. */
+    bool is_interrupted;
+};
+
+/* A handler, or a later step of a call. */
+typedef void kafka_step_fn(struct kafka_call *call);
+
+/* Called when @op has completed. @ctx is the pointer that was passed to kafka_submit. */
+typedef void kafka_op_fn(struct kafka_call *call, struct op *op, void *ctx);
+
+#define API(key, Name, name, first, last, flexible, handler) kafka_step_fn kafka_handle_##name;
+#include "protocol/kafka/apis.def"
+
+/* -- Memory -- */
+
+/** Return @count zeroed elements of @bytes each. */
+void *kafka_alloc(struct kafka_call *call, size_t count, size_t bytes)
+    __attribute__((returns_nonnull));
+
+/** Return @count structs of messages.def, with their defaults. Prefer KAFKA_ROWS. */
+void *kafka_alloc_rows(struct kafka_call *call, enum kafka_struct type, size_t count)
+    __attribute__((returns_nonnull));
+
+/* Return @count zeroed values of @type. Do not use this for the structs of messages.def. */
+#define KAFKA_NEW(call, type, count) ((type *)kafka_alloc(call, count, sizeof(type)))
+
+/* Give the array @name of *@parent @count rows with their defaults, and return the rows. The
+ * handler may lower <name>_count afterward. With a count of 0, the array is empty and not null. */
+#define KAFKA_ROWS(call, parent, name, count)    \
+    ((parent)->name##_count = (uint32_t)(count), \
+     (parent)->name =                            \
+         kafka_alloc_rows(call, KAFKA_STRUCT_OF(parent, name), (parent)->name##_count))
+
+/** Return a copy of @text. Null stays null. */
+struct bytes kafka_copy(struct kafka_call *call, struct bytes text);
+
+/** Return printf-formatted text, cut to at most 1,023 bytes. A NUL follows it. */
+struct bytes kafka_format(struct kafka_call *call, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+/* -- Operations and steps -- */
+
+/** Submit @op, which lies in the call's memory and is submitted only once. This sets its `done` and
+ * `ctx`, and releases it when the call ends. @on_done may be NULL. It may submit more operations
+ * and use every other function here. */
+void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, void *ctx);
+
+/** Address @op to partition @index of the topic called @topic, and return KAFKA_NONE. If this node
+ * knows no such partition, return the error code for the response. */
+int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, int32_t index);
+
+/** Make the pending operations of @call complete soon, as service_cancel does. */
+void kafka_cancel_ops(struct kafka_call *call);
+
+/** Run @step when the current step has returned and no operation is pending. */
+void kafka_then(struct kafka_call *call, kafka_step_fn *step);
+
+/** Like kafka_then, but also wait for @delay_ms. To poll a condition, a step passes itself until
+ * the condition holds or kafka_remaining_ms returns 0. */
+void kafka_sleep(struct kafka_call *call, uint32_t delay_ms, kafka_step_fn *step);
+
+/** Return how much is left of @timeout_ms, counted from the start of @call. A negative timeout
+ * counts as 0. */
+uint32_t kafka_remaining_ms(const struct kafka_call *call, int32_t timeout_ms);
+
+/** Close the connection after the response to @call, if it has one, and log @reason with the
+ * client's identity. This copies @reason and returns. Only the first reason is kept. */
+void kafka_disconnect(struct kafka_call *call, const char *reason);
+
+/* -- Errors -- */
+
+/** Return the Kafka error code (enum kafka_error) for @status. A handler replaces the codes that
+ * its API or version spells differently. */
+int16_t kafka_error_of(enum status status);
+
+/** Return the message of @op for a field error_message: null if @op has succeeded. */
+struct bytes kafka_message_of(const struct op *op);
+
+#endif /* KAFKA_CALL_H */

@@ -1,0 +1,270 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/endian.h"
+#include "base/limits.h"
+#include "protocol/kafka/codec.h"
+
+/* After the first error, every read returns zero or nothing, so callers check only at the end. */
+struct decoder {
+    struct bytes frame;
+    size_t at;
+    struct region *region;
+    int16_t version;
+    bool is_flexible;
+    uint32_t element_count;
+    enum pyr_err err;
+    const char *problem;
+};
+
+static void fail(struct decoder *decoder, enum pyr_err err, const char *problem)
+{
+    if (decoder->err == PYR_OK) {
+        decoder->err = err;
+        decoder->problem = problem;
+    }
+}
+
+static const uint8_t *take(struct decoder *decoder, uint64_t count)
+{
+    if (decoder->err != PYR_OK || count > decoder->frame.count - decoder->at) {
+        fail(decoder, PYR_ERR_CORRUPT, "extends past the end of the frame");
+        return NULL;
+    }
+    decoder->at += count;
+    return decoder->frame.data + decoder->at - count;
+}
+
+static int64_t take_number(struct decoder *decoder, size_t bytes)
+{
+    const uint8_t *data = take(decoder, bytes);
+    switch (data ? bytes : 0) {
+    case sizeof(int8_t):
+        return (int8_t)data[0];
+    case sizeof(int16_t):
+        return (int16_t)get_be16(data);
+    case sizeof(int32_t):
+        return (int32_t)get_be32(data);
+    case sizeof(int64_t):
+        return (int64_t)get_be64(data);
+    default:
+        return 0;
+    }
+}
+
+static uint64_t take_varint(struct decoder *decoder)
+{
+    uint64_t value = 0;
+    for (unsigned shift = 0; shift < 32; shift += 7) {
+        uint8_t byte = (uint8_t)take_number(decoder, 1);
+        value |= (uint64_t)(byte & 0x7F) << shift;
+        if (byte < 0x80) {
+            return value;
+        }
+    }
+    fail(decoder, PYR_ERR_CORRUPT, "has a varint of more than 5 bytes");
+    return 0;
+}
+
+static void skip_tags(struct decoder *decoder)
+{
+    uint64_t left = decoder->is_flexible ? take_varint(decoder) : 0;
+    for (; left > 0 && decoder->err == PYR_OK; left--) {
+        take_varint(decoder);
+        take(decoder, take_varint(decoder));
+    }
+}
+
+/* Return the length of a string, of bytes or of an array; -1 for null or after an error. */
+static int64_t take_length(struct decoder *decoder, bool is_string, bool is_nullable)
+{
+    int64_t length = decoder->is_flexible
+                         ? (int64_t)take_varint(decoder) - 1
+                         : take_number(decoder, is_string ? sizeof(int16_t) : sizeof(int32_t));
+    if (length < 0 && !is_nullable) {
+        fail(decoder, PYR_ERR_CORRUPT, "must not be null");
+    } else if (length > (int64_t)(decoder->frame.count - decoder->at)) {
+        fail(decoder, PYR_ERR_CORRUPT, "extends past the end of the frame");
+    } else if (is_string && length > INT16_MAX) {
+        fail(decoder, PYR_ERR_CORRUPT, "is longer than 32,767 bytes");
+    }
+    return decoder->err == PYR_OK && length >= 0 ? length : -1;
+}
+
+static struct bytes take_text(struct decoder *decoder, bool is_string, bool is_nullable)
+{
+    int64_t length = take_length(decoder, is_string, is_nullable);
+    return length < 0 ? (struct bytes){0}
+                      : (struct bytes){take(decoder, (size_t)length), (size_t)length};
+}
+
+static void *check_memory(struct decoder *decoder, void *memory)
+{
+    if (!memory) {
+        fail(decoder, PYR_ERR_NO_MEMORY, "does not fit into memory");
+    }
+    return memory;
+}
+
+static void take_value(struct decoder *decoder,
+                       const struct kafka_field *field,
+                       bool is_nullable,
+                       void *value)
+{
+    if (field->type <= KAFKA_TYPE_INT64) {
+        kafka_number_set(field, value, take_number(decoder, field->bytes));
+    } else if (field->type == KAFKA_TYPE_UUID) {
+        const uint8_t *data = take(decoder, field->bytes);
+        if (data) {
+            memcpy(value, data, field->bytes);
+        }
+    } else if (field->type == KAFKA_TYPE_RECORDS) {
+        struct bytes *piece =
+            check_memory(decoder, region_alloc(decoder->region, 1, sizeof *piece));
+        if (piece) {
+            *piece = take_text(decoder, false, false);
+            *(struct kafka_records *)value = (struct kafka_records){piece, 1};
+        }
+    } else {
+        *(struct bytes *)value = take_text(decoder, field->type == KAFKA_TYPE_STRING, is_nullable);
+    }
+}
+
+/* Rows are only allocated here. The walk visits their fields next. */
+static void take_array(struct decoder *decoder,
+                       const struct kafka_field *field,
+                       bool is_nullable,
+                       void *value)
+{
+    int64_t length = take_length(decoder, false, is_nullable);
+    if (length < 0) {
+        return;
+    }
+    /* Every element takes at least a byte. Arrays nest, so the sum must be checked too (KAF-3). */
+    uint32_t count = (uint32_t)length;
+    decoder->element_count += count;
+    if (decoder->element_count > decoder->frame.count) {
+        fail(decoder, PYR_ERR_CORRUPT, "extends past the end of the frame");
+        return;
+    }
+    if (decoder->element_count > KAFKA_ELEMENTS_MAX) {
+        fail(decoder, PYR_ERR_TOO_LARGE, "has too many elements; send smaller requests");
+        return;
+    }
+    bool has_rows = field->type == KAFKA_TYPE_ROW;
+    uint8_t *elements =
+        check_memory(decoder, has_rows ? kafka_rows_create(decoder->region, field->row, count)
+                                       : region_alloc(decoder->region, count, field->bytes));
+    kafka_array_set(value, (struct kafka_array){elements, count});
+    for (size_t index = 0; elements && !has_rows && index < count; index++) {
+        take_value(decoder, field, false, elements + index * field->bytes);
+    }
+}
+
+static enum pyr_err report(const struct decoder *decoder,
+                           const char *name,
+                           struct pyr_error *reterr)
+{
+    return err_set(reterr, decoder->err, "field '%s' %s (at byte %zu of %zu)", name,
+                   decoder->problem, decoder->at, decoder->frame.count);
+}
+
+static enum pyr_err take_message(struct decoder *decoder,
+                                 enum kafka_struct type,
+                                 void *message,
+                                 struct pyr_error *reterr)
+{
+    memset(message, 0, kafka_layout_of(type)->bytes);
+    kafka_set_defaults(type, message);
+    struct kafka_walk walk;
+    kafka_walk_start(&walk, type, decoder->version, message);
+    while (decoder->err == PYR_OK && kafka_walk_next(&walk)) {
+        const struct kafka_field *field = walk.field;
+        if (!field) {
+            skip_tags(decoder);
+        } else if (field->is_array) {
+            take_array(decoder, field, kafka_is_nullable(field, walk.version), walk.value);
+        } else {
+            take_value(decoder, field, kafka_is_nullable(field, walk.version), walk.value);
+        }
+    }
+    return decoder->err == PYR_OK
+               ? PYR_OK
+               : report(decoder, walk.field ? walk.field->name : "tagged_fields", reterr);
+}
+
+/* The client id is never compact, so this runs before `is_flexible` is set. */
+static struct kafka_header take_header(struct decoder *decoder)
+{
+    struct kafka_header header;
+    take(decoder, KAFKA_PREFIX_BYTES);
+    header.key = (int16_t)take_number(decoder, sizeof header.key);
+    header.version = (int16_t)take_number(decoder, sizeof header.version);
+    header.correlation_id = (int32_t)take_number(decoder, sizeof header.correlation_id);
+    header.client_id = take_text(decoder, true, true);
+    return header;
+}
+
+enum pyr_err kafka_decode_header(struct bytes frame,
+                                 struct kafka_header *ret_header,
+                                 struct pyr_error *reterr)
+{
+    struct decoder decoder = {.frame = frame};
+    struct kafka_header header = take_header(&decoder);
+    if (decoder.err != PYR_OK) {
+        return report(&decoder, "header", reterr);
+    }
+    *ret_header = header;
+    return PYR_OK;
+}
+
+enum pyr_err kafka_decode_request(struct bytes frame,
+                                  struct region *region,
+                                  union kafka_request *request,
+                                  struct pyr_error *reterr)
+{
+    struct decoder decoder = {.frame = frame, .region = region};
+    struct kafka_header header = take_header(&decoder);
+    const struct kafka_api *api = kafka_api_of(header.key);
+    if (decoder.err != PYR_OK) {
+        return report(&decoder, "header", reterr);
+    }
+    if (!api) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "this node does not support that API");
+    }
+    if (header.version < api->version_first || header.version > api->version_last) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "this node supports only versions %d to %d",
+                       api->version_first, api->version_last);
+    }
+    decoder.version = header.version;
+    decoder.is_flexible = header.version >= api->flexible_since;
+    skip_tags(&decoder);
+    return take_message(&decoder, api->request, request, reterr);
+}
+
+enum pyr_err kafka_decode_response(struct bytes frame,
+                                   const struct kafka_header *header,
+                                   struct region *region,
+                                   union kafka_response *response,
+                                   struct pyr_error *reterr)
+{
+    const struct kafka_api *api = kafka_api_of(header->key);
+    ASSERT(api);
+
+    struct decoder decoder = {.frame = frame,
+                              .region = region,
+                              .version = header->version,
+                              .is_flexible = header->version >= api->flexible_since};
+    take(&decoder, KAFKA_PREFIX_BYTES);
+    if (take_number(&decoder, sizeof header->correlation_id) != header->correlation_id) {
+        fail(&decoder, PYR_ERR_CORRUPT, "differs from the request's");
+        return report(&decoder, "correlation_id", reterr);
+    }
+    if (api->key != KAFKA_API_ApiVersions) {
+        skip_tags(&decoder);
+    }
+    enum pyr_err err = take_message(&decoder, api->response, response, reterr);
+    if (err == PYR_OK && decoder.at != frame.count) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "the message ends at byte %zu of %zu", decoder.at,
+                       frame.count);
+    }
+    return err;
+}

@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The handlers for ApiVersions, and for the security APIs, which only tell the client that
+ * authentication and authorization are not available.
+ */
+#include "base/strbuf.h"
+#include "protocol/kafka/session.h"
+
+#define NO_SASL "this listener does not support SASL; set security.protocol=PLAINTEXT in the client"
+
+/* Kafka's rule: alphanumeric characters, with dots and hyphens between them. */
+static bool is_software_name(struct bytes name)
+{
+    for (size_t index = 0; index < name.count; index++) {
+        uint8_t byte = name.data[index];
+        bool is_alpha = (byte | 0x20) >= 'a' && (byte | 0x20) <= 'z';
+        bool is_inner = index > 0 && index + 1 < name.count;
+        if (!is_alpha && !(byte >= '0' && byte <= '9') &&
+            !(is_inner && (byte == '.' || byte == '-'))) {
+            return false;
+        }
+    }
+    return name.count > 0;
+}
+
+void kafka_handle_api_versions(struct kafka_call *call)
+{
+    const struct kafka_api_versions_request *request = &call->request.api_versions;
+    struct kafka_api_versions_response *response = &call->response.api_versions;
+    if (call->version >= 3) {
+        if (!is_software_name(request->client_software_name) ||
+            !is_software_name(request->client_software_version)) {
+            response->error_code = KAFKA_INVALID_REQUEST;
+            return;
+        }
+        struct kafka_session *session = call_state_of(call)->session;
+        struct strbuf text = strbuf_of(session->software, sizeof session->software);
+        strbuf_put_bytes(&text, request->client_software_name);
+        strbuf_put(&text, " ");
+        strbuf_put_bytes(&text, request->client_software_version);
+    }
+    /* If the request's version is too new, franz-go retries only if this API is the only entry. */
+    bool lists_all = response->error_code != KAFKA_UNSUPPORTED_VERSION;
+    struct kafka_api_version *rows = KAFKA_ROWS(call, response, api_keys, KAFKA_API_KEY_END);
+    response->api_keys_count = 0;
+    for (int32_t key = 0; key < KAFKA_API_KEY_END; key++) {
+        const struct kafka_api *api = kafka_api_of(key);
+        if (api && kafka_handler_of(key) && (lists_all || key == KAFKA_API_ApiVersions)) {
+            rows[response->api_keys_count++] =
+                (struct kafka_api_version){api->key, api->version_first, api->version_last};
+        }
+    }
+}
+
+/* Kafka's PLAINTEXT listeners return the same code. */
+void kafka_handle_sasl_handshake(struct kafka_call *call)
+{
+    call->response.sasl_handshake.error_code = KAFKA_ILLEGAL_SASL_STATE;
+    kafka_disconnect(call, NO_SASL);
+}
+
+void kafka_handle_sasl_authenticate(struct kafka_call *call)
+{
+    call->response.sasl_authenticate.error_code = KAFKA_ILLEGAL_SASL_STATE;
+    call->response.sasl_authenticate.error_message = bytes_of_text(NO_SASL);
+    kafka_disconnect(call, NO_SASL);
+}
+
+/* MirrorMaker skips the copying of ACLs after this code, and treats any other as a failure. */
+void kafka_handle_describe_acls(struct kafka_call *call)
+{
+    call->response.describe_acls.error_code = KAFKA_SECURITY_DISABLED;
+    call->response.describe_acls.error_message = bytes_of_text("Pyralog does not support ACLs");
+}

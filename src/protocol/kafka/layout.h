@@ -1,0 +1,127 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The tables that describe Kafka's APIs and structs at run time, and a walk over the fields of a
+ * message. The decoder, the encoder and the test generators are each one loop around that walk.
+ */
+#ifndef KAFKA_LAYOUT_H
+#define KAFKA_LAYOUT_H
+
+#include "base/assert.h"
+#include "io/region.h"
+#include "protocol/kafka/messages.h"
+
+/* How deeply structs nest, counting the message itself. */
+#define KAFKA_DEPTH_MAX 4
+
+enum kafka_type {
+    KAFKA_TYPE_BOOL,
+    KAFKA_TYPE_INT8,
+    KAFKA_TYPE_INT16,
+    KAFKA_TYPE_INT32,
+    KAFKA_TYPE_INT64,
+    KAFKA_TYPE_UUID,
+    KAFKA_TYPE_STRING,
+    KAFKA_TYPE_BYTES,
+    KAFKA_TYPE_RECORDS,
+    KAFKA_TYPE_ROW,
+};
+
+struct kafka_field {
+    const char *name;
+    enum kafka_type type;  /* Of the value, or of an array's elements. */
+    enum kafka_struct row; /* With KAFKA_TYPE_ROW. */
+    int32_t default_value; /* Of a number. */
+    uint16_t at;           /* The position in the C struct. */
+    uint16_t bytes;        /* The C size of the value, or of an array's elements. */
+    int8_t version_first;
+    int8_t version_last;
+    int8_t nullable_since; /* Valid if `is_nullable` is set. */
+    bool is_nullable;
+    bool is_array;
+};
+
+struct kafka_layout {
+    const struct kafka_field *fields;
+    uint16_t field_count;
+    uint16_t bytes; /* The size of the C struct. */
+};
+
+/* A row of apis.def. */
+struct kafka_api {
+    const char *name;
+    int16_t key;
+    int16_t version_first;
+    int16_t version_last;
+    int16_t flexible_since; /* From this version on, lengths are varints and structs have tags. */
+    enum kafka_struct request;
+    enum kafka_struct response;
+};
+
+/* An array field, whatever its elements are. */
+struct kafka_array {
+    const void *elements;
+    uint32_t count;
+};
+
+/* Visits the fields that one version of a message has, in wire order. */
+struct kafka_walk {
+    /* The current field and its place in the message. `field` is NULL at the end of a struct. */
+    const struct kafka_field *field;
+    void *value;
+
+    int16_t version;
+    uint32_t depth;
+
+    struct kafka_walk_level {
+        const struct kafka_layout *layout;
+        uint8_t *row;
+        uint32_t rows_left; /* Including `row`. */
+        uint32_t field_next;
+    } levels[KAFKA_DEPTH_MAX];
+};
+
+/* The keys of all known APIs are below this. */
+#define KAFKA_API_KEY_END 64
+
+/** Return the API with the untrusted @key, or NULL. */
+const struct kafka_api *kafka_api_of(int32_t key);
+
+/** Return the layout of @type. */
+const struct kafka_layout *kafka_layout_of(enum kafka_struct type);
+
+/** Set the zeroed struct @row of @type to its defaults. */
+void kafka_set_defaults(enum kafka_struct type, void *row);
+
+/** Allocate @count structs of @type with their defaults. Return NULL if @region refuses. */
+void *kafka_rows_create(struct region *region, enum kafka_struct type, size_t count);
+
+/** Return the number @value of @field. */
+int64_t kafka_number_get(const struct kafka_field *field, const void *value);
+
+/** Store @number, cut to the width of @field, in @value. */
+void kafka_number_set(const struct kafka_field *field, void *value, int64_t number);
+
+/** Return the array that is stored at @value. */
+struct kafka_array kafka_array_get(const void *value);
+
+/** Store @array at @value. */
+void kafka_array_set(void *value, struct kafka_array array);
+
+/** Return whether @field may be null in @version. */
+static inline bool kafka_is_nullable(const struct kafka_field *field, int16_t version)
+{
+    return field->is_nullable && version >= field->nullable_since;
+}
+
+/** Start @walk before the first field of @message, a struct of @type. */
+void kafka_walk_start(struct kafka_walk *walk,
+                      enum kafka_struct type,
+                      int16_t version,
+                      void *message);
+
+/** Move to the next field or to the end of a struct. Return false after the end of the message. The
+ * walk enters the rows of an array when it leaves the array's field, so the caller may fill them in
+ * first. */
+bool kafka_walk_next(struct kafka_walk *walk);
+
+#endif /* KAFKA_LAYOUT_H */

@@ -1,0 +1,26 @@
+# SPDX-License-Identifier: Apache-2.0
+# The codec is a library of its own, so that its tests and its fuzzer do not link a node.
+kafka_codec_lib = static_library('kafka_codec', 'decode.c', 'encode.c', 'layout.c',
+  include_directories: includes, implicit_include_directories: false, dependencies: [base_dep, io_dep],
+  gnu_symbol_visibility: 'hidden')
+kafka_codec_dep = declare_dependency(link_with: kafka_codec_lib, include_directories: includes,
+  dependencies: [base_dep, io_dep])
+
+kafka_lib = static_library('kafka',
+  # Connections.
+  'call.c',
+  'errors.c',
+  'handshake.c',
+  'session.c',
+  # Records.
+
+  # The cluster.
+
+  # Consumer groups.
+
+  # Administration.
+
+  include_directories: includes, implicit_include_directories: false, dependencies: [kafka_codec_dep, node_dep],
+  gnu_symbol_visibility: 'hidden')
+kafka_dep = declare_dependency(link_with: kafka_lib, include_directories: includes,
+  dependencies: [kafka_codec_dep, node_dep])

@@ -1,0 +1,355 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "protocol/kafka/session.h"
+
+#include <stdalign.h>
+
+#include "base/endian.h"
+#include "base/strbuf.h"
+
+enum { REASON_BYTES_MAX = 512 };
+
+static kafka_step_fn *const handlers[KAFKA_API_KEY_END] = {
+#define API(key, Name, name, first, last, flexible, handler) [key] = (handler),
+#include "protocol/kafka/apis.def"
+};
+
+kafka_step_fn *kafka_handler_of(int32_t key)
+{
+    return kafka_api_of(key) ? handlers[key] : NULL;
+}
+
+/* -- Ending a connection -- */
+
+/* Append the untrusted @name so that it cannot break or flood a log line. */
+static void put_name(struct strbuf *text, struct bytes name)
+{
+    for (size_t index = 0; index < name.count && index < KAFKA_LOGGED_NAME_BYTES; index++) {
+        bool is_printable = name.data[index] >= ' ' && name.data[index] <= '~';
+        strbuf_format(text, "%c", is_printable ? name.data[index] : '?');
+    }
+}
+
+void kafka_disconnect(struct kafka_call *call, const char *reason)
+{
+    struct call_state *state = call_state_of(call);
+    struct kafka_session *session = state->session;
+    state->disconnects = true;
+    if (session->is_ending) {
+        return;
+    }
+    session->is_ending = true;
+    session->reason = io_alloc(state->region.io, REASON_BYTES_MAX, 1);
+    if (!session->reason) {
+        return;
+    }
+    struct strbuf text = strbuf_of(session->reason, REASON_BYTES_MAX);
+    const struct kafka_api *api = kafka_api_of(state->header.key);
+    if (api) {
+        strbuf_format(&text, "%s v%d", api->name, state->header.version);
+    } else {
+        strbuf_format(&text, "API key %d", state->header.key);
+    }
+    strbuf_put(&text, " from client '");
+    put_name(&text, call->client_id);
+    strbuf_put(&text, "' (");
+    put_name(&text, bytes_of_text(session->software[0] ? session->software : "unknown software"));
+    strbuf_format(&text, "): %s", reason);
+}
+
+static void reject(struct call_state *state, const char *reason)
+{
+    kafka_disconnect(&state->call, reason);
+    call_abort(state);
+}
+
+/* Send no further response. The calls stay in the queue until their operations have completed. A
+ * write with acks=0 is left to finish, because its client need not stay connected. */
+static void mute(struct kafka_session *session)
+{
+    session->is_mute = true;
+    session->waiting = NULL;
+    LIST_FOREACH (link, &session->calls) {
+        struct call_state *state = container_of(link, struct call_state, link);
+        if (!state->call.has_no_response) {
+            call_abort(state);
+        }
+    }
+}
+
+static void disconnect(struct kafka_session *session)
+{
+    mute(session);
+    session->host->disconnect(session->connection,
+                              session->reason ? session->reason : "the node is out of memory");
+}
+
+static void free_session_if_unused(struct kafka_session *session)
+{
+    if (!session->is_closed || session->call_count > 0 || session->is_advancing) {
+        return;
+    }
+    const struct protocol_host *host = session->host;
+    void *connection = session->connection;
+    struct io *io = io_loop_io(session->loop);
+    io_timer_stop(session->loop, &session->resume);
+    io_free(io, session->reason);
+    io_free(io, session);
+    host->closed(connection);
+}
+
+/* -- Starting calls -- */
+
+/* Return the call whose link is @link, or NULL for the end of the queue. */
+static struct call_state *call_at(struct kafka_session *session, struct list_node *link)
+{
+    return link == &session->calls.sentinel ? NULL : container_of(link, struct call_state, link);
+}
+
+/* KAF-2. A client that does not read its responses also has to wait, because a small request can
+ * have a large response. */
+static bool may_start(struct kafka_session *session, const struct call_state *state)
+{
+    if (session->is_ending || session->unsent_bytes > KAFKA_UNSENT_BYTES_MAX) {
+        return false;
+    }
+    const struct call_state *previous = call_at(session, state->link.previous);
+    return !previous || (state->header.key == KAFKA_API_Produce &&
+                         previous->header.key == KAFKA_API_Produce && !previous->step);
+}
+
+static void start(struct call_state *state)
+{
+    struct kafka_call *call = &state->call;
+    const struct kafka_api *api = kafka_api_of(state->header.key);
+    state->start_ns = io_now_mono_ns(state->region.io);
+    state->step = kafka_handler_of(state->header.key);
+    if (!api || !state->step) {
+        reject(state, "this node does not support that API; see docs/reference/kafka-apis.md");
+        return;
+    }
+    struct pyr_error error;
+    enum pyr_err err =
+        kafka_decode_request(state->frame.bytes, &state->region, &call->request, &error);
+    kafka_set_defaults(api->response, &call->response);
+    if (err == PYR_ERR_UNSUPPORTED && api->key == KAFKA_API_ApiVersions) {
+        /* Every client can parse version 0, and learns from it which versions to try. */
+        state->header.version = call->version = 0;
+        call->response.api_versions.error_code = KAFKA_UNSUPPORTED_VERSION;
+    } else if (err != PYR_OK) {
+        reject(state, error.message);
+    }
+    call_run_steps(state);
+}
+
+/* -- Finishing calls -- */
+
+static void free_call(struct call_state *state)
+{
+    state->session->call_count--;
+    call_release(state);
+    io_free(state->region.io, state);
+}
+
+static void on_resume(struct io_timer *timer)
+{
+    kafka_session_advance(timer->ctx);
+}
+
+/* The host may be in the middle of writing, so the next call starts from a timer. */
+static void on_response_sent(struct response *response)
+{
+    struct call_state *state = container_of(response, struct call_state, response);
+    struct kafka_session *session = state->session;
+    if (session->waiting && session->unsent_bytes > KAFKA_UNSENT_BYTES_MAX) {
+        io_timer_start(session->loop, &session->resume, io_now_mono_ns(state->region.io));
+    }
+    session->unsent_bytes -= response->bytes;
+    free_call(state);
+    free_session_if_unused(session);
+}
+
+/* Return whether there is a response to send. */
+static bool encode_response(struct call_state *state)
+{
+    if (state->session->is_mute || state->is_aborted || state->call.has_no_response) {
+        return false;
+    }
+    struct kafka_frame frame;
+    struct pyr_error error;
+    if (kafka_encode_response(&state->header, &state->call.response, &state->region, &frame,
+                              &error) != PYR_OK) {
+        err_wrap(&error, "cannot encode the response");
+        kafka_disconnect(&state->call, error.message);
+        return false;
+    }
+    state->response = (struct response){.pieces = frame.pieces,
+                                        .piece_count = frame.piece_count,
+                                        .bytes = frame.bytes,
+                                        .release = on_response_sent};
+    return true;
+}
+
+static void finish(struct call_state *state)
+{
+    struct kafka_session *session = state->session;
+    bool has_response = encode_response(state);
+    bool disconnects = state->disconnects && !session->is_mute;
+    list_remove(&state->link);
+    session->host->frame_release(session->connection, &state->frame);
+    if (has_response) {
+        session->unsent_bytes += state->response.bytes;
+        session->host->send(session->connection, &state->response);
+    } else {
+        free_call(state);
+    }
+    if (disconnects) {
+        disconnect(session);
+    }
+}
+
+/* Return false if there is nothing to do. */
+static bool advance_once(struct kafka_session *session)
+{
+    struct call_state *first = call_at(session, session->calls.sentinel.next);
+    struct call_state *waiting = session->waiting;
+    if (first && first != waiting && call_is_finished(first)) {
+        finish(first); /* KAF-1 */
+    } else if (waiting && may_start(session, waiting)) {
+        session->waiting = call_at(session, waiting->link.next);
+        start(waiting);
+    } else if (first && waiting && first->call.is_interruptible && !first->call.is_interrupted &&
+               waiting->header.key != first->header.key) {
+        /* A client that always has two fetches in flight must not make them spin. */
+        call_interrupt(first);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+void kafka_session_advance(struct kafka_session *session)
+{
+    session->is_advancing = true;
+    while (advance_once(session)) {
+    }
+    session->is_advancing = false;
+    free_session_if_unused(session);
+}
+
+/* -- The interface to the host -- */
+
+/* Return what a client that starts with @prefix probably is, or NULL. */
+static const char *guess_client(const uint8_t *prefix)
+{
+    static const char methods[][KAFKA_PREFIX_BYTES + 1] = {"GET ", "POST", "PUT ", "HEAD", "PRI "};
+    if (prefix[0] == 0x16 && prefix[1] == 0x03) {
+        return "the client speaks TLS, but this listener does not; "
+               "set security.protocol=PLAINTEXT in the client";
+    }
+    for (size_t index = 0; index < sizeof methods / sizeof methods[0]; index++) {
+        if (memcmp(prefix, methods[index], KAFKA_PREFIX_BYTES) == 0) {
+            return "the client speaks HTTP, but this is the Kafka port; use the node's HTTP port";
+        }
+    }
+    /* The native protocol starts with a small little-endian size. */
+    if (prefix[1] < 2 && prefix[2] == 0 && prefix[3] == 0) {
+        return "the client seems to speak Pyralog's native protocol, but this is the Kafka port; "
+               "use the node's client port";
+    }
+    return NULL;
+}
+
+static enum pyr_err frame_bytes(const uint8_t *prefix, size_t *ret_bytes, struct pyr_error *reterr)
+{
+    int32_t bytes = (int32_t)get_be32(prefix);
+    if (bytes >= KAFKA_HEADER_BYTES_MIN && bytes <= KAFKA_REQUEST_BYTES_MAX) {
+        *ret_bytes = KAFKA_PREFIX_BYTES + (size_t)bytes;
+        return PYR_OK;
+    }
+    bool is_tiny = bytes >= 0 && bytes < KAFKA_HEADER_BYTES_MIN;
+    const char *guess = is_tiny ? NULL : guess_client(prefix);
+    if (guess) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "%s", guess);
+    }
+    return err_set(reterr, bytes > KAFKA_REQUEST_BYTES_MAX ? PYR_ERR_TOO_LARGE : PYR_ERR_CORRUPT,
+                   "the request has a size of %d bytes, but a Kafka request must have %d to %d",
+                   bytes, KAFKA_HEADER_BYTES_MIN, (int)KAFKA_REQUEST_BYTES_MAX);
+}
+
+static struct protocol_session *session_open(struct broker_shard *broker,
+                                             const struct protocol_host *host,
+                                             void *connection,
+                                             const char *address)
+{
+    struct io_loop *loop = broker_loop(broker);
+    struct kafka_session *session =
+        io_alloc(io_loop_io(loop), sizeof *session, alignof(struct kafka_session));
+    if (!session) {
+        return NULL;
+    }
+    *session = (struct kafka_session){.loop = loop,
+                                      .host = host,
+                                      .connection = connection,
+                                      .resume = {.fire = on_resume, .ctx = session}};
+    session_init(&session->service, broker, address);
+    list_init(&session->calls);
+    return (struct protocol_session *)session;
+}
+
+static void session_receive(struct protocol_session *opaque, const struct broker_frame *frame)
+{
+    struct kafka_session *session = (struct kafka_session *)opaque;
+    struct io *io = io_loop_io(session->loop);
+    struct call_state *state =
+        session->is_mute ? NULL : io_alloc(io, sizeof *state, alignof(struct call_state));
+    if (!state) {
+        session->host->frame_release(session->connection, frame);
+        if (!session->is_mute) {
+            disconnect(session);
+            kafka_session_advance(session);
+        }
+        return;
+    }
+    /* A header that does not parse is reported when its call starts, after the earlier
+     * responses. */
+    if (kafka_decode_header(frame->bytes, &state->header, NULL) != PYR_OK) {
+        state->header.key = (int16_t)get_be16(frame->bytes.data + KAFKA_PREFIX_BYTES);
+    }
+    state->session = session;
+    state->frame = *frame;
+    state->region = (struct region){.io = io, .bytes_max = KAFKA_CALL_BYTES_MAX};
+    state->call.version = state->header.version;
+    state->call.client_id =
+        state->header.client_id.data ? state->header.client_id : bytes_of_text("");
+    state->call.session = &session->service;
+    state->call.broker = session->service.broker;
+    list_push_back(&session->calls, &state->link);
+    session->call_count++;
+    session->waiting = session->waiting ? session->waiting : state;
+    kafka_session_advance(session);
+}
+
+static void session_close(struct protocol_session *opaque)
+{
+    struct kafka_session *session = (struct kafka_session *)opaque;
+    /* A producer with acks=0 may close its connection right after its last request. */
+    for (struct call_state *state = session->waiting; state && !session->is_ending;
+         state = call_at(session, state->link.next)) {
+        if (state->header.key == KAFKA_API_Produce) {
+            start(state);
+        }
+    }
+    session->is_closed = true;
+    mute(session);
+    kafka_session_advance(session);
+}
+
+const struct protocol protocol_kafka = {
+    .name = "kafka",
+    .prefix_bytes = KAFKA_PREFIX_BYTES,
+    .frame_bytes = frame_bytes,
+    .idle_ms = KAFKA_IDLE_MS,
+    .open = session_open,
+    .receive = session_receive,
+    .close = session_close,
+};

@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The state of a Kafka connection and of its calls, shared by session.c, call.c and handshake.c.
+ * The other handlers need only call.h.
+ *
+ * A call waits in its session's queue until it may start (KAF-2), runs until it has no operation,
+ * step or sleep left, and leaves the queue from the front (KAF-1). It is freed when the host has
+ * sent its response.
+ */
+#ifndef KAFKA_SESSION_H
+#define KAFKA_SESSION_H
+
+#include <setjmp.h>
+
+#include "protocol/kafka/call.h"
+#include "protocol/kafka/codec.h"
+#include "protocol/protocol.h"
+
+/* The longest client id or software name that a log line shows. */
+#define KAFKA_LOGGED_NAME_BYTES 64
+
+struct kafka_session {
+    struct session service;
+    struct io_loop *loop;
+    const struct protocol_host *host;
+    void *connection;
+
+    struct list calls;          /* The queue, in request order. */
+    struct call_state *waiting; /* The first call that has not started, or NULL. */
+    uint32_t call_count;        /* Includes the calls whose responses the host has. */
+    size_t unsent_bytes;        /* Of the responses that the host has. */
+    struct io_timer resume;     /* Starts `waiting` after the host has sent a response. */
+    bool is_ending;             /* A call wants to disconnect, so no other call may start. */
+    bool is_mute;               /* No further response is sent. */
+    bool is_closed;             /* The host has called `close`. */
+    bool is_advancing;          /* kafka_session_advance is running. */
+
+    char software[KAFKA_LOGGED_NAME_BYTES]; /* From ApiVersions; empty until then. */
+    char *reason; /* Why the connection must close; NULL if there was no memory for the text. */
+};
+
+struct call_state {
+    struct kafka_call call;
+    struct kafka_session *session;
+    struct list_node link; /* In session->calls. */
+    struct broker_frame frame;
+    struct kafka_header header;
+    struct region region;
+    struct response response;
+
+    uint64_t start_ns;
+    struct call_op *ops; /* All operations that were submitted, newest first. */
+    uint32_t pending_count;
+    kafka_step_fn *step;
+    struct io_timer sleep;
+    jmp_buf *on_no_memory; /* Set while the handler's code runs. */
+    bool is_aborted;       /* The handler's code no longer runs, and there is no response. */
+    bool disconnects;      /* The connection closes after this call. */
+};
+
+/** Return the private state of @call. */
+static inline struct call_state *call_state_of(struct kafka_call *call)
+{
+    return container_of(call, struct call_state, call);
+}
+
+/* -- session.c -- */
+
+/** Return the handler of the API with the untrusted @key, or NULL if it is not advertised. */
+kafka_step_fn *kafka_handler_of(int32_t key);
+
+/** Send the responses that are due and start the calls that may start. This may free any call, and
+ * @session too if it has closed. */
+void kafka_session_advance(struct kafka_session *session);
+
+/* -- call.c -- */
+
+/** Run the steps of @state that are due. */
+void call_run_steps(struct call_state *state);
+
+/** Return whether the started call @state has nothing left to do or to wait for. */
+bool call_is_finished(const struct call_state *state);
+
+/** Cancel the operations of @state and end its sleep, so that its next step runs soon. */
+void call_interrupt(struct call_state *state);
+
+/** Cancel the operations of @state, and run none of its code again. */
+void call_abort(struct call_state *state);
+
+/** Release the operations and the memory of the finished call @state. */
+void call_release(struct call_state *state);
+
+#endif /* KAFKA_SESSION_H */

@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Generates random, well-formed Kafka messages from the codec's tables.
+ */
+#ifndef PROTOCOL_GENERATE_H
+#define PROTOCOL_GENERATE_H
+
+#include "base/prng.h"
+#include "protocol/kafka/codec.h"
+
+struct kafka_generator {
+    struct prng *prng;
+    struct region *region; /* Must not run out. */
+    /** May replace the random @value of @field, or of one of its elements. May be NULL. */
+    void (*adjust)(void *ctx, const struct kafka_field *field, void *value);
+    void *ctx;
+};
+
+/** Fill @message, a struct of @type. Numbers, lengths and counts are mostly small and sometimes
+ * extreme. The fields that @version lacks get their defaults. */
+void kafka_generate(const struct kafka_generator *generator,
+                    enum kafka_struct type,
+                    int16_t version,
+                    void *message);
+
+/** Return the pieces of @frame joined together in @region. */
+struct bytes kafka_join(const struct kafka_frame *frame, struct region *region);
+
+#endif /* PROTOCOL_GENERATE_H */

@@ -1,0 +1,9 @@
+# SPDX-License-Identifier: Apache-2.0
+test('kafka_codec', executable('test_kafka_codec', 'test_kafka_codec.c', 'generate.c',
+  c_args: '-DTESTDATA="@0@"'.format(meson.current_source_dir() / 'testdata'),
+  implicit_include_directories: false, dependencies: [kafka_codec_dep, case_dep]), protocol: 'tap', suite: 'unit')
+
+# Checks that the reference page is current.
+kafka_pages = executable('kafka_pages', 'kafka_docgen.c', implicit_include_directories: false,
+  dependencies: kafka_codec_dep)
+test('kafka_pages', python, args: [files('docgen.py'), 'check', kafka_pages], protocol: 'tap', suite: 'unit')
