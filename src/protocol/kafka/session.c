@@ -20,15 +20,6 @@ kafka_step_fn *kafka_handler_of(int32_t key)
 
 /* -- Ending a connection -- */
 
-/* Append the untrusted @name so that it cannot break or flood a log line. */
-static void put_name(struct strbuf *text, struct bytes name)
-{
-    for (size_t index = 0; index < name.count && index < KAFKA_LOGGED_NAME_BYTES; index++) {
-        bool is_printable = name.data[index] >= ' ' && name.data[index] <= '~';
-        strbuf_format(text, "%c", is_printable ? name.data[index] : '?');
-    }
-}
-
 void kafka_disconnect(struct kafka_call *call, const char *reason)
 {
     struct call_state *state = call_state_of(call);
@@ -50,10 +41,18 @@ void kafka_disconnect(struct kafka_call *call, const char *reason)
         strbuf_format(&text, "API key %d", state->header.key);
     }
     strbuf_put(&text, " from client '");
-    put_name(&text, call->client_id);
-    strbuf_put(&text, "' (");
-    put_name(&text, bytes_of_text(session->software[0] ? session->software : "unknown software"));
-    strbuf_format(&text, "): %s", reason);
+    size_t count = call->client_id.count;
+    strbuf_put_bytes(&text, (struct bytes){call->client_id.data, count < KAFKA_LOGGED_NAME_BYTES
+                                                                     ? count
+                                                                     : KAFKA_LOGGED_NAME_BYTES});
+    strbuf_format(&text, "' (%s): %s",
+                  session->software[0] ? session->software : "unknown software", reason);
+    /* The client must not be able to break the log line. */
+    for (size_t index = 0; index < text.count; index++) {
+        if (text.data[index] < ' ' || text.data[index] > '~') {
+            text.data[index] = '?';
+        }
+    }
 }
 
 static void reject(struct call_state *state, const char *reason)
