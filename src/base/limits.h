@@ -746,6 +746,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define WIRE_TOPICS_MAX         65536
 #define WIRE_PARTITIONS_MAX     65536
 #define WIRE_HEARTBEAT_ROWS_MAX 65536
+#define WIRE_LEADERS_MAX        512
 #define WIRE_OFFSETS_MAX        16384
 
 /* Consumer group messages: bytes per subscription or assignment, members, protocols, and groups per

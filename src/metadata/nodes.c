@@ -110,6 +110,7 @@ static bool node_equal(const struct cluster_node *left, const struct cluster_nod
            left->shard_count == right->shard_count &&
            strcmp(left->peer_address, right->peer_address) == 0 &&
            strcmp(left->client_address, right->client_address) == 0 &&
+           strcmp(left->kafka_address, right->kafka_address) == 0 &&
            strcmp(left->rack, right->rack) == 0;
 }
 
@@ -132,6 +133,7 @@ enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
     }
     if (strnlen(node->peer_address, sizeof node->peer_address) > ADDRESS_BYTES_MAX ||
         strnlen(node->client_address, sizeof node->client_address) > ADDRESS_BYTES_MAX ||
+        strnlen(node->kafka_address, sizeof node->kafka_address) > ADDRESS_BYTES_MAX ||
         strnlen(node->rack, sizeof node->rack) > CLUSTER_NAME_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "node %" PRId32 ": an address or the rack name is too long", node->id.value);

@@ -14,6 +14,9 @@
 /* This format version adds the flag that marks a node as being decommissioned. */
 #define RECORD_VERSION_DECOMMISSIONING 2
 
+/* This format version adds a node's Kafka address, and stores the flag above in a field. */
+#define RECORD_VERSION_KAFKA_ADDRESS 3
+
 /* This record format version adds a partition's reassignment state. */
 #define RECORD_VERSION_REASSIGNMENT 3
 
@@ -148,6 +151,10 @@ static void put_node(struct writer *writer, const struct cluster_node *node)
     put_text(writer, node->peer_address, ADDRESS_BYTES_MAX);
     put_text(writer, node->client_address, ADDRESS_BYTES_MAX);
     put_text(writer, node->rack, CLUSTER_NAME_BYTES_MAX);
+    if (node->kafka_address[0]) {
+        put_8(writer, node->is_decommissioning);
+        put_text(writer, node->kafka_address, ADDRESS_BYTES_MAX);
+    }
 }
 
 static bool take_node(struct reader *reader, uint8_t version, struct cluster_node *ret_node)
@@ -157,8 +164,15 @@ static bool take_node(struct reader *reader, uint8_t version, struct cluster_nod
     take_text(reader, ret_node->peer_address, ADDRESS_BYTES_MAX);
     take_text(reader, ret_node->client_address, ADDRESS_BYTES_MAX);
     take_text(reader, ret_node->rack, CLUSTER_NAME_BYTES_MAX);
-    ret_node->is_decommissioning = version >= RECORD_VERSION_DECOMMISSIONING;
-    return storage_id_is_set(&ret_node->storage) && ret_node->shard_count >= 1 &&
+    uint8_t is_decommissioning = version == RECORD_VERSION_DECOMMISSIONING;
+    if (version == RECORD_VERSION_KAFKA_ADDRESS) {
+        is_decommissioning = take_8(reader);
+        take_text(reader, ret_node->kafka_address, ADDRESS_BYTES_MAX);
+    }
+    ret_node->is_decommissioning = is_decommissioning != 0;
+    bool is_canonical = is_decommissioning <= 1 && /* FCT-1 */
+                        (version < RECORD_VERSION_KAFKA_ADDRESS || ret_node->kafka_address[0]);
+    return is_canonical && storage_id_is_set(&ret_node->storage) && ret_node->shard_count >= 1 &&
            ret_node->shard_count <= DIR_SHARDS_MAX;
 }
 
@@ -328,6 +342,9 @@ static uint8_t version_of(const struct metadata_record *record)
 {
     if (record->kind == METADATA_RECORD_PARTITION && record->as.partition.reassignments > 0) {
         return RECORD_VERSION_REASSIGNMENT;
+    }
+    if (record->kind == METADATA_RECORD_NODE && record->as.node.kafka_address[0]) {
+        return RECORD_VERSION_KAFKA_ADDRESS;
     }
     if (record->kind == METADATA_RECORD_NODE && record->as.node.is_decommissioning) {
         return RECORD_VERSION_DECOMMISSIONING;
@@ -579,7 +596,7 @@ enum pyr_err metadata_record_decode(struct bytes key,
         uint8_t version = take_8(&reader);
         uint8_t newest = record.kind == METADATA_RECORD_PARTITION ? RECORD_VERSION_REASSIGNMENT
                          : record.kind == METADATA_RECORD_TOPIC   ? RECORD_VERSION_INITIAL_CONFIG
-                         : record.kind == METADATA_RECORD_NODE    ? RECORD_VERSION_DECOMMISSIONING
+                         : record.kind == METADATA_RECORD_NODE    ? RECORD_VERSION_KAFKA_ADDRESS
                                                                   : RECORD_VERSION;
         if (version > newest) {
             return err_set(reterr, PYR_ERR_VERSION,

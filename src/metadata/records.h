@@ -86,7 +86,9 @@ struct cluster_node {
     struct storage_id storage;
     int32_t shard_count;
     char peer_address[ADDRESS_BYTES_MAX + 1];   /* "host:port" for other nodes. */
-    char client_address[ADDRESS_BYTES_MAX + 1]; /* "host:port" for clients. */
+    char client_address[ADDRESS_BYTES_MAX + 1]; /* "host:port" for native clients. */
+    /* "host:port" for Kafka clients. Empty if the node has no Kafka listener. */
+    char kafka_address[ADDRESS_BYTES_MAX + 1];
     /* The failure domain. If empty, the node is a rack of its own. */
     char rack[CLUSTER_NAME_BYTES_MAX + 1];
     bool is_decommissioning; /* The node is being decommissioned; see metadata/decommission.h. */

@@ -12,11 +12,13 @@
 
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
+#include "node/peer/leaders.h"
 #include "node/reassignment.h"
 #include "node/replica_manager.h"
 #include "node/service/backlog.h"
 #include "node/service/group_host.h"
 #include "node/service/validator.h"
+#include "node/service/view_publisher.h"
 
 #define GRACE_NEVER_NS (UINT64_MAX / 4)
 
@@ -107,6 +109,7 @@ size_t broker_handshake(const struct broker_node *node, struct bytes_mut out)
                      .shard_count = node->dir->shards,
                      .cluster_name = string_bytes(node->cluster_name),
                      .client_address = string_bytes(node->client_address),
+                     .kafka_address = string_bytes(node->kafka_address),
                      .rack = string_bytes(node->rack)}};
     return wire_encode(&message, out, &bytes, NULL) == PYR_OK ? bytes : 0;
 }
@@ -151,6 +154,7 @@ static void on_handshake(struct broker_shard *broker, const struct wire_message 
                           .shard_count = hello->shard_count,
                           .version = version};
     string_copy(hello->client_address, peer->client_address, sizeof peer->client_address);
+    string_copy(hello->kafka_address, peer->kafka_address, sizeof peer->kafka_address);
     string_copy(hello->rack, peer->rack, sizeof peer->rack);
     if (!heartbeat_add_peer(broker, peer)) {
         broker_log(broker, "heartbeat_error", "out of memory tracking heartbeats of node %d",
@@ -203,6 +207,9 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
         break;
     case WIRE_HEARTBEAT_RESPONSE:
         heartbeat_on_response(broker, &message);
+        break;
+    case WIRE_LEADERS:
+        leaders_on_message(broker, &message);
         break;
     case WIRE_REASSIGNMENT_DONE:
         if (broker->manager) {
@@ -293,14 +300,17 @@ void broker_step(struct broker_shard *broker)
     groups_wake(broker);
     hosted_fire_timers(broker);
     backlog_step(broker);
+    in_sync_step(broker);
     poll_active_partitions(broker);
     validator_step(broker);
-    broker->needs_poll = broker->manager && manager_step(broker->manager);
+    broker->needs_poll = broker->leaders && leaders_step(broker);
+    broker->needs_poll |= broker->manager && manager_step(broker->manager);
     leadership_step(broker);
     reassignment_step(broker);
     heartbeats_step(broker);
     shard_replicas_step(broker->shard); /* Replicate what this step appended. */
     shard_kick(broker->shard);
+    view_release(broker);
     broker->backlog.slice_end_ns = 0;
 }
 
@@ -360,7 +370,9 @@ enum pyr_err broker_open(struct io_loop *loop,
     broker->prng = prng_of(options->seed, 0);
     broker->scratch = io_alloc_raw(io, BROKER_SCRATCH_BYTES, BLOCK_BYTES);
     broker->rows = io_alloc_raw(io, BROKER_ROWS_BYTES, BLOCK_BYTES);
-    bool has_memory = leadership_init(broker) && broker->scratch && broker->rows;
+    view_release(broker);
+    bool has_memory = leadership_init(broker) && broker->scratch && broker->rows &&
+                      (broker->index > 0 || leaders_open(broker));
     enum pyr_err err = has_memory
                            ? shard_open(loop, &shard, &broker->shard, ret_report, reterr)
                            : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
@@ -403,11 +415,14 @@ void broker_close(struct broker_shard *broker)
     if (!broker) {
         return;
     }
+    broker->is_stopping = true;
     backlog_close(broker);
     if (broker->shard) {
         replica_manager_close(broker);
     }
     manager_close(broker->manager);
+    leaders_close(broker);
+    view_detach(broker);
     shard_close(broker->shard);
     requests_free(broker);
     for (uint32_t number = 0; number < broker->peer_count; number++) {

@@ -3,10 +3,10 @@
  * One shard of a broker: all node logic except threads, sockets and configuration files.
  *
  * A node runs as many shards as its data directory has. Each shard has its own event loop, its own
- * WAL and the replicas whose names hash to it. Shards communicate only by mailbox messages. Shard 0
- * also hosts the metadata log and tells the other shards which replicas to host. All outside
- * effects go through struct broker_env, which the server implements with threads and sockets,
- * and the simulator with virtual ones.
+ * WAL and the replicas whose names hash to it. Shards communicate by mailbox messages. Shard 0 also
+ * hosts the metadata log, publishes a view of it, and tells the shards which replicas to host. All
+ * outside effects go through struct broker_env, which the server implements with threads and
+ * sockets, and the simulator with virtual ones.
  *
  * A produce request is copied into the leader's write cache, validated, written to the WAL and
  * replicated. The response is sent once a quorum has the batch. If the cache is full, the request
@@ -38,6 +38,7 @@
 
 struct broker_shard;
 struct shard_msg;
+struct view_publisher;
 
 /* A received frame (wire/frame.h). */
 struct broker_frame {
@@ -103,11 +104,12 @@ struct seed_node {
 struct broker_node {
     struct dir *dir; /* The data directory, which determines the number of shards. */
     struct replica_id self;
-    struct identity *identity; /* The node's persistent identity. Only shard 0 modifies it. */
-    uint64_t boot_id;          /* Random; chosen at each process start. */
-    uint64_t timeout_ns;       /* Minimum election timeout. */
-    uint64_t heartbeat_ns;     /* Heartbeat interval. */
-    uint64_t delete_grace_ns;  /* How long a deleted topic can be restored. */
+    struct identity *identity;    /* The node's persistent identity. Only shard 0 modifies it. */
+    struct view_publisher *views; /* Lets all shards read the cluster metadata. */
+    uint64_t boot_id;             /* Random; chosen at each process start. */
+    uint64_t timeout_ns;          /* Minimum election timeout. */
+    uint64_t heartbeat_ns;        /* Heartbeat interval. */
+    uint64_t delete_grace_ns;     /* How long a deleted topic can be restored. */
     uint64_t
         /* Downtime after which a node's replicas are reassigned; 0 means never. */
         replace_after_ns;

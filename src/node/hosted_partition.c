@@ -11,6 +11,7 @@
 #include "base/endian.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
+#include "node/peer/leaders.h"
 #include "node/reassignment.h"
 #include "node/service/group_host.h"
 
@@ -194,7 +195,7 @@ static void report_recovery(struct hosted_partition *hosted)
     hosted->is_recovering = is_recovering;
 }
 
-static bool is_metadata(const struct hosted_partition *hosted)
+bool hosted_is_metadata(const struct hosted_partition *hosted)
 {
     const struct metadata_manager *manager = hosted->broker->manager;
 
@@ -208,7 +209,8 @@ static void mark_metadata_stale(const struct hosted_partition *hosted)
     const struct broker_shard *broker = hosted->broker;
     ASSERT(hosted->has_failed);
 
-    if (is_metadata(hosted) && replica_consensus(hosted->replica)->role == CONSENSUS_STOPPED) {
+    if (hosted_is_metadata(hosted) &&
+        replica_consensus(hosted->replica)->role == CONSENSUS_STOPPED) {
         broker->node->identity->is_metadata_stale = true;
     }
 }
@@ -262,7 +264,7 @@ bool hosted_is_unconfirmed(const struct hosted_partition *hosted)
     const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
 
     return !hosted->is_confirmed && set->member_count == 1 && broker->node->seed_count > 1 &&
-           !is_metadata(hosted);
+           !hosted_is_metadata(hosted);
 }
 
 enum pyr_err hosted_open(struct broker_shard *broker,
@@ -295,7 +297,7 @@ enum pyr_err hosted_open(struct broker_shard *broker,
     }
     hosted->broker = broker;
     hosted->id = options->id;
-    hosted->reported_leader = -1;
+    hosted->last_leader = -1;
     hosted->leader_ns = broker->now_ns;
     hosted->key = dir_shard_key(name);
     hosted->preferred = config->voters[0].node;
@@ -360,6 +362,7 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     }
     groups_close(hosted->groups);
     reassignment_cancel(hosted);
+    in_sync_close(hosted);
     replica_close(hosted->replica);
     heartbeat_remove_partition(hosted);
     shard_partition_release(hosted->partition);
@@ -427,44 +430,21 @@ uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct 
         return request->deadline_ns;
     }
     /* Wait half an election timeout, which is long enough for a leadership transfer to finish. */
-    uint64_t lost_ns = hosted->reported_leader == 0 ? hosted->leader_ns : hosted->broker->now_ns;
+    uint64_t lost_ns = hosted->last_leader == 0 ? hosted->leader_ns : hosted->broker->now_ns;
     uint64_t since_ns = lost_ns > request->since_ns ? lost_ns : request->since_ns;
     uint64_t end_ns = since_ns + hosted->broker->node->timeout_ns / 2;
     return end_ns < request->deadline_ns ? end_ns : request->deadline_ns;
 }
 
-/* Report a leader change to shard 0. Return false if the message could not be posted. */
+/* Note a change of leader. Return false if it could not be reported yet. */
 static bool report_leader(struct hosted_partition *hosted)
 {
-    struct broker_shard *broker = hosted->broker;
-    struct node_id leader = hosted_leader(hosted);
-    /* The promised epoch is the leader's epoch only while there is a leader. It also rises in
-     * elections that nobody wins, and a client must not wait for a leader of such an epoch. */
-    int32_t epoch = leader.value != 0 ? replica_consensus(hosted->replica)->promised_epoch
-                                      : hosted->reported_epoch;
-    if (epoch == hosted->reported_epoch && leader.value == hosted->reported_leader) {
-        return true;
+    int32_t leader = hosted_leader(hosted).value;
+    if (leader != hosted->last_leader) {
+        hosted->last_leader = leader;
+        hosted->leader_ns = hosted->broker->now_ns;
     }
-    if (leader.value != hosted->reported_leader) {
-        hosted->leader_ns = broker->now_ns;
-    }
-    struct shard_msg *note = io_alloc(broker->io, sizeof *note, _Alignof(struct shard_msg));
-    if (!note) {
-        return false;
-    }
-    note->kind = SHARD_MSG_LEADER_CHANGED;
-    note->log = hosted->id;
-    note->epoch = epoch;
-    note->leader = leader;
-    if (broker->index == 0) {
-        broker_on_shard_msg(broker, note);
-    } else if (!broker->env.post_shard_msg(broker->env.ctx, 0, note)) {
-        shard_msg_free(broker, note);
-        return false;
-    }
-    hosted->reported_epoch = epoch;
-    hosted->reported_leader = leader.value;
-    return true;
+    return in_sync_report(hosted);
 }
 
 bool hosted_poll(struct hosted_partition *hosted)

@@ -12,6 +12,7 @@
 #include "group/coordinator.h"
 #include "kv/time_search.h"
 #include "node/broker_shard.h"
+#include "node/service/metadata_view.h"
 #include "partition/log/reader.h"
 #include "partition/replica/replica.h"
 #include "record/validate.h"
@@ -21,6 +22,7 @@ struct balance;
 struct heartbeat_pair;
 struct groups;
 struct hosted_read;
+struct leader_table;
 struct metadata_manager;
 struct shard_msg;
 
@@ -87,6 +89,24 @@ struct deferred_msg {
     struct broker_frame frame;
 };
 
+/* What a partition's leader tells all nodes; see peer/leaders.h. */
+struct leader_report {
+    struct log_id log;
+    int32_t epoch;   /* Also identifies the node that reports. */
+    bool is_leading; /* False once the node has stepped down. */
+    uint8_t in_sync_count;
+    uint16_t in_sync[VIEW_REPLICAS_MAX]; /* Node ids, including the leader's. The rest are 0. */
+};
+
+/* A leader's record of its in-sync replicas; see peer/in_sync.c. */
+struct in_sync {
+    struct leader_report report;
+    /* For each node of the report, how many checks it must fail to drop out. */
+    uint8_t checks_left[VIEW_REPLICAS_MAX];
+    bool is_unreported;
+    int64_t committed; /* The commit offset at the previous check. */
+};
+
 /* A replica hosted on this shard, with its parked requests. */
 struct hosted_partition {
     struct broker_shard *broker;
@@ -122,11 +142,10 @@ struct hosted_partition {
     uint32_t pending_reads;        /* Reads, searches and validation jobs in progress. */
     struct groups *groups;         /* NULL unless this is a partition of `__offsets`. */
 
-    /* The epoch and leader last reported to shard 0. */
-    int32_t reported_epoch;
-    int32_t reported_leader;
-    bool has_failed;  /* The replica's failure has been logged. */
-    uint64_t repairs; /* Repairs logged so far. */
+    struct in_sync in_sync;
+    int32_t last_leader; /* The node that led at the last poll, 0 if none did, or -1 before it. */
+    bool has_failed;     /* The replica's failure has been logged. */
+    uint64_t repairs;    /* Repairs logged so far. */
     uint64_t failed_repairs;
     /* How many installs of compacted segments copied from other replicas have been reported in the
      * node's log. */
@@ -170,6 +189,7 @@ struct peer {
     uint64_t heard_ns;      /* Time of the peer's last heartbeat response. */
     uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat. */
     char client_address[ADDRESS_BYTES_MAX + 1];
+    char kafka_address[ADDRESS_BYTES_MAX + 1];
     char rack[CLUSTER_NAME_BYTES_MAX + 1];
     /* Heartbeat state for each of the peer's shards; NULL if not tracked. */
     struct heartbeat_pair *pairs;
@@ -247,8 +267,11 @@ struct broker_shard {
     uint64_t heartbeat_ns; /* When the next heartbeat is due. */
     /* Value of shard_progress() at the last heartbeat; used to detect an idle shard. */
     uint64_t heartbeat_progress;
-    uint64_t late_ns; /* When a peer last sent a late heartbeat or reconnected. */
-    uint64_t lead_ns; /* Time of the next preferred leader check. */
+    uint64_t late_ns;    /* When a peer last sent a late heartbeat or reconnected. */
+    uint64_t lead_ns;    /* Time of the next preferred leader check. */
+    uint64_t in_sync_ns; /* When to check the in-sync replicas next. */
+    uint32_t in_sync_checks;
+    struct leader_table *leaders; /* NULL except on shard 0. */
     struct balance *balance;
     struct groups *groups; /* Consumer group state of each local `__offsets` partition. */
     uint64_t groups_ns;    /* Earliest consumer group deadline on this shard. */
@@ -418,6 +441,9 @@ MUST_CHECK enum pyr_err hosted_append(struct hosted_partition *hosted,
                                       int64_t expected_end,
                                       struct replica_response *ret_response,
                                       struct pyr_error *reterr);
+
+/** Return whether @hosted is the replica of the metadata log. */
+bool hosted_is_metadata(const struct hosted_partition *hosted);
 
 /** Return the current leader, or node 0 if it is unknown. */
 struct node_id hosted_leader(const struct hosted_partition *hosted);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "node/controller/metadata_manager.h"
+#include "node/peer/leaders.h"
 #include "node/reassignment.h"
 #include "partition/cleanup/trash.h"
 
@@ -173,6 +174,7 @@ static enum pyr_err start_replica(struct broker_shard *broker,
     }
     if (err == PYR_OK && msg->is_current) {
         hosted->is_confirmed = true; /* NOD-7 */
+        hosted_wake(hosted);
     }
     if (err == PYR_OK && msg->has_target) {
         reassignment_set_target(hosted, &msg->wanted, msg->move);
@@ -335,7 +337,7 @@ void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg)
     if (msg->kind == SHARD_MSG_LEADER_CHANGED || msg->kind == SHARD_MSG_REASSIGNED) {
         ASSERT(broker->manager);
         if (msg->kind == SHARD_MSG_LEADER_CHANGED) {
-            manager_on_leader_changed(broker->manager, msg);
+            leaders_on_report(broker, &msg->leader);
         } else {
             manager_on_reassigned(broker->manager, &msg->log, msg->move);
         }

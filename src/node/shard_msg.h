@@ -9,12 +9,12 @@
 #ifndef NODE_SHARD_MSG_H
 #define NODE_SHARD_MSG_H
 
-#include "node/broker_shard.h"
+#include "node/internal.h"
 
 enum shard_msg_kind {
     SHARD_MSG_START_REPLICA,  /* Host a replica of this log. */
     SHARD_MSG_STOP_REPLICA,   /* Delete the replica: its topic was deleted or it was reassigned. */
-    SHARD_MSG_LEADER_CHANGED, /* Reports the log's current leader. */
+    SHARD_MSG_LEADER_CHANGED, /* Carries a report of a partition's leader. */
     SHARD_MSG_CHECK_STRAY,    /* Asks whether a local log was deleted or reassigned. */
     SHARD_MSG_REASSIGNED,     /* Reports that the log's reassignment is complete. */
 };
@@ -43,9 +43,7 @@ struct shard_msg {
     bool is_current;
     struct log_load *creation; /* Log creation in progress, or NULL. */
 
-    /* The leader epoch. Set only in messages that report a log's leader. */
-    int32_t epoch;
-    struct node_id leader;
+    struct leader_report leader; /* For LEADER_CHANGED. */
 };
 
 #endif /* NODE_SHARD_MSG_H */

@@ -12,6 +12,7 @@
 #include "config/nodes.h"
 #include "config/validate.h"
 #include "io/system.h"
+#include "node/service/view_publisher.h"
 #include "partition/reshard.h"
 #include "server/dispatch.h"
 #include "server/free_port.h"
@@ -46,6 +47,7 @@ struct server {
     struct io_loop *loop; /* Used only during startup. */
     struct dir dir;
     struct identity identity;
+    struct view_publisher views;
     struct seed_node seeds[CONFIG_NODES_MAX];
     struct broker_node node;
     struct stats *stats;
@@ -279,6 +281,7 @@ static void node_fill(struct server *server)
         .dir = &server->dir,
         .self = {.node = {(int32_t)config->node_id}},
         .identity = &server->identity,
+        .views = &server->views,
         .boot_id = io_random_seed(server->io),
         .timeout_ns = (uint64_t)config->election_timeout_ms * NS_PER_MS,
         .heartbeat_ns = (uint64_t)config->heartbeat_ms * NS_PER_MS,
@@ -501,6 +504,7 @@ static bool server_teardown(struct server *server)
         return false;
     }
     network_close(&server->network);
+    view_publisher_deinit(&server->views, server->io);
     stats_destroy(server->stats);
     io_free(server->io, server->workers);
     if (server->progress >= PROGRESS_DIR) {

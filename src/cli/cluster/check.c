@@ -146,7 +146,7 @@ static int check_cluster(struct cli_session *reach,
     if (err != PYR_OK) {
         return args_fail(reach->command, &error);
     }
-    if (node.value > 0 && !view_node(diagnosis.now, node)) {
+    if (node.value > 0 && !view_find_node(diagnosis.now, node)) {
         (void)err_set(&error, PYR_ERR_NOT_FOUND,
                       "the cluster has no node %" PRId32 "; pyralog cluster status lists the nodes",
                       node.value);

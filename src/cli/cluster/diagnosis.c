@@ -71,7 +71,7 @@ static const struct view_replica *leader_before(const struct diagnosis *diagnosi
                                                 const struct view_partition *partition)
 {
     const struct view_partition *before = view_partition(diagnosis->before, partition->name);
-    return before ? view_leader(before) : NULL;
+    return before ? view_find_leader(before) : NULL;
 }
 
 bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica)
@@ -169,7 +169,7 @@ static uint32_t unavailable_nodes(const struct view *view, const struct view_par
     ASSERT(partition->row->replica_count <= WIRE_REPLICAS_MAX);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
-        const struct view_node *node = view_node(view, replica->node);
+        const struct view_node *node = view_find_node(view, replica->node);
         if (node && !is_available(view, replica)) {
             silent |= 1U << ((uint32_t)(node - view->nodes) % 32);
         }
@@ -458,7 +458,7 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
                                    const struct view_partition *partition,
                                    struct findings *findings)
 {
-    const struct view_replica *leader = view_leader(partition);
+    const struct view_replica *leader = view_find_leader(partition);
     const struct view_replica *before = leader_before(diagnosis, partition);
     bool is_stuck = leader && before && leader->committed == before->committed &&
                     before->end > before->committed;

@@ -159,7 +159,7 @@ static bool partition_elect(struct cli_session *reach,
 {
     bool is_done = false;
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
-        const struct view_node *node = view_node(view, partition->replicas[index].node);
+        const struct view_node *node = view_find_node(view, partition->replicas[index].node);
         if (node && node->is_up && !is_named(options, partition->replicas[index].node)) {
             is_done |=
                 send_force_request(reach, options, partition, partition->replicas[index].node);

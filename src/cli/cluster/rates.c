@@ -30,5 +30,5 @@ uint64_t histogram_delta(const struct histogram *before,
 
 const struct view_node *view_same_node(const struct view *view, const struct view_node *node)
 {
-    return view_node(view, node->row->node);
+    return view_find_node(view, node->row->node);
 }

@@ -19,7 +19,7 @@ enum { NAMED_MAX = 20 };
 /* Print the progress of each incoming replica of @partition. Return their number. */
 static uint32_t print_incoming(const struct view_partition *partition)
 {
-    const struct view_replica *leader = view_leader(partition);
+    const struct view_replica *leader = view_find_leader(partition);
     uint32_t count = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];

@@ -41,7 +41,7 @@ static uint32_t in_rack(const struct planner *planner,
 {
     uint32_t count = 0;
     for (uint32_t place = 0; place < row->count && node_load->rack_bytes > 0; place++) {
-        const struct view_node *node = view_node(planner->view, row->nodes[place]);
+        const struct view_node *node = view_find_node(planner->view, row->nodes[place]);
         count += node && !node_id_equal(row->nodes[place], excluded) &&
                  node->row->rack.count == node_load->rack_bytes &&
                  memcmp(node->row->rack.data, node_load->rack, node_load->rack_bytes) == 0;

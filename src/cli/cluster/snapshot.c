@@ -456,8 +456,8 @@ bool node_sees_peer(const struct view_node *node, struct node_id other)
 static bool has_stale_leader(const struct view *view, const struct view_replica *replica)
 {
     const struct view_replica *leader = view_replica(replica->partition, replica->leader);
-    const struct view_node *node = view_node(view, replica->node);
-    const struct view_node *home = view_node(view, replica->leader);
+    const struct view_node *node = view_find_node(view, replica->node);
+    const struct view_node *home = view_find_node(view, replica->leader);
     if (leader && leader->has_response) {
         return leader->role != VIEW_ROLE_LEADER &&
                (leader->is_joining || leader->role == VIEW_ROLE_STOPPED ||
@@ -473,7 +473,7 @@ static void resolve_leader(const struct view *view, struct view_partition *parti
     ASSERT(partition->leader.value == 0);
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         struct view_replica *replica = &partition->replicas[index];
-        struct view_node *node = view_node(view, replica->node);
+        struct view_node *node = view_find_node(view, replica->node);
         replica->is_up = node && node->is_up;
         if (replica->leader.value > 0 && replica->epoch > partition->epoch &&
             !has_stale_leader(view, replica)) {
@@ -484,7 +484,7 @@ static void resolve_leader(const struct view *view, struct view_partition *parti
             node->replicas++;
         }
     }
-    struct view_node *home = view_node(view, partition->leader);
+    struct view_node *home = view_find_node(view, partition->leader);
     if (home && partition != view->meta) {
         home->leads++;
     }
@@ -536,7 +536,7 @@ void view_close(struct cli_session *reach, struct view *view)
 
 /* -- Lookups -- */
 
-struct view_node *view_node(const struct view *view, struct node_id id)
+struct view_node *view_find_node(const struct view *view, struct node_id id)
 {
     uint32_t index = 0;
     while (index < view->response->node_count &&
@@ -604,7 +604,7 @@ enum pyr_err view_scope(const struct view *view,
     return PYR_OK;
 }
 
-const struct view_replica *view_leader(const struct view_partition *partition)
+const struct view_replica *view_find_leader(const struct view_partition *partition)
 {
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
@@ -617,7 +617,7 @@ const struct view_replica *view_leader(const struct view_partition *partition)
 
 int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica)
 {
-    const struct view_replica *leader = view_leader(partition);
+    const struct view_replica *leader = view_find_leader(partition);
     if (!leader || !replica->has_response) {
         return -1;
     }
@@ -646,7 +646,7 @@ static void put_replica(const struct view_partition *partition, const struct vie
 
 static void put_partition(const struct view_partition *partition)
 {
-    const struct view_replica *leader = view_leader(partition);
+    const struct view_replica *leader = view_find_leader(partition);
     (void)printf("{\"topic\":");
     json_string(partition->topic->name);
     (void)printf(",\"partition\":%" PRIu32 ",\"leader\":%" PRId32 ",\"epoch\":\"%" PRId32

@@ -142,7 +142,7 @@ void view_close(struct cli_session *reach, struct view *view);
 bool view_lists(const struct view *view, const struct wire_topic *topic);
 
 /** Return the node @id of @view, or NULL. */
-struct view_node *view_node(const struct view *view, struct node_id id);
+struct view_node *view_find_node(const struct view *view, struct node_id id);
 
 /** Return the partition called @name, "orders-0", or NULL. */
 struct view_partition *view_partition(const struct view *view, const char *name);
@@ -159,7 +159,7 @@ MUST_CHECK enum pyr_err view_scope(const struct view *view,
                                    struct pyr_error *reterr);
 
 /** Return the leader replica of @partition, or NULL if there is none or it did not respond. */
-const struct view_replica *view_leader(const struct view_partition *partition);
+const struct view_replica *view_find_leader(const struct view_partition *partition);
 
 /** Return how many records @replica is behind the leader of @partition, or -1 if unknown. */
 int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica);

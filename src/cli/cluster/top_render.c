@@ -61,8 +61,8 @@ static struct partition_rates partition_rates_of(const struct top *top,
                                                  const struct view_partition *partition)
 {
     const struct view_partition *then = view_partition(top->before, partition->name);
-    const struct view_replica *leader = view_leader(partition);
-    const struct view_replica *leader_then = then ? view_leader(then) : NULL;
+    const struct view_replica *leader = view_find_leader(partition);
+    const struct view_replica *leader_then = then ? view_find_leader(then) : NULL;
     struct partition_rates rates = {.partition = partition, .end = leader ? leader->end : -1};
     uint64_t span_ns = top->now->time_ns - top->before->time_ns;
     if (leader && leader_then && leader->end > leader_then->end) {

@@ -51,7 +51,7 @@ static struct node_id successor_of(const struct view *view, const struct view_pa
     int64_t best_lag = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
-        const struct view_node *node = view_node(view, replica->node);
+        const struct view_node *node = view_find_node(view, replica->node);
         int64_t lag = view_lag(partition, replica);
         bool can_lead = node && lag >= 0 && replica->role == VIEW_ROLE_FOLLOWER &&
                         !node->is_stopping && !node_id_equal(replica->node, partition->leader);
@@ -91,7 +91,7 @@ static void move_add(const struct view *view,
         (void)err_set(&move->error, PYR_ERR_INVALID,
                       "node %" PRId32 " has no replica of this partition", to.value);
     }
-    struct view_node *node = view_node(view, move->to);
+    struct view_node *node = view_find_node(view, move->to);
     if (node && !node->is_up) {
         (void)err_set(&move->error, PYR_ERR_CONDITION, "node %" PRId32 " is not responding",
                       move->to.value);

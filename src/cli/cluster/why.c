@@ -78,7 +78,7 @@ static void print_healthy(const struct diagnosis *diagnosis, const char *name)
 {
     const struct view *view = diagnosis->now;
     const struct view_partition *partition = &view->partitions[diagnosis->first];
-    const struct view_replica *leader = view_leader(partition);
+    const struct view_replica *leader = view_find_leader(partition);
     ASSERT(diagnosis->count > 0);
     if (diagnosis->count == 1 && leader && name) {
         (void)printf("%s is healthy: node %" PRId32 " has led it for %s, ", partition->name,

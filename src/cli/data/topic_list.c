@@ -92,7 +92,7 @@ static void describe_text(const struct view *view)
                  "COMMITTED", "REPLICAS");
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct view_partition *partition = &view->partitions[index];
-        const struct view_replica *leader = view_leader(partition);
+        const struct view_replica *leader = view_find_leader(partition);
         char epoch[24];
         (void)snprintf(epoch, sizeof epoch, "%" PRId32 ".%" PRId32, partition->epoch / EPOCH_NODES,
                        partition->epoch % EPOCH_NODES);

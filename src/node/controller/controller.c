@@ -239,6 +239,8 @@ static enum pyr_err register_node(struct metadata_manager *manager,
     memcpy(node.peer_address, seed->address, sizeof node.peer_address);
     (void)snprintf(node.client_address, sizeof node.client_address, "%s",
                    is_self ? self->client_address : peer->client_address);
+    (void)snprintf(node.kafka_address, sizeof node.kafka_address, "%s",
+                   is_self ? self->kafka_address : peer->kafka_address);
     (void)snprintf(node.rack, sizeof node.rack, "%s", is_self ? self->rack : peer->rack);
     return cluster_node_register(ctx, &node, &manager->change, NULL);
 }

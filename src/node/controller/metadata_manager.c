@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "group/offsets.h"
+#include "node/service/view_publisher.h"
 
 enum {
     ACTS_MAX = 256, /* Partitions examined per step. */
@@ -257,9 +258,7 @@ static bool notify_if_moved(struct metadata_manager *manager, const struct clust
     return !has_moved || notify_partition(manager, &partition);
 }
 
-/* Return whether the in-memory metadata includes everything committed before startup. That holds
- * once a batch of the current leader's epoch is known to be committed and has been applied. */
-static bool image_is_current(const struct metadata_manager *manager)
+bool manager_is_caught_up(const struct metadata_manager *manager)
 {
     const struct consensus *consensus = replica_consensus(manager->log->replica);
     int64_t committed = manager->log->partition->offset_committed;
@@ -280,7 +279,7 @@ static bool start_next_change(struct metadata_manager *manager)
 
     uint64_t end = metadata_image_changes_end(manager->meta);
     if (manager->seen == end) {
-        bool becomes_current = !manager->is_current && image_is_current(manager);
+        bool becomes_current = !manager->is_current && manager_is_caught_up(manager);
         /* The metadata is now up to date. Rescan all partitions, because creating logs and starting
          * reassignments had to wait for that. */
         if (becomes_current) {
@@ -389,18 +388,6 @@ static void log_open(struct metadata_manager *manager)
 
 /* -- Entry points -- */
 
-void manager_on_leader_changed(struct metadata_manager *manager, const struct shard_msg *msg)
-{
-    const struct known_leader lead = {.epoch = msg->epoch, .node = msg->leader.value};
-    struct bytes key = {msg->log.value, LOG_ID_BYTES};
-    struct bytes value = {(const uint8_t *)&lead, sizeof lead};
-    struct pyr_error error;
-    if (kv_map_put(&manager->leaders, key, value, 0, &error) != PYR_OK) {
-        /* Not fatal: clients can find the leader by asking the replicas. */
-        broker_log(manager->broker, "leader_table_full", "%s", error.message);
-    }
-}
-
 /* Return whether log @id was reassigned away from this node. If so, any local replica whose
  * assignment epoch is at most *@ret_assignment_epoch is obsolete. */
 static bool has_left(const struct metadata_manager *manager,
@@ -443,14 +430,16 @@ void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *
     }
 }
 
-struct known_leader manager_leader(const struct metadata_manager *manager, const struct log_id *id)
+struct node_id manager_controller(const struct metadata_manager *manager)
 {
-    struct known_leader lead = {0};
-    struct kv_view view;
-    if (kv_map_get(&manager->leaders, (struct bytes){id->value, LOG_ID_BYTES}, &view)) {
-        memcpy(&lead, view.value.data, sizeof lead);
+    if (!manager->log) {
+        return (struct node_id){0};
     }
-    return lead;
+    const struct consensus *consensus = replica_consensus(manager->log->replica);
+    bool is_behind = consensus->role == CONSENSUS_LEADER &&
+                     (consensus->epoch_start_offset < 0 ||
+                      metadata_image_end(manager->meta) <= consensus->epoch_start_offset);
+    return is_behind ? (struct node_id){0} : hosted_leader(manager->log);
 }
 
 void manager_handle_request(struct metadata_manager *manager,
@@ -504,7 +493,7 @@ void manager_on_partition_closed(struct metadata_manager *manager,
 bool manager_step(struct metadata_manager *manager)
 {
     if (manager->broker->is_stopping && !manager->log) {
-        return false; /* Do not reopen the log during shutdown. */
+        return !view_publish(manager->broker, false); /* Do not reopen the log during shutdown. */
     }
     if (!manager->log) {
         const struct pyr_error error = bootstrap_pending_error(manager->broker);
@@ -512,6 +501,7 @@ bool manager_step(struct metadata_manager *manager)
         if (bootstrap_step(&manager->bootstrap) && manager->open_ns <= manager->broker->now_ns) {
             log_open(manager);
         }
+        (void)view_publish(manager->broker, false);
         return true;
     }
     applier_step(&manager->applier);
@@ -524,6 +514,9 @@ bool manager_step(struct metadata_manager *manager)
         manager->is_current = false;
     }
     bool has_more = !is_partial && process_changes(manager);
+    if (!view_publish(manager->broker, metadata_image_end(manager->meta) >= manager->known_end)) {
+        return true; /* VIW-2 */
+    }
     producer_ids_step(manager);
     controller_step(manager);
     return has_more || manager->has_pending_change || manager->admin_requests.first;
@@ -542,7 +535,6 @@ enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr)
     broker->manager = manager;
     manager->broker = broker;
     manager->bootstrap.broker = broker;
-    kv_map_init(&manager->leaders, io, prng_next(&broker->prng), LEADER_TABLE_BYTES_MAX);
     manager->memory = io_alloc_raw(io, CLUSTER_DECISION_BYTES_MAX, BLOCK_BYTES);
     if (!manager->memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");
@@ -561,7 +553,6 @@ void manager_close(struct metadata_manager *manager)
     fail_admin_requests(manager);
     io_free(io, manager->undelivered);
     metadata_image_destroy(manager->meta);
-    kv_map_clear(&manager->leaders);
     io_free(io, manager->memory);
     io_free(io, manager);
 }

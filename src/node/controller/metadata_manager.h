@@ -19,7 +19,6 @@
 #ifndef CONTROLLER_METADATA_MANAGER_H
 #define CONTROLLER_METADATA_MANAGER_H
 
-#include "kv/skiplist.h"
 #include "metadata/decommission.h"
 #include "metadata/nodes.h"
 #include "node/applier.h"
@@ -30,12 +29,6 @@
 
 /* Maximum number of completed reassignments recorded in one batch. */
 #define COMPLETED_MOVES_MAX 64
-
-/* The leader of a log, as reported by a local shard. */
-struct known_leader {
-    int32_t epoch;
-    int32_t node;
-};
 
 /* Which partitions are being scanned to tell the shards which replicas to start or stop. */
 enum manager_walk {
@@ -63,7 +56,6 @@ struct metadata_manager {
     struct metadata_image *meta;
     struct hosted_partition *log; /* The replica of __meta; NULL before the cluster is formed. */
     struct applier applier;       /* Applies the metadata log to the metadata image. */
-    struct kv_map leaders;        /* Maps a log id to its struct known_leader. */
 
     /* Progress of notifying the shards (OFC-2). */
     /* Sequence number of the next metadata change to send to the shards, after any full metadata
@@ -127,15 +119,17 @@ void manager_handle_request(struct metadata_manager *manager,
                             struct request *request,
                             const struct wire_message *message);
 
-/** Record the leader reported in a SHARD_MSG_LEADER_CHANGED message. */
-void manager_on_leader_changed(struct metadata_manager *manager, const struct shard_msg *msg);
-
 /** Handle a SHARD_MSG_CHECK_STRAY message: if the log's topic is gone, tell the shard to remove
  * it. */
 void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *msg);
 
-/** Return the last known leader of log @id. */
-struct known_leader manager_leader(const struct metadata_manager *manager, const struct log_id *id);
+/** Return the controller, or node 0 if none is known. This node names itself only after it has
+ * applied all records from before its epoch. */
+struct node_id manager_controller(const struct metadata_manager *manager);
+
+/** Return whether the metadata image includes everything that was committed before the current
+ * controller was elected, and all that this node knows to be committed since. */
+bool manager_is_caught_up(const struct metadata_manager *manager);
 
 /* -- node/reassignment.c -- */
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Handles METADATA from the local metadata image. A node knows the leaders only of partitions that
- * it hosts; for others, the client asks one of the replicas.
+ * Handles METADATA from the local metadata image.
  */
 #include <string.h>
 
@@ -90,11 +89,13 @@ static void partitions_add(const struct metadata_manager *manager,
     memcpy(partition.topic.value, topic->topic.value, TOPIC_ID_BYTES);
     topic->partitions = rows->partitions + rows->partition_count;
     while (metadata_image_next_partition(manager->meta, &partition)) {
-        struct known_leader lead = manager_leader(manager, &partition.log);
+        const struct view_partition *known =
+            view_partition_by_log(service_metadata(manager->broker), &partition.log);
+        struct view_leader lead = known ? view_leader(known) : (struct view_leader){0};
         struct wire_partition *row = &rows->partitions[rows->partition_count++];
         *row = (struct wire_partition){.number = (uint32_t)partition.number,
                                        .log = partition.log,
-                                       .leader = {lead.node},
+                                       .leader = lead.node,
                                        .epoch = lead.epoch,
                                        .replicas = rows->replicas + rows->replica_count,
                                        .replica_count = (uint32_t)partition.replica_count,

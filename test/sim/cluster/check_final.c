@@ -4,7 +4,7 @@
  *
  *   - Convergence: all nodes are up and have the same metadata. Exactly the assigned nodes host
  *     each partition, and each has one leader (eventually the preferred one). No shard has pending
- *     work.
+ *     work. Every node knows the leader and the in-sync replicas of every partition.
  *   - Metadata: see model_metadata.c.
  *   - Records: every replica passes the checks of check_records.c, and the replicas of an
  *     uncompacted log are identical.
@@ -205,6 +205,7 @@ const char *checker_why_not_converged(struct fuzz *fuzz, bool is_late)
     if (!reason && replicas != 0) {
         reason = "there are replicas of partitions that do not exist";
     }
+    reason = reason ? reason : cluster_sim_views_differ(fuzz->cluster);
     return reason ? reason : leftovers_pending(fuzz);
 }
 

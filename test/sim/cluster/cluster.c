@@ -119,6 +119,7 @@ struct cluster_sim *cluster_sim_create(const struct cluster_sim_options *options
         (void)snprintf(cluster->seats[number].address, sizeof cluster->seats[number].address,
                        "node%d:9193", number + 1);
         (void)snprintf(node->address, sizeof node->address, "node%d:9192", number + 1);
+        (void)snprintf(node->kafka_address, sizeof node->kafka_address, "node%d:9092", number + 1);
     }
     return cluster;
 }
@@ -141,6 +142,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
         (struct broker_node){.dir = &node->dir,
                              .self = {.node = {node->number + 1}},
                              .identity = &node->identity,
+                             .views = &node->views,
                              .boot_id = prng_next(&cluster->prng),
                              .timeout_ns = cluster->options.timeout_ns,
                              .heartbeat_ns = cluster->options.timeout_ns / 10,
@@ -148,6 +150,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .replace_after_ns = cluster->options.replace_after_ns,
                              .cluster_name = "test",
                              .client_address = node->address,
+                             .kafka_address = node->kafka_address,
                              .rack = "",
                              .seeds = cluster->seats,
                              .seed_count = cluster->seed_count,
@@ -199,6 +202,7 @@ static void node_close(struct cluster_sim_node *node)
     for (uint32_t index = node->broker_count; index > 0; index--) {
         broker_close(node->brokers[index - 1].broker);
     }
+    view_publisher_deinit(&node->views, sim_io(node->sim));
     if (node->dir.lock) {
         dir_close(&node->dir);
     }

@@ -156,6 +156,10 @@ bool cluster_sim_request(struct cluster_sim *cluster,
  * CLUSTER_SIM_POSTED. The response, if any, goes to the `on_response` callback. */
 void cluster_sim_post(struct cluster_sim *cluster, int32_t number, struct wire_message *request);
 
+/** Return how the metadata view of a running node is wrong, or NULL. Expects a settled cluster, in
+ * which every replica on a running node is in sync (LTB-1). */
+const char *cluster_sim_views_differ(struct cluster_sim *cluster);
+
 /** Return the number of shards of node @number. */
 uint32_t cluster_sim_shard_count(const struct cluster_sim *cluster, int32_t number);
 

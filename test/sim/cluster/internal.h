@@ -6,6 +6,7 @@
 #ifndef SIM_CLUSTER_INTERNAL_H
 #define SIM_CLUSTER_INTERNAL_H
 
+#include "node/service/view_publisher.h"
 #include "node/shard_msg.h"
 #include "sim/cluster/cluster.h"
 
@@ -48,9 +49,11 @@ struct cluster_sim_node {
     int64_t wall_ms;         /* Wall clock offset. */
     struct dir dir;
     struct identity identity;
+    struct view_publisher views;
     struct broker_node node;
     struct cluster_sim_broker brokers[CLUSTER_SIM_SHARDS_MAX];
     char address[32];
+    char kafka_address[32];
     uint64_t slow_ns; /* Extra network latency. */
 
     /* The shard with the earliest event, and its time. Recomputed when is_stale is set. */

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The cluster simulator (complete nodes in one process) and its fuzzer.
-cluster_sim_lib = static_library('cluster_sim', 'cluster.c', 'network.c',
+cluster_sim_lib = static_library('cluster_sim', 'check_views.c', 'cluster.c', 'network.c',
   implicit_include_directories: false, dependencies: [node_dep, sim_dep])
 cluster_sim_dep = declare_dependency(link_with: cluster_sim_lib, dependencies: [node_dep, sim_dep])
 cluster_fuzz_lib = static_library('cluster_fuzz',
@@ -24,6 +24,8 @@ if dep_cmocka.found()
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('cluster_sim', executable('test_cluster_sim', 'client.c', 'test_cluster.c', 'test_kafka_rules.c', 'test_relaxed_ack.c', 'test_metadata.c', 'test_reassign.c',
     dependencies: [cluster_sim_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+  test('leaders', executable('test_leaders', 'client.c', 'test_leaders.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('cluster_fuzz', executable('test_cluster_fuzz', 'test_fuzz.c', dependencies: [cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)

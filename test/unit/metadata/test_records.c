@@ -183,6 +183,30 @@ TEST(metadata_records, encode_the_reassignment_state)
     CHECK_INT(again.as.partition.removed[0].node.value, 4);
 }
 
+/* FCT-1, for a node with a Kafka listener. */
+TEST(metadata_records, encode_the_kafka_address)
+{
+    struct metadata_record decoded = sample(METADATA_RECORD_NODE);
+    decoded.as.node.is_decommissioning = true;
+    memcpy(decoded.as.node.kafka_address, "c:3", 4);
+    struct metadata_encoded_record record;
+    char text[2 * CLUSTER_VALUE_BYTES_MAX + 1];
+    metadata_record_encode(&decoded, &record);
+
+    CHECK_TEXT(hex_of(value_of(&record), text, sizeof text), "03"
+                                                             "09000000000000000000000000000000"
+                                                             "04000000"
+                                                             "0300613a31"
+                                                             "0300623a32"
+                                                             "010072"
+                                                             "01"
+                                                             "0300633a33");
+    struct metadata_record again;
+    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &again, NULL), PYR_OK);
+    CHECK_TEXT(again.as.node.kafka_address, "c:3");
+    CHECK(again.as.node.is_decommissioning);
+}
+
 TEST(metadata_records, keep_their_key_in_a_tombstone)
 {
     struct metadata_record decoded = sample(METADATA_RECORD_PARTITION);
@@ -204,7 +228,7 @@ TEST(metadata_records, from_a_newer_version_are_rejected_or_ignored)
     struct metadata_record decoded = sample(METADATA_RECORD_NODE);
     struct metadata_encoded_record record;
     metadata_record_encode(&decoded, &record);
-    record.value[0] = 3;
+    record.value[0] = 4;
     struct pyr_error error = {0};
 
     enum pyr_err newer =
@@ -214,8 +238,8 @@ TEST(metadata_records, from_a_newer_version_are_rejected_or_ignored)
         metadata_record_decode(key_of(&record), value_of(&record), &decoded, NULL);
 
     CHECK_INT(newer, PYR_ERR_VERSION);
-    CHECK_TEXT(error.message, "metadata record of kind 2 has version 3, but this build supports "
-                              "only up to 2; upgrade this node");
+    CHECK_TEXT(error.message, "metadata record of kind 2 has version 4, but this build supports "
+                              "only up to 3; upgrade this node");
     CHECK_INT(unknown, PYR_OK);
     CHECK_INT(decoded.kind, METADATA_RECORD_UNKNOWN);
 }

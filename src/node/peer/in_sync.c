@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A leader's reports to the leader table (leaders.h). Each shard checks the followers of the
+ * partitions that it leads once a second, so that the produce path has nothing to do for this.
+ */
+#include <string.h>
+
+#include "base/time_units.h"
+#include "node/peer/heartbeat.h"
+#include "node/peer/leaders.h"
+#include "node/shard_msg.h"
+
+#define CHECK_NS NS_PER_S
+
+enum {
+    /* A follower on a live node stays in sync until it has failed this many checks in a row. */
+    LAG_CHECKS = 10,
+    /* A new leader knows nothing about its followers, and gives them this many checks. */
+    ELECTION_CHECKS = 2,
+    /* Lookups that rarely find anything are made only in one of this many checks. */
+    THOROUGH_CHECKS = 8,
+};
+
+static int32_t in_sync_find(const struct leader_report *report, struct node_id node)
+{
+    for (int32_t index = 0; index < report->in_sync_count; index++) {
+        if (report->in_sync[index] == node.value) {
+            return index;
+        }
+    }
+    return -1;
+}
+
+/* Return for how many more checks @peer of the leader @hosted is in sync, or 0 if it is not. */
+static uint8_t checks_left(struct hosted_partition *hosted, int32_t peer, bool is_thorough)
+{
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_id *member = consensus_peer(consensus, peer);
+    const struct in_sync *state = &hosted->in_sync;
+
+    if (peer == consensus->peer) {
+        return LAG_CHECKS;
+    }
+    if (!view_node_is_alive(service_metadata(hosted->broker), member->node)) {
+        return 0;
+    }
+    if (!state->report.is_leading) {
+        return peer < consensus->set.member_count ? ELECTION_CHECKS : 0;
+    }
+    int32_t index = in_sync_find(&state->report, member->node);
+    uint8_t left = index >= 0 ? state->checks_left[index] : 0;
+    /* An idle log has no acknowledgements. Only heartbeats show that the replica still runs. */
+    bool is_caught_up = consensus->matches[peer] >= state->committed &&
+                        ((left == LAG_CHECKS && !is_thorough) ||
+                         heartbeats_confirmed_ns(hosted, member, state->report.epoch) > 0);
+    return is_caught_up ? LAG_CHECKS : (uint8_t)(left - (left > 0));
+}
+
+/* Work out the in-sync replicas of @hosted, which leads in @epoch. */
+static void in_sync_check(struct hosted_partition *hosted, int32_t epoch, bool is_thorough)
+{
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct leader_report *before = &hosted->in_sync.report;
+    struct in_sync next = {.report = {.log = hosted->id, .epoch = epoch, .is_leading = true},
+                           .committed = consensus->committed};
+    struct leader_report *report = &next.report;
+
+    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
+        uint8_t left = checks_left(hosted, peer, is_thorough);
+        if (left > 0 && report->in_sync_count < VIEW_REPLICAS_MAX) {
+            next.checks_left[report->in_sync_count] = left;
+            report->in_sync[report->in_sync_count++] =
+                (uint16_t)consensus_peer(consensus, peer)->node.value;
+        }
+    }
+    next.is_unreported = hosted->in_sync.is_unreported || !before->is_leading ||
+                         memcmp(before->in_sync, report->in_sync, sizeof report->in_sync) != 0;
+    hosted->in_sync = next;
+}
+
+static void step_down(struct in_sync *state)
+{
+    state->is_unreported |= state->report.is_leading;
+    state->report.is_leading = false;
+}
+
+static bool post_report(struct hosted_partition *hosted)
+{
+    struct broker_shard *broker = hosted->broker;
+    struct in_sync *state = &hosted->in_sync;
+
+    if (!state->is_unreported) {
+        return true;
+    }
+    if (broker->leaders) {
+        leaders_on_report(broker, &state->report);
+        state->is_unreported = false;
+        return true;
+    }
+    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
+    if (msg) {
+        msg->kind = SHARD_MSG_LEADER_CHANGED;
+        msg->leader = state->report;
+        state->is_unreported = !broker->env.post_shard_msg(broker->env.ctx, 0, msg);
+    }
+    if (state->is_unreported) {
+        shard_msg_free(broker, msg);
+    }
+    return !state->is_unreported;
+}
+
+bool in_sync_report(struct hosted_partition *hosted)
+{
+    struct in_sync *state = &hosted->in_sync;
+    int32_t epoch = 0;
+
+    bool leads = replica_leads(hosted->replica, &epoch) && !hosted_is_metadata(hosted) &&
+                 !hosted_is_unconfirmed(hosted); /* NOD-7 */
+    if (!leads || epoch != state->report.epoch) {
+        step_down(state);
+    }
+    if (leads && !state->report.is_leading) {
+        in_sync_check(hosted, epoch, false);
+    }
+    return post_report(hosted);
+}
+
+void in_sync_close(struct hosted_partition *hosted)
+{
+    step_down(&hosted->in_sync);
+    if (!hosted->broker->is_stopping) { /* Shard 0 may no longer read its mailbox. */
+        (void)post_report(hosted);
+    }
+}
+
+/* Return whether the metadata view shows another leader than @hosted, or none. */
+static bool view_differs(struct hosted_partition *hosted)
+{
+    const struct view_partition *partition =
+        view_partition_by_log(service_metadata(hosted->broker), &hosted->id);
+    return partition && !node_id_equal(view_leader(partition).node, hosted->self.node);
+}
+
+void in_sync_step(struct broker_shard *broker)
+{
+    if (broker->in_sync_ns > broker->now_ns) {
+        return;
+    }
+    broker->in_sync_ns = broker->now_ns + CHECK_NS;
+    bool is_thorough = ++broker->in_sync_checks % THOROUGH_CHECKS == 0;
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        int32_t epoch = 0;
+        bool leads = replica_leads(one->replica, &epoch) && !hosted_is_metadata(one);
+        if (leads && one->in_sync.report.is_leading && epoch == one->in_sync.report.epoch) {
+            in_sync_check(one, epoch, is_thorough);
+            one->in_sync.is_unreported |= is_thorough && view_differs(one);
+        }
+        if (one->in_sync.is_unreported || leads != one->in_sync.report.is_leading) {
+            hosted_wake(one);
+        }
+    }
+}

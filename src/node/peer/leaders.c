@@ -1,0 +1,381 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/peer/leaders.h"
+
+#include <string.h>
+
+#include "node/peer/heartbeat.h"
+#include "node/service/view_publisher.h"
+
+/* These times are in election timeouts. */
+enum {
+    IDLE_TIMEOUTS = 2,   /* A peer gets a message at least this often. */
+    SILENT_TIMEOUTS = 2, /* A peer counts as dead once it has been suspected for this long. */
+    /* A deposed leader has stepped down after this long. One that still leads is the real one. */
+    DEPOSED_TIMEOUTS = 2 * FAILURE_DETECTOR_TIMEOUTS_MAX,
+};
+
+/* One page of a full list examines at most this many entries, which bounds the time of a step. */
+enum { PAGE_ENTRIES_MAX = 8 * WIRE_LEADERS_MAX };
+
+struct entry {
+    struct leader_report report;
+    uint32_t list;     /* The value of link.lists when the report arrived. */
+    uint64_t since_ns; /* When the report arrived, or when the leader was found to be gone. */
+};
+
+enum link_state {
+    LINK_STALE,   /* The table may lack reports of the peer. */
+    LINK_LOADING, /* A full list is arriving. */
+    LINK_CURRENT,
+};
+
+/* The exchange with one peer. */
+struct link {
+    uint64_t boot_id;
+    bool is_alive;
+    uint64_t alive_ns; /* When the peer was last not suspected. */
+
+    /* Receiving. */
+    enum link_state state;
+    uint64_t received;   /* The number of the last message. */
+    uint32_t lists;      /* The number of full lists that have begun to arrive. */
+    uint64_t request_ns; /* When to ask for a full list; 0 if none is needed. */
+
+    /* Sending. */
+    uint64_t sent;
+    uint64_t idle_ns;     /* When an empty message is due. */
+    bool is_listing;      /* A full list is being sent. */
+    struct log_id cursor; /* The list continues after this log; all zeros at its start. */
+};
+
+struct leader_table {
+    struct kv_map entries;                     /* Maps a log id to its struct entry. */
+    struct link links[CLUSTER_SEED_NODES_MAX]; /* Indexed like broker->peers. */
+    uint64_t prune_ns;                         /* The earliest time to remove obsolete entries. */
+
+    /* The rows of the next message. Between steps, they are this node's unsent reports. */
+    uint32_t row_count;
+    struct wire_leader rows[WIRE_LEADERS_MAX];
+    struct wire_replica_node in_sync[WIRE_LEADERS_MAX][VIEW_REPLICAS_MAX];
+};
+
+static uint64_t timeouts_ns(const struct broker_shard *broker, uint64_t count)
+{
+    return count * broker->node->timeout_ns;
+}
+
+static struct link *link_of(struct broker_shard *broker, struct node_id node)
+{
+    const struct peer *peer = broker_find_peer(broker, node);
+    return peer ? &broker->leaders->links[peer - broker->peers] : NULL;
+}
+
+/* -- Entries -- */
+
+static struct bytes key_of(const struct log_id *log)
+{
+    return (struct bytes){log->value, LOG_ID_BYTES};
+}
+
+static struct entry entry_of(const struct kv_view *found)
+{
+    struct entry entry;
+    memcpy(&entry, found->value.data, sizeof entry);
+    return entry;
+}
+
+static struct entry entry_find(const struct broker_shard *broker, const struct log_id *log)
+{
+    struct kv_view found;
+    return kv_map_get(&broker->leaders->entries, key_of(log), &found) ? entry_of(&found)
+                                                                      : (struct entry){0};
+}
+
+struct leader_report leaders_find(const struct broker_shard *broker, const struct log_id *log)
+{
+    return entry_find(broker, log).report;
+}
+
+static bool is_led_by(const struct leader_report *report, struct node_id node)
+{
+    return report->is_leading && node_id_equal(epoch_node(report->epoch), node);
+}
+
+/* Have the leader of @epoch, if it is a peer, repeat its reports after it should have stepped down.
+ * The shards of this node repeat theirs without being asked. */
+static void request_later(struct broker_shard *broker, int32_t epoch)
+{
+    struct link *link = link_of(broker, epoch_node(epoch));
+    if (link && link->request_ns == 0) {
+        link->request_ns = broker->now_ns + timeouts_ns(broker, DEPOSED_TIMEOUTS);
+    }
+}
+
+static void entry_store(struct broker_shard *broker,
+                        const struct leader_report *report,
+                        uint32_t list)
+{
+    const struct entry entry = {.report = *report, .list = list, .since_ns = broker->now_ns};
+    const struct bytes value = {(const uint8_t *)&entry, sizeof entry};
+
+    if (kv_map_put(&broker->leaders->entries, key_of(&report->log), value, 0, NULL) == PYR_OK) {
+        view_set_leader(broker, report);
+    } else {
+        request_later(broker, report->epoch);
+    }
+}
+
+/* Store @report unless the table has a newer one (LTB-2). Return whether it was stored. */
+static bool entry_update(struct broker_shard *broker,
+                         const struct leader_report *report,
+                         uint32_t list)
+{
+    const struct entry known = entry_find(broker, &report->log);
+    bool is_newer = report->epoch >= known.report.epoch;
+    bool is_abandoned = !known.report.is_leading &&
+                        broker->now_ns >= known.since_ns + timeouts_ns(broker, DEPOSED_TIMEOUTS);
+    const struct leader_report *older = is_newer ? &known.report : report;
+
+    if (is_newer || (is_abandoned && report->is_leading)) {
+        entry_store(broker, report, list);
+    }
+    if (!is_newer && is_abandoned) {
+        return report->is_leading;
+    }
+    /* If election quorums need not intersect, the leader with the lower epoch may outlive the other
+     * without ever hearing of it. */
+    if (older->is_leading && report->epoch != known.report.epoch) {
+        request_later(broker, older->epoch);
+    }
+    return is_newer;
+}
+
+/* Record that @node leads only the partitions that it has reported since its full list number @list
+ * began. Also remove the entries of deleted topics. */
+static void entries_sweep(struct broker_shard *broker, struct node_id node, uint32_t list)
+{
+    struct kv_map *entries = &broker->leaders->entries;
+    const struct metadata_view *view = service_metadata(broker);
+    struct kv_view found;
+
+    for (bool has = kv_map_seek(entries, (struct bytes){0}, &found); has;) {
+        struct entry entry = entry_of(&found);
+        has = kv_map_next(entries, &found);
+        if (is_led_by(&entry.report, node) && entry.list != list) {
+            entry.report.is_leading = false;
+            entry_store(broker, &entry.report, list);
+        } else if (!entry.report.is_leading && !view_partition_by_log(view, &entry.report.log)) {
+            (void)kv_map_delete(entries, key_of(&entry.report.log));
+        }
+    }
+}
+
+/* -- Sending -- */
+
+static void row_add(struct leader_table *table, const struct leader_report *report)
+{
+    ASSERT(table->row_count < WIRE_LEADERS_MAX);
+
+    struct wire_replica_node *in_sync = table->in_sync[table->row_count];
+    for (uint32_t index = 0; index < report->in_sync_count; index++) {
+        in_sync[index].node.value = report->in_sync[index];
+    }
+    table->rows[table->row_count++] = (struct wire_leader){.log = report->log,
+                                                           .epoch = report->epoch,
+                                                           .is_leading = report->is_leading,
+                                                           .replicas = in_sync,
+                                                           .replica_count = report->in_sync_count};
+}
+
+/* Send the table's rows, with the flags in @body, to the peer with @index. */
+static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_leaders body)
+{
+    struct leader_table *table = broker->leaders;
+    struct link *link = &table->links[index];
+
+    body.sequence = ++link->sent;
+    body.leaders = table->rows;
+    body.leader_count = table->row_count;
+    body.wants_list = link->is_alive && link->request_ns != 0 && link->request_ns <= broker->now_ns;
+    if (body.wants_list) {
+        link->request_ns = broker->now_ns + timeouts_ns(broker, 1); /* In case it is lost. */
+    }
+    link->idle_ns = broker->now_ns + timeouts_ns(broker, IDLE_TIMEOUTS);
+    broker_send(broker, broker->peers[index].member.node, BROKER_PRIORITY_ACK,
+                &(struct wire_message){.kind = WIRE_LEADERS, .as.leaders = body});
+}
+
+static void send_changes(struct broker_shard *broker)
+{
+    for (uint32_t index = 0; broker->leaders->row_count > 0 && index < broker->peer_count;
+         index++) {
+        rows_send(broker, index, (struct wire_leaders){0});
+    }
+    broker->leaders->row_count = 0;
+}
+
+static void send_page(struct broker_shard *broker, uint32_t index)
+{
+    struct leader_table *table = broker->leaders;
+    struct link *link = &table->links[index];
+    bool is_first = log_id_equal(&link->cursor, &(struct log_id){0});
+    struct kv_view found;
+
+    bool has = kv_map_after(&table->entries, key_of(&link->cursor), &found);
+    for (uint32_t seen = 0; has && seen < PAGE_ENTRIES_MAX && table->row_count < WIRE_LEADERS_MAX;
+         seen++) {
+        const struct entry entry = entry_of(&found);
+        if (is_led_by(&entry.report, broker->node->self.node)) {
+            row_add(table, &entry.report);
+        }
+        link->cursor = entry.report.log;
+        has = kv_map_next(&table->entries, &found);
+    }
+    link->is_listing = has;
+    rows_send(broker, index, (struct wire_leaders){.starts_list = is_first, .ends_list = !has});
+    table->row_count = 0;
+}
+
+void leaders_on_report(struct broker_shard *broker, const struct leader_report *report)
+{
+    /* A peer that lacks the newer report must still learn that this node has stepped down. */
+    if (!entry_update(broker, report, 0) && report->is_leading) {
+        return;
+    }
+    row_add(broker->leaders, report);
+    if (broker->leaders->row_count == WIRE_LEADERS_MAX) {
+        send_changes(broker);
+    }
+}
+
+/* -- Receiving -- */
+
+static void link_set_stale(struct broker_shard *broker, struct link *link)
+{
+    if (link->state != LINK_STALE || link->request_ns == 0) {
+        link->request_ns = broker->now_ns;
+    }
+    link->state = LINK_STALE;
+}
+
+/* If the peer with @index has died or restarted, it no longer leads anything. */
+static void link_update(struct broker_shard *broker, uint32_t index)
+{
+    const struct peer *peer = &broker->peers[index];
+    struct link *link = &broker->leaders->links[index];
+
+    link->alive_ns = peer_is_alive(peer) ? broker->now_ns : link->alive_ns;
+    bool is_alive = broker->now_ns < link->alive_ns + timeouts_ns(broker, SILENT_TIMEOUTS);
+    bool is_new = link->boot_id != peer->boot_id;
+    if (link->is_alive && (is_new || !is_alive)) {
+        entries_sweep(broker, peer->member.node, ++link->lists);
+    }
+    if (is_new || is_alive != link->is_alive) {
+        link->state = LINK_STALE;
+        link->request_ns = broker->now_ns;
+    }
+    link->received = is_new ? 0 : link->received;
+    link->boot_id = peer->boot_id;
+    link->is_alive = is_alive;
+}
+
+static void on_row(struct broker_shard *broker,
+                   const struct link *link,
+                   struct node_id from,
+                   const struct wire_leader *row)
+{
+    struct leader_report report = {.log = row->log,
+                                   .epoch = row->epoch,
+                                   .is_leading = row->is_leading};
+    if (!epoch_is_valid(row->epoch) || !node_id_equal(epoch_node(row->epoch), from)) {
+        return;
+    }
+    for (uint32_t index = 0; index < row->replica_count && index < VIEW_REPLICAS_MAX; index++) {
+        report.in_sync[report.in_sync_count++] = (uint16_t)row->replicas[index].node.value;
+    }
+    (void)entry_update(broker, &report, link->lists);
+}
+
+void leaders_on_message(struct broker_shard *broker, const struct wire_message *message)
+{
+    const struct wire_leaders *body = &message->as.leaders;
+    struct node_id from = message->sender.node;
+    struct link *link = broker->leaders ? link_of(broker, from) : NULL;
+    if (!link) {
+        return;
+    }
+    link_update(broker, (uint32_t)(link - broker->leaders->links));
+    if (!link->is_alive || link->boot_id != message->sender.boot_id ||
+        body->sequence <= link->received) {
+        return;
+    }
+    if (body->starts_list) {
+        link->state = LINK_LOADING;
+        link->request_ns = 0;
+        link->lists++;
+    } else if (body->sequence != link->received + 1 && !MUTANT(leaders_ignore_gaps)) {
+        link_set_stale(broker, link);
+    }
+    link->received = body->sequence;
+    for (uint32_t index = 0; index < body->leader_count; index++) {
+        on_row(broker, link, from, &body->leaders[index]);
+    }
+    if (body->ends_list && link->state == LINK_LOADING) {
+        link->state = LINK_CURRENT;
+        entries_sweep(broker, from, link->lists);
+    }
+    if (body->wants_list) {
+        link->is_listing = true;
+        link->cursor = (struct log_id){0};
+    }
+}
+
+/* -- Entry points -- */
+
+bool leaders_peer_is_alive(const struct broker_shard *broker, uint32_t index)
+{
+    return broker->leaders->links[index].is_alive;
+}
+
+bool leaders_step(struct broker_shard *broker)
+{
+    struct leader_table *table = broker->leaders;
+    bool has_more = false;
+
+    send_changes(broker);
+    for (uint32_t index = 0; index < broker->peer_count; index++) {
+        const struct link *link = &table->links[index];
+        link_update(broker, index);
+        bool wants_list = link->request_ns != 0 && link->request_ns <= broker->now_ns;
+        if (link->is_listing) {
+            send_page(broker, index);
+        } else if (link->is_alive && (wants_list || link->idle_ns <= broker->now_ns)) {
+            rows_send(broker, index, (struct wire_leaders){0});
+        }
+        has_more |= link->is_listing;
+    }
+    uint64_t partitions = service_metadata(broker)->partition_count;
+    if (table->prune_ns <= broker->now_ns && table->entries.count > partitions + partitions / 4) {
+        table->prune_ns = broker->now_ns + timeouts_ns(broker, DEPOSED_TIMEOUTS);
+        entries_sweep(broker, (struct node_id){0}, 0);
+    }
+    return has_more;
+}
+
+bool leaders_open(struct broker_shard *broker)
+{
+    broker->leaders = io_alloc(broker->io, sizeof *broker->leaders, _Alignof(struct leader_table));
+    if (broker->leaders) {
+        kv_map_init(&broker->leaders->entries, broker->io, prng_next(&broker->prng),
+                    LEADER_TABLE_BYTES_MAX);
+    }
+    return broker->leaders != NULL;
+}
+
+void leaders_close(struct broker_shard *broker)
+{
+    if (broker->leaders) {
+        kv_map_clear(&broker->leaders->entries);
+    }
+    io_free(broker->io, broker->leaders);
+}

@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The leader table: every node learns the leader, the leader epoch and the in-sync replicas of
+ * every partition, also where it holds no replica.
+ *
+ * Only a leader reports on its partition. Its shard tells shard 0, which updates its table and the
+ * metadata view, and sends the changes of each step to all peers in one LEADERS message. Among the
+ * reports on a partition, the one with the highest epoch wins. The table is not persisted, and
+ * nothing but the routing of clients depends on it.
+ *
+ * The messages to a peer are numbered, and an idle node sends an empty one now and then. A receiver
+ * that has missed one, or has just started, asks for a full list:
+ *
+ *     A                                          B
+ *     7: p has a new leader      ------->
+ *     8: q has lost a replica    ---x
+ *     9: (empty)                 ------->
+ *                                <-------        wants a full list
+ *     10: first page of the list ------->
+ *     11: last page              ------->        A no longer leads what it has not listed
+ *
+ * A follower is in sync if its node is alive, and if it has recently had everything that was
+ * committed a second earlier. Unlike in Kafka, commits and elections do not depend on this: they
+ * use quorums.
+ *
+ * Invariants:
+ *   LTB-1  once the nodes can reach each other and elections have ended, every node knows the
+ *          leader, epoch and in-sync replicas of every partition
+ *   LTB-2  the known epoch of a partition decreases only if a leader with a lower epoch persists
+ *          long after the leader with the higher one has gone, as after the loss of all replicas
+ *
+ * Threads: the table belongs to shard 0. The functions that take a hosted partition run on its
+ * shard. Memory: at most LEADER_TABLE_BYTES_MAX.
+ */
+#ifndef PEER_LEADERS_H
+#define PEER_LEADERS_H
+
+#include "node/internal.h"
+
+/* -- leaders.c: the table -- */
+
+/** Create the table of shard 0. Return false if out of memory. */
+bool leaders_open(struct broker_shard *broker);
+
+/** Free the table of @broker, if it has one. */
+void leaders_close(struct broker_shard *broker);
+
+/** Track which peers are alive, and send the messages that are due. Return true if more are to
+ * follow, so that the caller must poll. */
+bool leaders_step(struct broker_shard *broker);
+
+/** Record @report from a shard of this node, and pass it on to the peers. */
+void leaders_on_report(struct broker_shard *broker, const struct leader_report *report);
+
+/** Handle the untrusted LEADERS @message. */
+void leaders_on_message(struct broker_shard *broker, const struct wire_message *message);
+
+/** Return the latest report on @log. Its epoch is 0 if there is none. */
+struct leader_report leaders_find(const struct broker_shard *broker, const struct log_id *log);
+
+/** Return whether the peer with @index in broker->peers counts as alive for clients. This tolerates
+ * a longer silence than peer_is_alive, so that a short stall does not make them reconnect. */
+bool leaders_peer_is_alive(const struct broker_shard *broker, uint32_t index);
+
+/* -- in_sync.c: the leader's reports -- */
+
+/** Tell shard 0 if @hosted has gained or lost the leadership, or its in-sync replicas have changed.
+ * Return false if the report could not be posted, and the caller must try again. */
+bool in_sync_report(struct hosted_partition *hosted);
+
+/** Report that @hosted, which is being closed, no longer leads. The report may be lost, which is
+ * harmless: the topic is gone, another node takes over, or this node is stopping. */
+void in_sync_close(struct hosted_partition *hosted);
+
+/** Update the in-sync replicas of the partitions that @broker leads, if that is due. */
+void in_sync_step(struct broker_shard *broker);
+
+#endif /* PEER_LEADERS_H */

@@ -1,0 +1,537 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/service/metadata_view.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/controller/metadata_manager.h"
+#include "node/peer/leaders.h"
+#include "node/service/view_publisher.h"
+
+/* view_partition.leader has the epoch in its low half, then this flag, then the in-sync mask. */
+#define LEADER_FLAG   (UINT64_C(1) << 32)
+#define IN_SYNC_SHIFT 33
+
+/* Precedes every allocation. */
+struct view_block {
+    _Alignas(max_align_t) struct view_block *next;
+    uint64_t number; /* The view that added the allocation, and later the view that retired it. */
+};
+
+/* The part of a view that is not derived from metadata records. */
+struct view_status {
+    struct cluster_id cluster;
+    struct node_id controller;
+    bool is_current;
+    uint8_t alive[EPOCH_NODES / 8];
+    char not_ready[PYR_ERROR_MESSAGE_MAX];
+};
+
+struct view_version {
+    struct metadata_view view; /* Must be first. */
+    uint64_t number;
+    uint64_t changes_end; /* The image's changes below this number are in the view. */
+    struct view_status status;
+    /* One allocation holds both of these arrays. */
+    const struct view_topic **by_name;
+    const struct view_topic **by_id;
+};
+
+/* -- Reading -- */
+
+static const struct view_version *newest_of(const struct broker_shard *broker)
+{
+    static const struct view_version empty = {.view.not_ready = "the node is starting"};
+    const struct view_version *newest = atomic_load(&broker->node->views->newest);
+    return newest ? newest : &empty;
+}
+
+const struct metadata_view *service_metadata(struct broker_shard *broker)
+{
+    return &newest_of(broker)->view;
+}
+
+static struct bytes id_bytes(const struct topic_id *id)
+{
+    return (struct bytes){id->value, TOPIC_ID_BYTES};
+}
+
+static int key_compare(const struct view_topic *topic, bool is_id, struct bytes key)
+{
+    struct bytes own = is_id ? id_bytes(&topic->topic.id) : topic->name;
+    size_t count = own.count < key.count ? own.count : key.count;
+    int order = count > 0 ? memcmp(own.data, key.data, count) : 0;
+    return order != 0 ? order : (own.count > key.count) - (own.count < key.count);
+}
+
+/* Return the index of the first topic whose id or name is not below @key. */
+static uint32_t lower_bound(const struct view_version *version, bool is_id, struct bytes key)
+{
+    const struct view_topic **topics = is_id ? version->by_id : version->by_name;
+    uint32_t low = 0;
+    for (uint32_t high = version->view.topic_count; low < high;) {
+        uint32_t middle = low + (high - low) / 2;
+        if (key_compare(topics[middle], is_id, key) < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+static const struct view_topic *topic_find(const struct metadata_view *view,
+                                           bool is_id,
+                                           struct bytes key)
+{
+    const struct view_version *version = (const struct view_version *)view;
+    uint32_t index = lower_bound(version, is_id, key);
+    if (index == view->topic_count) {
+        return NULL;
+    }
+    const struct view_topic *topic = is_id ? version->by_id[index] : version->by_name[index];
+    return key_compare(topic, is_id, key) == 0 ? topic : NULL;
+}
+
+const struct view_topic *view_topic_by_name(const struct metadata_view *view, struct bytes name)
+{
+    return topic_find(view, false, name);
+}
+
+const struct view_topic *view_topic_by_id(const struct metadata_view *view,
+                                          const struct topic_id *id)
+{
+    return topic_find(view, true, id_bytes(id));
+}
+
+const struct view_partition *view_partition_by_log(const struct metadata_view *view,
+                                                   const struct log_id *log)
+{
+    int32_t number = 0;
+    const struct topic_id id = cluster_log_topic(log, &number);
+    return view_partition(view_topic_by_id(view, &id), number);
+}
+
+struct view_leader view_leader(const struct view_partition *partition)
+{
+    uint64_t word = atomic_load_explicit(&partition->leader, memory_order_relaxed);
+    int32_t epoch = (int32_t)(uint32_t)word;
+    return (struct view_leader){.node =
+                                    word & LEADER_FLAG ? epoch_node(epoch) : (struct node_id){0},
+                                .epoch = epoch,
+                                .in_sync = (uint32_t)(word >> IN_SYNC_SHIFT)};
+}
+
+const struct cluster_node *view_node(const struct metadata_view *view, struct node_id id)
+{
+    for (uint32_t index = 0; index < view->node_count; index++) {
+        if (node_id_equal(view->nodes[index].id, id)) {
+            return &view->nodes[index];
+        }
+    }
+    return NULL;
+}
+
+bool view_node_is_alive(const struct metadata_view *view, struct node_id id)
+{
+    const uint8_t *alive = ((const struct view_version *)view)->status.alive;
+    return epoch_node_is_valid(id) && (alive[id.value / 8] >> id.value % 8 & 1) != 0;
+}
+
+/* -- Leaders -- */
+
+static void leader_store(struct view_partition *partition, const struct leader_report *report)
+{
+    uint64_t word = (uint32_t)report->epoch | (report->is_leading ? LEADER_FLAG : 0);
+    int count = report->is_leading ? partition->replica_count + partition->removing_count : 0;
+
+    for (int replica = 0; replica < count; replica++) {
+        for (uint32_t index = 0; index < report->in_sync_count; index++) {
+            uint64_t is_listed = report->in_sync[index] == partition->replicas[replica].value;
+            word |= is_listed << (IN_SYNC_SHIFT + replica);
+        }
+    }
+    atomic_store_explicit(&partition->leader, word, memory_order_relaxed);
+}
+
+void view_set_leader(struct broker_shard *broker, const struct leader_report *report)
+{
+    int32_t number = 0;
+    const struct topic_id id = cluster_log_topic(&report->log, &number);
+    const struct view_topic *topic = view_topic_by_id(service_metadata(broker), &id);
+
+    if (view_partition(topic, number)) {
+        leader_store(&topic->partitions[number], report);
+    }
+}
+
+/* -- Memory -- */
+
+/* A view that is being built. */
+struct draft {
+    struct broker_shard *broker;
+    const struct metadata_image *meta;
+    struct view_version *next;
+    struct view_block *added; /* Freed if the draft is abandoned. */
+    struct view_block *retired;
+    bool has_failed;
+};
+
+static struct view_block *block_of(const void *memory)
+{
+    /* NOLINTNEXTLINE(performance-no-int-to-ptr): only the bytes after the block are immutable. */
+    return (struct view_block *)(uintptr_t)memory - 1;
+}
+
+static void *draft_alloc(struct draft *draft, size_t bytes)
+{
+    struct view_block *block =
+        io_alloc_raw(draft->broker->io, sizeof *block + bytes, _Alignof(struct view_block));
+    if (!block) {
+        draft->has_failed = true;
+        return NULL;
+    }
+    *block = (struct view_block){draft->added, newest_of(draft->broker)->number + 1};
+    draft->added = block;
+    return block + 1;
+}
+
+/* Note that the new view does not use @memory, which may be NULL, of the previous view. */
+static void draft_retire(struct draft *draft, const void *memory)
+{
+    if (memory) {
+        block_of(memory)->next = draft->retired;
+        draft->retired = block_of(memory);
+    }
+}
+
+static void blocks_free(struct io *io, struct view_block *block)
+{
+    while (block) {
+        struct view_block *next = block->next;
+        io_free(io, block);
+        block = next;
+    }
+}
+
+static void free_unused(struct broker_shard *broker)
+{
+    struct view_publisher *publisher = broker->node->views;
+    uint64_t oldest = UINT64_MAX;
+
+    for (uint32_t shard = 0; shard < broker->node->dir->shards; shard++) {
+        uint64_t number = atomic_load(&publisher->in_use[shard]) - 1; /* 0 wraps around. */
+        oldest = number < oldest ? number : oldest;
+    }
+    while (publisher->retired && publisher->retired->number <= oldest) { /* VIW-1 */
+        struct view_block *block = publisher->retired;
+        publisher->retired = block->next;
+        io_free(broker->io, block);
+    }
+}
+
+void view_release(struct broker_shard *broker)
+{
+    struct view_publisher *publisher = broker->node->views;
+    _Atomic uint64_t *in_use = &publisher->in_use[broker->index];
+
+    if (atomic_load(in_use) == 0) {
+        atomic_store(in_use, 1); /* Protects the view whose number is read next. */
+    }
+    uint64_t number = newest_of(broker)->number;
+    if (atomic_load(in_use) != number + 1) {
+        atomic_store(in_use, number + 1);
+    }
+    if (broker->index == 0 && publisher->retired) {
+        free_unused(broker);
+    }
+}
+
+void view_detach(struct broker_shard *broker)
+{
+    atomic_store(&broker->node->views->in_use[broker->index], 0);
+}
+
+static void retire_topics(struct draft *draft, const struct view_version *version)
+{
+    for (uint32_t index = 0; index < version->view.topic_count; index++) {
+        draft_retire(draft, version->by_name[index]);
+    }
+}
+
+void view_publisher_deinit(struct view_publisher *publisher, struct io *io)
+{
+    const struct view_version *newest = atomic_exchange(&publisher->newest, NULL);
+    struct draft draft = {.retired = publisher->retired};
+
+    if (newest) {
+        retire_topics(&draft, newest);
+        draft_retire(&draft, newest->by_name);
+        draft_retire(&draft, newest->view.nodes);
+        draft_retire(&draft, newest);
+    }
+    blocks_free(io, draft.retired);
+    publisher->retired = NULL;
+}
+
+/* -- Topics -- */
+
+/* Return whether the reassignment in progress has added @replica to @partition. */
+static bool is_being_added(const struct draft *draft,
+                           const struct cluster_partition *partition,
+                           const struct replica_id *replica)
+{
+    const struct cluster_node *node = view_node(&draft->next->view, replica->node);
+    return node && storage_id_assignment_epoch(&replica->storage, &node->storage) ==
+                       partition->reassignments;
+}
+
+/* Read partition @number of @topic from the image. */
+static void partition_load(const struct draft *draft,
+                           const struct view_topic *topic,
+                           int32_t number)
+{
+    struct view_partition *row = &topic->partitions[number];
+    struct cluster_partition partition = {0};
+    char name[LOG_NAME_BYTES_MAX];
+
+    (void)metadata_image_partition(draft->meta, &topic->topic.id, number, &partition);
+    (void)snprintf(name, sizeof name, "%s-%" PRId32, topic->topic.name, number);
+    bool is_moving = cluster_partition_is_reassigning(&partition);
+    *row = (struct view_partition){.log = cluster_log_id(&topic->topic.id, number),
+                                   .shard_key = dir_shard_key(name),
+                                   .reassignments = partition.reassignments,
+                                   .replica_count = (uint8_t)partition.replica_count,
+                                   .removing_count =
+                                       (uint8_t)(is_moving ? partition.removed_count : 0),
+                                   .is_reassigning = is_moving};
+    for (int index = 0; index < row->replica_count; index++) {
+        bool is_added = is_moving && is_being_added(draft, &partition, &partition.replicas[index]);
+        row->replicas[index] = partition.replicas[index].node;
+        row->adding |= (uint8_t)(is_added << index);
+    }
+    for (int index = 0; index < row->removing_count; index++) {
+        row->replicas[row->replica_count + index] = partition.removed[index].node;
+    }
+    const struct leader_report report = leaders_find(draft->broker, &row->log);
+    leader_store(row, &report);
+}
+
+/* Build @record's topic. The partitions that @old has, if it is not NULL, are copied from it. */
+static const struct view_topic *topic_build(struct draft *draft,
+                                            const struct cluster_topic *record,
+                                            const struct view_topic *old)
+{
+    size_t bytes = (size_t)record->partition_count * sizeof(struct view_partition);
+    struct view_topic *topic = draft_alloc(draft, sizeof *topic + bytes);
+    int32_t copied = 0;
+    if (!topic) {
+        return NULL;
+    }
+    topic->topic = *record;
+    topic->name = string_bytes(topic->topic.name);
+    topic->partitions = (struct view_partition *)(void *)(topic + 1);
+    if (old && old->topic.partition_count <= record->partition_count) {
+        copied = old->topic.partition_count;
+        memcpy(topic->partitions, old->partitions, (size_t)copied * sizeof *old->partitions);
+    }
+    for (int32_t number = copied; number < record->partition_count; number++) {
+        partition_load(draft, topic, number);
+    }
+    draft->next->view.partition_count += (uint32_t)record->partition_count;
+    return topic;
+}
+
+/* In one of the two sorted arrays of @version, replace @old with @topic. One may be NULL. */
+static void index_replace(struct view_version *version,
+                          bool is_id,
+                          const struct view_topic *old,
+                          const struct view_topic *topic)
+{
+    const struct view_topic **topics = is_id ? version->by_id : version->by_name;
+    const struct view_topic *any = old ? old : topic;
+    uint32_t at = lower_bound(version, is_id, is_id ? id_bytes(&any->topic.id) : any->name);
+
+    /* While changes are being applied, a deleted topic and a new one may have the same name. */
+    while (old && topics[at] != old) {
+        at++;
+    }
+    uint32_t rest = at + (old != NULL);
+    memmove(topics + at + (topic != NULL), topics + rest,
+            (version->view.topic_count - rest) * sizeof(void *));
+    if (topic) {
+        topics[at] = topic;
+    }
+}
+
+/* Bring topic @id up to date, except for its existing partitions. Return the draft's own copy, or
+ * NULL if the topic is not active. */
+static const struct view_topic *topic_update(struct draft *draft, const struct topic_id *id)
+{
+    struct view_version *next = draft->next;
+    const struct view_topic *old = view_topic_by_id(&next->view, id);
+    const struct view_topic *topic = NULL;
+    struct cluster_topic record;
+
+    if (old && block_of(old)->number == next->number) {
+        return old;
+    }
+    if (metadata_image_topic(draft->meta, id, &record) && record.state == CLUSTER_TOPIC_ACTIVE) {
+        topic = topic_build(draft, &record, old);
+    }
+    if (old || topic) {
+        index_replace(next, false, old, topic);
+        index_replace(next, true, old, topic);
+        next->view.topic_count += (uint32_t)(topic != NULL) - (uint32_t)(old != NULL);
+        next->view.partition_count -= old ? (uint32_t)old->topic.partition_count : 0;
+        draft_retire(draft, old);
+    }
+    return topic;
+}
+
+static int id_compare(const void *left, const void *right)
+{
+    const struct view_topic *const *other = right;
+    return key_compare(*(const struct view_topic *const *)left, true,
+                       id_bytes(&(*other)->topic.id));
+}
+
+static void topics_rebuild(struct draft *draft)
+{
+    struct view_version *next = draft->next;
+    struct cluster_topic record = {0};
+
+    retire_topics(draft, next);
+    next->view.topic_count = next->view.partition_count = 0;
+    while (!draft->has_failed && metadata_image_next_topic(draft->meta, &record)) {
+        uint32_t index = next->view.topic_count++;
+        next->by_name[index] = next->by_id[index] = topic_build(draft, &record, NULL);
+    }
+    if (!draft->has_failed) {
+        qsort(next->by_id, next->view.topic_count, sizeof(void *), id_compare);
+    }
+}
+
+/* Apply the changes of the image since @old to the draft, which is a copy of @old. */
+static void records_update(struct draft *draft, const struct view_version *old)
+{
+    struct view_version *next = draft->next;
+    const struct cluster_counts counts = metadata_image_counts(draft->meta);
+    /* Each change can insert a topic before another one removes a topic. */
+    uint64_t changes = metadata_image_changes_end(draft->meta) - old->changes_end;
+    bool is_far_behind = old->changes_end < metadata_image_changes_first(draft->meta);
+    size_t capacity = old->view.topic_count + (is_far_behind ? counts.topics : changes);
+    struct cluster_node *nodes = draft_alloc(draft, counts.nodes * sizeof *nodes);
+    next->by_name = draft_alloc(draft, 2 * capacity * sizeof(void *));
+    if (!nodes || !next->by_name) {
+        return;
+    }
+    draft_retire(draft, old->view.nodes);
+    draft_retire(draft, old->by_name);
+    next->view.nodes = nodes;
+    next->view.node_count = 0;
+    for (struct cluster_node node = {0}; metadata_image_next_node(draft->meta, &node);) {
+        nodes[next->view.node_count++] = node;
+    }
+    next->view.topics = next->by_name;
+    next->by_id = next->by_name + capacity;
+    if (old->view.topic_count > 0) {
+        memcpy(next->by_name, old->by_name, old->view.topic_count * sizeof(void *));
+        memcpy(next->by_id, old->by_id, old->view.topic_count * sizeof(void *));
+    }
+    next->changes_end += changes;
+    if (is_far_behind) {
+        topics_rebuild(draft);
+        return;
+    }
+    for (uint64_t number = old->changes_end; number < next->changes_end; number++) {
+        const struct cluster_change change = metadata_image_change(draft->meta, number);
+        bool is_partition = change.kind == METADATA_RECORD_PARTITION;
+        const struct view_topic *topic = is_partition || change.kind == METADATA_RECORD_TOPIC
+                                             ? topic_update(draft, &change.topic)
+                                             : NULL;
+        if (is_partition && view_partition(topic, change.partition)) {
+            partition_load(draft, topic, change.partition);
+        }
+    }
+}
+
+/* -- Publishing -- */
+
+static void status_read(struct broker_shard *broker, struct view_status *ret_status)
+{
+    const struct metadata_manager *manager = broker->manager;
+    const struct broker_node *node = broker->node;
+    struct pyr_error error;
+    const char *reason = NULL;
+
+    if (node->identity->is_metadata_stale) { /* NOD-6 */
+        reason = "this node's disk has lost metadata; ask another node";
+    } else if (bootstrap_is_pending(node)) {
+        error = bootstrap_pending_error(broker);
+        reason = error.message;
+    } else if (metadata_image_end(manager->meta) < manager->known_end ||
+               metadata_image_counts(manager->meta).nodes == 0) {
+        reason = "the node has not loaded the cluster metadata yet; check that a majority of the "
+                 "nodes is up";
+    }
+    memset(ret_status, 0, sizeof *ret_status);
+    if (reason) {
+        string_copy(string_bytes(reason), ret_status->not_ready, sizeof ret_status->not_ready);
+    }
+    if (node->identity->state == IDENTITY_FORMED) {
+        ret_status->cluster = node->identity->cluster;
+    }
+    ret_status->controller = manager_controller(manager);
+    ret_status->is_current =
+        !reason && ret_status->controller.value != 0 &&
+        (newest_of(broker)->status.is_current || manager_is_caught_up(manager));
+    for (uint32_t index = 0; index <= broker->peer_count; index++) {
+        bool is_self = index == broker->peer_count;
+        struct node_id id = is_self ? node->self.node : broker->peers[index].member.node;
+        if (epoch_node_is_valid(id) && (is_self || leaders_peer_is_alive(broker, index))) {
+            ret_status->alive[id.value / 8] |= (uint8_t)(1U << id.value % 8);
+        }
+    }
+}
+
+bool view_publish(struct broker_shard *broker, bool is_complete)
+{
+    struct view_publisher *publisher = broker->node->views;
+    const struct view_version *old = newest_of(broker);
+    struct draft draft = {.broker = broker, .meta = broker->manager->meta};
+    struct view_status status;
+
+    status_read(broker, &status);
+    bool has_changes = is_complete && old->changes_end != metadata_image_changes_end(draft.meta);
+    if (!has_changes && memcmp(&status, &old->status, sizeof status) == 0) {
+        return true;
+    }
+    struct view_version *next = draft.next = draft_alloc(&draft, sizeof *next);
+    if (next) {
+        *next = *old;
+        next->number++;
+        memcpy(&next->status, &status, sizeof status);
+        next->view.cluster = status.cluster;
+        next->view.controller = status.controller;
+        next->view.is_current = status.is_current;
+        next->view.not_ready = status.not_ready[0] ? next->status.not_ready : NULL;
+    }
+    if (next && has_changes) {
+        records_update(&draft, old);
+    }
+    if (!next || draft.has_failed) {
+        blocks_free(broker->io, draft.added);
+        return false;
+    }
+    draft_retire(&draft, old->number > 0 ? old : NULL);
+    atomic_store(&publisher->newest, next);
+    *(publisher->retired ? &publisher->retired_last->next : &publisher->retired) = draft.retired;
+    for (struct view_block *block = draft.retired; block; block = block->next) {
+        block->number = next->number;
+        publisher->retired_last = block;
+    }
+    return true;
+}

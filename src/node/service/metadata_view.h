@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The metadata view: the cluster's nodes, topics, partitions and leaders, readable on every shard
+ * without locks.
+ *
+ * Shard 0 publishes a new view whenever it has applied a change to the metadata image. A view is
+ * immutable and shares its unchanged topics with the previous one. Only the leader of a partition
+ * and the liveness of a node change in place, so read those once and keep the result.
+ *
+ *     const struct metadata_view *view = service_metadata(broker);
+ *     const struct view_topic *topic = view_topic_by_name(view, name);
+ *     const struct view_partition *partition = view_partition(topic, number);
+ *     if (!partition) {
+ *         ...it does not exist, or this node cannot tell because view_is_ready is false...
+ *     }
+ *
+ * Invariants:
+ *   VIW-1  a view and everything that it points to stay valid until the shard that asked for it
+ *          returns to its event loop
+ *   VIW-2  a metadata change is in the view before this node reports that it has been applied
+ *
+ * Threads: any shard.
+ */
+#ifndef SERVICE_METADATA_VIEW_H
+#define SERVICE_METADATA_VIEW_H
+
+#include <stdatomic.h>
+
+#include "metadata/records.h"
+
+struct broker_shard;
+
+/* A reassignment keeps the old replicas until the new ones have caught up. */
+#define VIEW_REPLICAS_MAX (2 * REPLICATION_FACTOR_MAX)
+
+struct view_partition {
+    struct log_id log;
+    _Atomic uint64_t leader; /* Private; see view_leader. */
+    uint32_t shard_key;      /* For struct op. */
+    uint32_t reassignments;  /* The number of reassignments so far. */
+    /* The target replicas come first in `replicas`, starting with the preferred leader. The
+     * replicas that a reassignment in progress removes follow them. */
+    struct node_id replicas[VIEW_REPLICAS_MAX];
+    uint8_t replica_count;
+    uint8_t removing_count;
+    uint8_t adding; /* Bit i is set if a reassignment in progress adds replicas[i]. */
+    bool is_reassigning;
+};
+
+/* An active topic. Deleted topics are not in the view. */
+struct view_topic {
+    struct cluster_topic topic;
+    struct bytes name;                 /* Points to topic.name. */
+    struct view_partition *partitions; /* topic.partition_count elements, indexed by number. */
+};
+
+/* What this node knows about the leader of a partition. */
+struct view_leader {
+    struct node_id node; /* 0 if the partition has no leader. */
+    /* The epoch of the latest known leader, even if it no longer leads; 0 if none is known. See
+     * LTB-2 in peer/leaders.h. */
+    int32_t epoch;
+    uint32_t in_sync; /* Bit i is set if replicas[i] is in sync. */
+};
+
+struct metadata_view {
+    struct cluster_id cluster; /* All zeros until the cluster has formed. */
+    /* NULL if the view may be given to clients. Otherwise the view may lack existing topics, and
+     * this explains why. */
+    const char *not_ready;
+    /* This node is in contact with the controller and has caught up with it since the contact
+     * began. A topic that is not in the view then does not exist, or has only just been created. */
+    bool is_current;
+    struct node_id controller; /* 0 if this node knows of none. */
+
+    const struct cluster_node *nodes; /* Sorted by id. */
+    uint32_t node_count;
+    const struct view_topic *const *topics; /* Sorted by name. */
+    uint32_t topic_count;
+    uint32_t partition_count; /* Of all topics. */
+};
+
+/** Return the newest view, which is never NULL (VIW-1). Call it on the thread of @broker. */
+const struct metadata_view *service_metadata(struct broker_shard *broker);
+
+/** Return whether @view may be given to clients. */
+static inline bool view_is_ready(const struct metadata_view *view)
+{
+    return !view->not_ready;
+}
+
+/** Return the topic called @name, which is untrusted input, or NULL. */
+const struct view_topic *view_topic_by_name(const struct metadata_view *view, struct bytes name);
+
+/** Return the topic with @id, or NULL. */
+const struct view_topic *view_topic_by_id(const struct metadata_view *view,
+                                          const struct topic_id *id);
+
+/** Return partition @number of @topic, or NULL if @topic is NULL or has no such partition. */
+static inline const struct view_partition *view_partition(const struct view_topic *topic,
+                                                          int32_t number)
+{
+    bool exists = topic && number >= 0 && number < topic->topic.partition_count;
+    return exists ? &topic->partitions[number] : NULL;
+}
+
+/** Return the partition whose log is @log, or NULL. */
+const struct view_partition *view_partition_by_log(const struct metadata_view *view,
+                                                   const struct log_id *log);
+
+/** Return the leader and the in-sync replicas of @partition. */
+struct view_leader view_leader(const struct view_partition *partition);
+
+/** Return node @id, or NULL. */
+const struct cluster_node *view_node(const struct metadata_view *view, struct node_id id);
+
+/** Return whether @id is this node or a node that it has recently heard from. */
+bool view_node_is_alive(const struct metadata_view *view, struct node_id id);
+
+#endif /* SERVICE_METADATA_VIEW_H */
