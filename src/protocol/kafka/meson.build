@@ -11,6 +11,7 @@ kafka_lib = static_library('kafka',
   'call.c',
   'errors.c',
   'handshake.c',
+  'route.c',
   'session.c',
   # Records.
 
