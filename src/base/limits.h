@@ -517,6 +517,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CLUSTER_TOPICS_MAX     50000
 #define CLUSTER_PARTITIONS_MAX 100000
 
+/* Maximum total size of the configuration values that are set on one topic. Setting all of Kafka's
+ * configurations to their defaults takes about half of this. */
+#define TOPIC_OVERRIDES_BYTES_MAX 512
+
 /* Memory limit for cluster metadata, which needs about 300 bytes per partition. */
 #define CLUSTER_META_BYTES_MAX ((uint64_t)(256 * MIB))
 

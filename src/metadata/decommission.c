@@ -309,8 +309,5 @@ enum pyr_err cluster_topic_apply_replication_factor(const struct controller_ctx 
             err = controller_result_add(result, &record, reterr);
         }
     }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "topic '%s'", topic->name);
-    }
     return err;
 }

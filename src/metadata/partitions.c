@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "metadata/partitions.h"
 
+#include <inttypes.h>
+
 #include "base/assert.h"
 #include "metadata/placement.h"
 #include "metadata/reassignment.h"
@@ -33,14 +35,69 @@ static enum pyr_err make_placement(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
+static bool has_node(const struct node_id *nodes, uint32_t count, struct node_id node)
+{
+    bool has = false;
+    for (uint32_t index = 0; index < count; index++) {
+        has |= node_id_equal(nodes[index], node);
+    }
+    return has;
+}
+
+/* Check that @assignment gives @partition_count partitions of @topic a valid set of nodes each. */
+static enum pyr_err check_assignment(const struct controller_ctx *ctx,
+                                     const struct cluster_topic *topic,
+                                     int32_t partition_count,
+                                     const struct cluster_assignment *assignment,
+                                     struct pyr_error *reterr)
+{
+    uint32_t width = assignment->replica_count;
+    if (assignment->partition_count != (uint32_t)partition_count ||
+        width != (uint32_t)topic->rules.voter_count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the replica assignment has %s with %s each, but needs %s with %s each",
+                       plural(assignment->partition_count, "partition").text,
+                       plural(width, "replica").text,
+                       plural((uint64_t)partition_count, "partition").text,
+                       plural((uint64_t)topic->rules.voter_count, "replica").text);
+    }
+    for (uint32_t index = 0; index < assignment->partition_count * width; index++) {
+        struct node_id id = assignment->nodes[index];
+        struct cluster_node node;
+        const char *problem =
+            !metadata_image_node(ctx->meta, id, &node) ? "the cluster has no such node"
+            : node.is_decommissioning                  ? "it is being decommissioned"
+            : has_node(&assignment->nodes[index - index % width], index % width, id)
+                ? "it is listed twice for one partition"
+                : NULL;
+        if (problem) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "cannot assign a replica to node %" PRId32 ": %s", id.value, problem);
+        }
+    }
+    return PYR_OK;
+}
+
+/* Give @partition, the @index-th of @assignment, its assigned nodes. @placement chooses the
+ * rest. */
 static enum pyr_err choose_replicas(const struct controller_ctx *ctx,
                                     struct placement *placement,
+                                    const struct cluster_assignment *assignment,
+                                    uint32_t index,
                                     struct cluster_partition *partition,
                                     struct pyr_error *reterr)
 {
-    struct node_id nodes[REPLICATION_FACTOR_MAX];
-    enum pyr_err err = placement_choose(placement, ctx->prng, nodes, reterr);
+    struct node_id chosen[REPLICATION_FACTOR_MAX];
+    struct node_id nodes[2 * REPLICATION_FACTOR_MAX] = {{0}};
+    uint32_t count = 0;
+    for (; index < assignment->partition_count && count < assignment->replica_count; count++) {
+        nodes[count] = assignment->nodes[index * assignment->replica_count + count];
+    }
+    enum pyr_err err = placement_choose(placement, ctx->prng, chosen, reterr);
     for (int32_t position = 0; position < partition->replica_count && err == PYR_OK; position++) {
+        if (!has_node(nodes, count, chosen[position])) {
+            nodes[count++] = chosen[position];
+        }
         struct cluster_node node;
         bool is_found = metadata_image_node(ctx->meta, nodes[position], &node);
         ASSERT(is_found);
@@ -77,6 +134,7 @@ static enum pyr_err apply_initial_replication_factor(const struct controller_ctx
 enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
                                     const struct cluster_topic *topic,
                                     int32_t first,
+                                    const struct cluster_assignment *assignment,
                                     struct controller_result *result,
                                     struct pyr_error *reterr)
 {
@@ -85,12 +143,19 @@ enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
     int32_t most = first_count > count ? first_count : count;
     struct placement *placement = NULL;
     ASSERT(topic->state == CLUSTER_TOPIC_ACTIVE);
-    enum pyr_err err = make_placement(ctx, most, &placement, reterr);
+    enum pyr_err err = PYR_OK;
+    if (assignment->partition_count > 0) {
+        err = check_assignment(ctx, topic, topic->partition_count - first, assignment, reterr);
+    }
+    if (err == PYR_OK) {
+        err = make_placement(ctx, most, &placement, reterr);
+    }
     for (int32_t number = first; number < topic->partition_count && err == PYR_OK; number++) {
         struct metadata_record record = {
             .kind = METADATA_RECORD_PARTITION,
             .as.partition = {.topic = topic->id, .number = number, .replica_count = most}};
-        err = choose_replicas(ctx, placement, &record.as.partition, reterr);
+        err = choose_replicas(ctx, placement, assignment, (uint32_t)(number - first),
+                              &record.as.partition, reterr);
         if (err == PYR_OK) {
             err = apply_initial_replication_factor(ctx, topic, &record.as.partition, reterr);
         }
@@ -99,5 +164,27 @@ enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
         }
     }
     placement_destroy(placement);
+    return err;
+}
+
+enum pyr_err cluster_partitions_reassign(const struct controller_ctx *ctx,
+                                         const struct cluster_topic *topic,
+                                         const struct cluster_assignment *assignment,
+                                         struct controller_result *result,
+                                         struct pyr_error *reterr)
+{
+    struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
+                                     .as.partition = {.topic = topic->id, .number = -1}};
+    struct cluster_partition *partition = &record.as.partition;
+    int32_t count = topic->rules.voter_count;
+
+    enum pyr_err err = check_assignment(ctx, topic, topic->partition_count, assignment, reterr);
+    while (err == PYR_OK && metadata_image_next_partition(ctx->meta, partition)) {
+        const struct node_id *nodes = &assignment->nodes[(size_t)partition->number * (size_t)count];
+        err = cluster_partition_assign(ctx->meta, nodes, count, partition, reterr);
+        if (err == PYR_OK) {
+            err = controller_result_add(result, &record, reterr);
+        }
+    }
     return err;
 }

@@ -20,6 +20,9 @@
 /* This record format version adds a partition's reassignment state. */
 #define RECORD_VERSION_REASSIGNMENT 3
 
+/* This format version adds a topic's overrides. */
+#define RECORD_VERSION_OVERRIDES 3
+
 /* The bytes of a log id that precede the partition number. */
 #define LOG_ID_TOPIC_BYTES 12
 
@@ -243,9 +246,32 @@ static void put_topic(struct writer *writer, const struct cluster_topic *topic)
     put_settings(writer, &topic->settings);
     put_8(writer, (uint8_t)topic->state);
     put_64(writer, (uint64_t)topic->since_ms);
+    if (topic->overrides.bytes > 0) {
+        put_32(writer, topic->overrides.bytes);
+        put_bytes(writer, topic->overrides.data, topic->overrides.bytes);
+        put_8(writer, topic->initial_rules.voter_count > 0);
+    }
     if (topic->initial_rules.voter_count > 0) {
         put_rules(writer, &topic->initial_rules);
     }
+}
+
+/* Read a topic's overrides. Returns false if they are malformed. Unknown keys are kept. */
+static bool take_overrides(struct reader *reader, struct topic_overrides *ret_overrides)
+{
+    uint32_t bytes = take_32(reader);
+    if (bytes == 0 || bytes > sizeof ret_overrides->data) {
+        return false;
+    }
+    ret_overrides->bytes = (uint16_t)bytes;
+    take_bytes(reader, ret_overrides->data, bytes);
+    int last_key = -1;
+    size_t at = 0;
+    while (at < bytes && (uint8_t)ret_overrides->data[at] > last_key) {
+        last_key = (uint8_t)ret_overrides->data[at];
+        at += strnlen(ret_overrides->data + at + 1, bytes - at - 1) + 2;
+    }
+    return at == bytes;
 }
 
 static bool take_topic(struct reader *reader, uint8_t version, struct cluster_topic *ret_topic)
@@ -257,7 +283,12 @@ static bool take_topic(struct reader *reader, uint8_t version, struct cluster_to
     uint8_t state = take_8(reader);
     ret_topic->state = (enum cluster_topic_state)state;
     ret_topic->since_ms = (int64_t)take_64(reader);
-    if (version == RECORD_VERSION_INITIAL_CONFIG) {
+    bool has_initial = version == RECORD_VERSION_INITIAL_CONFIG;
+    if (version >= RECORD_VERSION_OVERRIDES) {
+        has_settings = take_overrides(reader, &ret_topic->overrides) && has_settings;
+        has_initial = take_8(reader) != 0;
+    }
+    if (has_initial) {
         has_rules = has_rules && take_rules(reader, &ret_topic->initial_rules);
     }
     return has_rules && has_settings && state >= CLUSTER_TOPIC_ACTIVE &&
@@ -348,6 +379,9 @@ static uint8_t version_of(const struct metadata_record *record)
     }
     if (record->kind == METADATA_RECORD_NODE && record->as.node.is_decommissioning) {
         return RECORD_VERSION_DECOMMISSIONING;
+    }
+    if (record->kind == METADATA_RECORD_TOPIC && record->as.topic.overrides.bytes > 0) {
+        return RECORD_VERSION_OVERRIDES;
     }
     bool is_moved =
         (record->kind == METADATA_RECORD_PARTITION && record->as.partition.initial_count > 0) ||
@@ -595,7 +629,7 @@ enum pyr_err metadata_record_decode(struct bytes key,
         struct reader reader = {.rest = value};
         uint8_t version = take_8(&reader);
         uint8_t newest = record.kind == METADATA_RECORD_PARTITION ? RECORD_VERSION_REASSIGNMENT
-                         : record.kind == METADATA_RECORD_TOPIC   ? RECORD_VERSION_INITIAL_CONFIG
+                         : record.kind == METADATA_RECORD_TOPIC   ? RECORD_VERSION_OVERRIDES
                          : record.kind == METADATA_RECORD_NODE    ? RECORD_VERSION_KAFKA_ADDRESS
                                                                   : RECORD_VERSION;
         if (version > newest) {

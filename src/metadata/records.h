@@ -9,7 +9,7 @@
  *     kind  rest of the key (bytes)        value
  *     1     -                              cluster: id, name
  *     2     node id (2)                    node: storage id, addresses, rack, shards
- *     3     topic id (16)                  topic: name, quorums, settings, state
+ *     3     topic id (16)                  topic: name, quorums, settings, overrides, state
  *     4     topic id (16), partition (4)   partition: replicas, preferred leader first
  *     5     request id (16)                the result of a request, for idempotent retries
  *     6     node id (2)                    the node's latest block of producer ids
@@ -114,6 +114,13 @@ struct cluster_settings {
     struct pyr_compaction compaction;
 };
 
+/* The configurations that were set explicitly on a topic; see metadata/topic_config.h. Each is one
+ * byte for its key, its text and a NUL. They are sorted by key. */
+struct topic_overrides {
+    uint16_t bytes;
+    char data[TOPIC_OVERRIDES_BYTES_MAX];
+};
+
 struct cluster_topic {
     struct topic_id id;
     char name[TOPIC_NAME_BYTES_MAX + 1];
@@ -124,6 +131,7 @@ struct cluster_topic {
      * has never changed. */
     struct quorum_rules initial_rules;
     struct cluster_settings settings;
+    struct topic_overrides overrides;
     enum cluster_topic_state state;
     /* When the topic entered this state, by the time recorded in the metadata log. */
     int64_t since_ms;

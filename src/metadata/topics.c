@@ -86,9 +86,31 @@ static enum pyr_err add_topic(const struct controller_ctx *ctx,
     return err;
 }
 
-static bool is_internal_name(const char *name)
+/* Return @err. If it is an error, note that it is due to @part of the request. */
+static enum pyr_err blame(const struct controller_ctx *ctx,
+                          enum request_part part,
+                          enum pyr_err err)
 {
-    return strncmp(name, "__", 2) == 0;
+    if (err != PYR_OK && err != PYR_ERR_NO_MEMORY && ctx->ret_rejected) {
+        *ctx->ret_rejected = part;
+    }
+    return err;
+}
+
+bool cluster_topic_is_internal(struct bytes name)
+{
+    /* Kafka's tools would misread a topic that has the name of one of Kafka's internal topics. */
+    static const char *const names[] = {"__meta",
+                                        "__offsets",
+                                        "__consumer_offsets",
+                                        "__transaction_state",
+                                        "__share_group_state",
+                                        "__cluster_metadata"};
+    bool is_internal = false;
+    for (size_t index = 0; index < sizeof names / sizeof *names; index++) {
+        is_internal |= bytes_equal(name, bytes_of_text(names[index]));
+    }
+    return is_internal;
 }
 
 enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr)
@@ -105,14 +127,12 @@ enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr
             reterr, PYR_ERR_INVALID,
             "invalid topic name '%s': only letters, digits, '.', '_' and '-' are allowed", name);
     }
-    if (strspn(name, ".") == count) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "invalid topic name '%s': it must not consist only of dots", name);
+    if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "a topic name must not be '.' or '..'");
     }
-    if (is_internal_name(name)) {
+    if (cluster_topic_is_internal(bytes_of_text(name))) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "invalid topic name '%s': the prefix '__' is reserved for internal topics",
-                       name);
+                       "invalid topic name '%s': it is reserved for an internal topic", name);
     }
     return PYR_OK;
 }
@@ -192,6 +212,60 @@ static struct cluster_topic topic_with_defaults(const struct cluster_create_requ
     return topic;
 }
 
+/* Return a topic with @voter_count replicas that has the node's default quorums and settings. */
+static struct cluster_topic default_topic(const struct controller_ctx *ctx, int32_t voter_count)
+{
+    const struct cluster_create_request creation = {.rules = ctx->default_rules,
+                                                    .settings = ctx->default_settings};
+    struct cluster_topic topic =
+        topic_with_defaults(&creation, cluster_active_node_count(ctx->meta));
+    if (topic.rules.voter_count != voter_count) {
+        int32_t majority = voter_count / 2 + 1;
+        topic.rules = (struct quorum_rules){voter_count, majority, majority, false};
+    }
+    return topic;
+}
+
+static enum pyr_err check_quorums_and_settings(const struct cluster_topic *topic,
+                                               struct pyr_error *reterr)
+{
+    enum pyr_err err = quorum_rules_check(&topic->rules, reterr);
+    return err == PYR_OK ? check_settings(&topic->settings, reterr) : err;
+}
+
+/* Finish a change of the quorums and settings of @topic: update its overrides, apply @changes, and
+ * check the result. @before is NULL for a new topic, and @topic itself if nothing has changed. */
+static enum pyr_err configure(const struct controller_ctx *ctx,
+                              struct cluster_topic *topic,
+                              const struct cluster_topic *before,
+                              const struct topic_config_changes *changes,
+                              struct pyr_error *reterr)
+{
+    const struct cluster_topic defaults = default_topic(ctx, topic->rules.voter_count);
+    enum pyr_err err = check_quorums_and_settings(topic, reterr);
+    if (err == PYR_OK && before != topic) {
+        err = topic_configs_record(topic, before ? before : &defaults, reterr);
+    }
+    if (err == PYR_OK) {
+        err = topic_configs_change(topic, &defaults, changes, reterr);
+    }
+    return blame(ctx, REQUEST_PART_CONFIG,
+                 err == PYR_OK ? check_quorums_and_settings(topic, reterr) : err);
+}
+
+static enum pyr_err check_replication_factor(const struct controller_ctx *ctx,
+                                             int32_t voter_count,
+                                             struct pyr_error *reterr)
+{
+    if (voter_count > REPLICATION_FACTOR_MAX) {
+        return blame(ctx, REQUEST_PART_REPLICATION_FACTOR,
+                     err_set(reterr, PYR_ERR_INVALID,
+                             "%" PRId32 " replicas: at most %d are supported", voter_count,
+                             REPLICATION_FACTOR_MAX));
+    }
+    return PYR_OK;
+}
+
 /* Check the partition limits for @topic. @new_count is the number of partitions being added. */
 static enum pyr_err check_partitions(const struct controller_ctx *ctx,
                                      const struct cluster_topic *topic,
@@ -219,21 +293,30 @@ static enum pyr_err check_new_topic(const struct controller_ctx *ctx,
                                     struct pyr_error *reterr)
 {
     struct cluster_counts counts = metadata_image_counts(ctx->meta);
-    if (topic->rules.voter_count > REPLICATION_FACTOR_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " replicas: at most %d are supported",
-                       topic->rules.voter_count, REPLICATION_FACTOR_MAX);
-    }
     if (counts.topics - counts.topics_purged >= CLUSTER_TOPICS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "the cluster has reached its limit of %d topics, including deleted topics "
                        "that can still be restored",
                        CLUSTER_TOPICS_MAX);
     }
-    enum pyr_err err = check_partitions(ctx, topic, topic->partition_count, reterr);
-    if (err == PYR_OK) {
-        err = quorum_rules_check(&topic->rules, reterr);
-    }
-    return err == PYR_OK ? check_settings(&topic->settings, reterr) : err;
+    enum pyr_err err = check_replication_factor(ctx, topic->rules.voter_count, reterr);
+    return err != PYR_OK ? err
+                         : blame(ctx, REQUEST_PART_PARTITIONS,
+                                 check_partitions(ctx, topic, topic->partition_count, reterr));
+}
+
+/* Add the records of the partitions of @topic numbered @first and up (TOP-3). */
+static enum pyr_err add_partitions(const struct controller_ctx *ctx,
+                                   const struct cluster_topic *topic,
+                                   int32_t first,
+                                   const struct cluster_assignment *assignment,
+                                   struct controller_result *result,
+                                   struct pyr_error *reterr)
+{
+    return blame(ctx,
+                 assignment->partition_count > 0 ? REQUEST_PART_ASSIGNMENT
+                                                 : REQUEST_PART_REPLICATION_FACTOR,
+                 cluster_partitions_add(ctx, topic, first, assignment, result, reterr));
 }
 
 static struct topic_id generate_topic_id(const struct controller_ctx *ctx)
@@ -254,10 +337,10 @@ enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
                                   struct controller_result *ret_result,
                                   struct pyr_error *reterr)
 {
-    ASSERT(!creation->is_internal || is_internal_name(creation->name));
+    ASSERT(!creation->is_internal || cluster_topic_is_internal(bytes_of_text(creation->name)));
     enum pyr_err err = PYR_OK;
     if (!creation->is_internal) {
-        err = cluster_topic_name_check(creation->name, reterr);
+        err = blame(ctx, REQUEST_PART_NAME, cluster_topic_name_check(creation->name, reterr));
     }
     if (err != PYR_OK) {
         return err;
@@ -279,6 +362,9 @@ enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
     }
     topic = topic_with_defaults(creation, cluster_active_node_count(ctx->meta));
     err = check_new_topic(ctx, &topic, reterr);
+    if (err == PYR_OK) {
+        err = configure(ctx, &topic, NULL, &creation->configs, reterr);
+    }
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", creation->name);
         return err;
@@ -289,7 +375,7 @@ enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
     memcpy(topic.name, creation->name, strlen(creation->name) + 1);
     err = add_topic(ctx, &result, &topic, &creation->request, CLUSTER_ACTION_CREATE, reterr);
     if (err == PYR_OK) {
-        err = cluster_partitions_add(ctx, &topic, 0, &result, reterr); /* TOP-3 */
+        err = add_partitions(ctx, &topic, 0, &creation->assignment, &result, reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", creation->name);
@@ -323,7 +409,7 @@ static enum pyr_err find_topic(const struct controller_ctx *ctx,
                            : "there is no deleted topic '%s' that can be restored",
                        name);
     }
-    if (is_internal_name(topic.name)) {
+    if (cluster_topic_is_internal(bytes_of_text(topic.name))) {
         return err_set(reterr, PYR_ERR_INVALID, "topic '%s' is internal and cannot be changed",
                        topic.name);
     }
@@ -331,9 +417,8 @@ static enum pyr_err find_topic(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
-/* Build the batch that stores the updated @topic for request @id, with any partition changes that
- * follow from it. */
-static enum pyr_err update_topic(const struct controller_ctx *ctx,
+/* Build the batch that stores @topic, which request @id has deleted or restored. */
+static enum pyr_err change_state(const struct controller_ctx *ctx,
                                  struct cluster_topic *topic,
                                  const struct request_id *id,
                                  enum cluster_action action,
@@ -341,21 +426,9 @@ static enum pyr_err update_topic(const struct controller_ctx *ctx,
                                  struct pyr_error *reterr)
 {
     struct controller_result result;
-    struct cluster_topic before;
-    bool is_found = metadata_image_topic(ctx->meta, &topic->id, &before);
-    ASSERT(is_found);
     init_result(ctx, &result);
-    if (action != CLUSTER_ACTION_ALTER) {
-        topic->since_ms = result.time_ms;
-    }
+    topic->since_ms = result.time_ms;
     enum pyr_err err = add_topic(ctx, &result, topic, id, action, reterr);
-    if (err == PYR_OK && action == CLUSTER_ACTION_ALTER) {
-        err = cluster_topic_apply_replication_factor(ctx, topic, &result, reterr);
-    }
-    if (err == PYR_OK && topic->partition_count > before.partition_count) {
-        err =
-            cluster_partitions_add(ctx, topic, before.partition_count, &result, reterr); /* TOP-3 */
-    }
     if (err == PYR_OK) {
         controller_result_finish(&result);
         *ret_result = result;
@@ -369,8 +442,8 @@ static bool is_changed(int32_t wanted, int32_t before)
     return wanted != 0 && wanted != before;
 }
 
-/* Apply the settings in @wanted to @topic. segment_age_ms is kept, because a request cannot specify
- * it. */
+/* Apply the settings in @wanted to @topic. segment_age_ms is kept, because it can be changed only
+ * by name. */
 static enum pyr_err alter_settings(struct cluster_topic *topic,
                                    const struct cluster_alter_request *wanted,
                                    struct pyr_error *reterr)
@@ -378,6 +451,10 @@ static enum pyr_err alter_settings(struct cluster_topic *topic,
     const struct cluster_settings before = topic->settings;
     struct cluster_settings *settings = &topic->settings;
 
+    if (wanted->rules.unclean_election != topic->rules.unclean_election) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "changing unclean_election is not supported; create a new topic instead");
+    }
     *settings = wanted->settings;
     settings->compression = wanted->keeps_compression ? before.compression : settings->compression;
     settings->segment_age_ms = before.segment_age_ms;
@@ -388,16 +465,21 @@ static enum pyr_err alter_settings(struct cluster_topic *topic,
     if (settings->policy != PARTITION_POLICY_ALWAYS && settings->interval_ms == 0) {
         settings->interval_ms = SYNC_INTERVAL_MS_DEFAULT;
     }
-    return check_settings(settings, reterr);
+    return PYR_OK;
 }
 
-/* Set the partition count of @topic to @wanted, unless that is 0. */
+/* Apply the partition count of @alteration to @topic, unless it is 0. */
 static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
                                      struct cluster_topic *topic,
-                                     int32_t wanted,
+                                     const struct cluster_alter_request *alteration,
                                      struct pyr_error *reterr)
 {
+    int32_t wanted = alteration->partition_count;
     int32_t before = topic->partition_count;
+    if (wanted == before && alteration->is_incremental) {
+        return err_set(reterr, PYR_ERR_INVALID, "it already has %s",
+                       plural((uint64_t)before, "partition").text);
+    }
     if (!is_changed(wanted, before)) {
         return PYR_OK;
     }
@@ -412,32 +494,66 @@ static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
 
 /* Apply the nonzero quorum sizes of @wanted to @topic. Each partition's leader then changes its
  * log's configuration (partition/replica/replica.h). */
-static enum pyr_err alter_quorums(struct cluster_topic *topic,
-                                  const struct quorum_rules *wanted,
-                                  struct pyr_error *reterr)
+static void alter_quorums(struct cluster_topic *topic, const struct quorum_rules *wanted)
 {
-    struct quorum_rules rules = topic->rules;
+    struct quorum_rules *rules = &topic->rules;
     /* The write and read quorums default to a majority of the new replication factor. */
-    if (is_changed(wanted->voter_count, rules.voter_count)) {
-        rules.voter_count = wanted->voter_count;
-        rules.write_quorum = rules.read_quorum = wanted->voter_count / 2 + 1;
+    if (is_changed(wanted->voter_count, rules->voter_count)) {
+        rules->voter_count = wanted->voter_count;
+        int32_t majority = wanted->voter_count / 2 + 1;
+        int32_t least = topic_config_quorum_min(topic);
+        rules->write_quorum = least > majority ? least : majority;
+        rules->read_quorum = majority;
     }
-    rules.write_quorum = wanted->write_quorum != 0 ? wanted->write_quorum : rules.write_quorum;
-    rules.read_quorum = wanted->read_quorum != 0 ? wanted->read_quorum : rules.read_quorum;
-    bool is_same = rules.voter_count == topic->rules.voter_count &&
-                   rules.write_quorum == topic->rules.write_quorum &&
-                   rules.read_quorum == topic->rules.read_quorum;
-    enum pyr_err err =
-        rules.voter_count > REPLICATION_FACTOR_MAX
-            ? err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " replicas: at most %d are supported",
-                      rules.voter_count, REPLICATION_FACTOR_MAX)
-            : quorum_rules_check(&rules, reterr);
-    if (err == PYR_OK && !is_same) {
-        bool is_first = topic->initial_rules.voter_count == 0;
-        topic->initial_rules = is_first ? topic->rules : topic->initial_rules;
-        topic->rules = rules;
+    rules->write_quorum = wanted->write_quorum != 0 ? wanted->write_quorum : rules->write_quorum;
+    rules->read_quorum = wanted->read_quorum != 0 ? wanted->read_quorum : rules->read_quorum;
+}
+
+/* Apply @alteration to @topic, a copy of @before. */
+static enum pyr_err alter_topic(const struct controller_ctx *ctx,
+                                const struct cluster_alter_request *alteration,
+                                const struct cluster_topic *before,
+                                struct cluster_topic *topic,
+                                struct pyr_error *reterr)
+{
+    enum pyr_err err = check_replication_factor(ctx, alteration->rules.voter_count, reterr);
+    if (err == PYR_OK && !alteration->is_incremental) {
+        err = alter_settings(topic, alteration, reterr);
     }
-    return err;
+    if (err == PYR_OK) {
+        bool is_by_name = alteration->is_incremental && alteration->rules.voter_count == 0;
+        alter_quorums(topic, &alteration->rules);
+        err = configure(ctx, topic, is_by_name ? topic : before, &alteration->configs, reterr);
+    }
+    bool is_same = topic->rules.voter_count == before->rules.voter_count &&
+                   topic->rules.write_quorum == before->rules.write_quorum &&
+                   topic->rules.read_quorum == before->rules.read_quorum;
+    if (!is_same && topic->initial_rules.voter_count == 0) {
+        topic->initial_rules = before->rules;
+    }
+    return err != PYR_OK ? err
+                         : blame(ctx, REQUEST_PART_PARTITIONS,
+                                 alter_partitions(ctx, topic, alteration, reterr));
+}
+
+/* Add the partition records that follow from changing @before to result->topic. */
+static enum pyr_err alter_replicas(const struct controller_ctx *ctx,
+                                   const struct cluster_assignment *assignment,
+                                   const struct cluster_topic *before,
+                                   struct controller_result *result,
+                                   struct pyr_error *reterr)
+{
+    const struct cluster_topic *topic = &result->topic;
+    bool grows = topic->partition_count > before->partition_count;
+
+    if (assignment->partition_count > 0 && !grows) {
+        return blame(ctx, REQUEST_PART_ASSIGNMENT,
+                     cluster_partitions_reassign(ctx, topic, assignment, result, reterr));
+    }
+    enum pyr_err err = cluster_topic_apply_replication_factor(ctx, topic, result, reterr);
+    return err == PYR_OK && grows
+               ? add_partitions(ctx, topic, before->partition_count, assignment, result, reterr)
+               : err;
 }
 
 enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
@@ -464,24 +580,21 @@ enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
         return err_set(reterr, PYR_ERR_CONDITION, "topic '%s' was modified concurrently",
                        topic.name);
     }
-    if (alteration->rules.unclean_election != topic.rules.unclean_election) {
-        return err_set(
-            reterr, PYR_ERR_UNSUPPORTED,
-            "topic '%s': changing unclean_election is not supported; create a new topic instead",
-            topic.name);
-    }
-    err = alter_settings(&topic, alteration, reterr);
+    const struct cluster_topic before = topic;
+    err = alter_topic(ctx, alteration, &before, &topic, reterr);
     if (err == PYR_OK) {
-        err = alter_quorums(&topic, &alteration->rules, reterr);
+        err = add_topic(ctx, &result, &topic, &selector->request, CLUSTER_ACTION_ALTER, reterr);
     }
     if (err == PYR_OK) {
-        err = alter_partitions(ctx, &topic, alteration->partition_count, reterr);
+        err = alter_replicas(ctx, &alteration->assignment, &before, &result, reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", topic.name);
         return err;
     }
-    return update_topic(ctx, &topic, &selector->request, CLUSTER_ACTION_ALTER, ret_result, reterr);
+    controller_result_finish(&result);
+    *ret_result = result;
+    return PYR_OK;
 }
 
 enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
@@ -504,7 +617,7 @@ enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
         return err;
     }
     topic.state = CLUSTER_TOPIC_DELETED;
-    return update_topic(ctx, &topic, &selector->request, CLUSTER_ACTION_DELETE, ret_result, reterr);
+    return change_state(ctx, &topic, &selector->request, CLUSTER_ACTION_DELETE, ret_result, reterr);
 }
 
 enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
@@ -534,6 +647,6 @@ enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
             topic.name);
     }
     topic.state = CLUSTER_TOPIC_ACTIVE;
-    return update_topic(ctx, &topic, &selector->request, CLUSTER_ACTION_RESTORE, ret_result,
+    return change_state(ctx, &topic, &selector->request, CLUSTER_ACTION_RESTORE, ret_result,
                         reterr);
 }

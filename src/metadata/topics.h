@@ -32,6 +32,17 @@
 
 #include "base/prng.h"
 #include "metadata/result.h"
+#include "metadata/topic_config.h"
+
+/* The part of a request that made the controller reject it. */
+enum request_part {
+    REQUEST_PART_NONE,
+    REQUEST_PART_NAME,
+    REQUEST_PART_PARTITIONS,
+    REQUEST_PART_REPLICATION_FACTOR,
+    REQUEST_PART_ASSIGNMENT,
+    REQUEST_PART_CONFIG,
+};
 
 /* The inputs of a controller operation. */
 struct controller_ctx {
@@ -47,6 +58,18 @@ struct controller_ctx {
     /* Number of request results kept for retries; 0 means CLUSTER_REQUESTS_MAX. */
     uint32_t requests_max;
     struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */
+    /* The node's defaults for new topics, to which a deleted override returns. */
+    struct quorum_rules default_rules;
+    struct cluster_settings default_settings;
+    /* If not NULL, this is set when one part of a topic request is to blame for an error. */
+    enum request_part *ret_rejected;
+};
+
+/* Replicas that a client has chosen for consecutive partitions. */
+struct cluster_assignment {
+    uint32_t partition_count; /* 0 if the controller chooses. */
+    uint32_t replica_count;
+    const struct node_id *nodes; /* The replicas of each partition, preferred leader first. */
 };
 
 /* A request to create a topic. Zero fields select the defaults: a replication factor of 3 (or the
@@ -55,12 +78,13 @@ struct controller_ctx {
 struct cluster_create_request {
     struct request_id request;
     const char *name;
-    /* An internal topic such as `__offsets`. Its name starts with "__", and users cannot alter or
-     * delete it. */
+    /* An internal topic such as `__offsets`, which users cannot alter or delete. */
     bool is_internal;
     int32_t partition_count;
     struct quorum_rules rules;
     struct cluster_settings settings;
+    struct topic_config_changes configs; /* These take precedence over `rules` and `settings`. */
+    struct cluster_assignment assignment;
 };
 
 /* Identifies a request and the topic that it applies to. */
@@ -78,10 +102,20 @@ struct cluster_alter_request {
     struct quorum_rules rules;
     struct cluster_settings settings; /* The complete new settings. */
     bool keeps_compression;           /* Ignore the codec in `settings`. */
+    /* Ignore `settings`, and of `rules` use only the replication factor. A partition count must
+     * then be an increase. */
+    bool is_incremental;
+    struct topic_config_changes configs;
+    /* The replicas of the added partitions. If the request changes the replication factor instead,
+     * the new replicas of all partitions. */
+    struct cluster_assignment assignment;
 };
 
-/** Validate a topic name: 1 to 249 letters, digits, '.', '_' or '-'. It must not consist only of
- * dots or start with the reserved prefix "__". Fails with PYR_ERR_INVALID. */
+/** Return whether @name belongs to one of Pyralog's internal topics, or to one of Kafka's. */
+bool cluster_topic_is_internal(struct bytes name);
+
+/** Validate a topic name: 1 to 249 letters, digits, '.', '_' or '-'. It must not be "." or "..", or
+ * the name of an internal topic. Fails with PYR_ERR_INVALID. */
 MUST_CHECK enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr);
 
 /**

@@ -38,7 +38,7 @@ static bool name_is_valid(const char *name)
             return false;
         }
     }
-    return name[0] != '.';
+    return dash - name > 2 || strspn(name, ".") != (size_t)(dash - name); /* Not "." or "..". */
 }
 
 /* Return the checkpoint entry of a new, empty log. */

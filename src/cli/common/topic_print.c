@@ -8,6 +8,7 @@
 #include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/log/datadir.h"
+#include "metadata/topics.h"
 #include "record/batch.h"
 
 const char *const topic_cleanup_names[TOPIC_CLEANUP_COUNT] = {"delete", "compact",
@@ -138,5 +139,5 @@ void topic_put_json(const struct wire_topic *topic)
 
 bool topic_is_internal(const struct wire_topic *topic)
 {
-    return topic->name.count >= 2 && memcmp(topic->name.data, "__", 2) == 0;
+    return cluster_topic_is_internal(topic->name);
 }

@@ -25,7 +25,7 @@ void topic_put_json(const struct wire_topic *topic);
 /** Return the name of the sync policy of @topic. */
 const char *topic_sync(const struct wire_topic *topic);
 
-/** Return whether the cluster created @topic for its own use. Such names start with "__". */
+/** Return whether the cluster created @topic for its own use. */
 bool topic_is_internal(const struct wire_topic *topic);
 
 #endif /* COMMON_TOPIC_PRINT_H */

@@ -7,6 +7,8 @@ test('metadata', executable('test_metadata', files(
   'test_image.c',
   'test_reassignment.c',
   'test_placement.c',
+  'test_topic_config.c',
   'test_topics.c'),
+  c_args: '-DPAGE_PATH="' + meson.project_source_root() / 'docs/reference/topic-configuration.md' + '"',
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [metadata_dep, case_dep]), protocol: 'tap', suite: 'unit')

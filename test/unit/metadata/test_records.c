@@ -207,6 +207,32 @@ TEST(metadata_records, encode_the_kafka_address)
     CHECK(again.as.node.is_decommissioning);
 }
 
+/* FCT-1, for a topic with overrides. */
+TEST(metadata_records, encode_the_overrides)
+{
+    struct metadata_record decoded = sample(METADATA_RECORD_TOPIC);
+    decoded.as.topic.overrides = (struct topic_overrides){6, {0, 0, 3, '4', '2', 0}};
+    decoded.as.topic.initial_rules = (struct quorum_rules){3, 2, 2, false};
+    struct metadata_encoded_record record;
+    char text[2 * CLUSTER_VALUE_BYTES_MAX + 1];
+    metadata_record_encode(&decoded, &record);
+
+    CHECK_INT(record.value[0], 3);
+    CHECK_TEXT(
+        hex_of((struct bytes){record.value + record.value_bytes - 15, 15}, text, sizeof text),
+        "06000000"
+        "000003343200"
+        "01"
+        "03020200");
+    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &decoded, NULL), PYR_OK);
+    CHECK_TEXT(decoded.as.topic.overrides.data + 3, "42");
+    CHECK_INT(decoded.as.topic.initial_rules.voter_count, 3);
+
+    record.value[record.value_bytes - 6] = '1'; /* The last text has no end. */
+    CHECK_INT(metadata_record_decode(key_of(&record), value_of(&record), &decoded, NULL),
+              PYR_ERR_CORRUPT);
+}
+
 TEST(metadata_records, keep_their_key_in_a_tombstone)
 {
     struct metadata_record decoded = sample(METADATA_RECORD_PARTITION);

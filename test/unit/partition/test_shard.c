@@ -356,7 +356,7 @@ TEST(shard_partition_open, refuses_bad_names_and_a_second_holder)
     const struct partition_options options = {.is_cached = true, .segment_bytes = 65536};
     struct partition *log = NULL;
     static const char *const bad[] = {"",       "x",     "-1",   "a-",   "a-b",
-                                      "../a-1", "a/b-1", ".a-1", "a b-1"};
+                                      "../a-1", "a/b-1", "..-1", "a b-1"};
 
     for (size_t index = 0; index < sizeof bad / sizeof bad[0]; index++) {
         CHECK_INT(shard_partition_open(life.shard, bad[index], &options, &log, NULL),

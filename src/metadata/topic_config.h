@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Topic configurations: a topic's settings under Kafka's names, with values as text.
+ *
+ * The engine uses a topic's `rules` and `settings`. Besides those, a topic keeps its overrides: the
+ * text of each configuration that was set explicitly. A Kafka client thus reads back what it wrote,
+ * even if the configuration has no effect here or the engine rounds its value.
+ *
+ *     Kafka client    sets an override     topic_configs_change() updates the setting
+ *     native client   changes a setting    topic_configs_record() updates the override
+ *
+ * topic_config.def lists the configurations.
+ *
+ * Invariants:
+ *   TCF-1  A topic's overrides and its settings agree, whichever of the two was changed last.
+ *   TCF-2  Setting min.insync.replicas never makes the write quorum smaller than a majority.
+ *
+ * Threads: pure functions.
+ */
+#ifndef METADATA_TOPIC_CONFIG_H
+#define METADATA_TOPIC_CONFIG_H
+
+#include "base/parse.h"
+#include "metadata/records.h"
+
+enum topic_config {
+
+#define TOPIC_CONFIG(key, ...) TOPIC_CONFIG_##key,
+#include "metadata/topic_config.def"
+    TOPIC_CONFIG_COUNT
+};
+
+/* The numbers are those of Kafka's DescribeConfigs. */
+enum topic_config_type {
+    TOPIC_CONFIG_TYPE_BOOLEAN = 1,
+    TOPIC_CONFIG_TYPE_STRING = 2,
+    TOPIC_CONFIG_TYPE_INT = 3,
+    TOPIC_CONFIG_TYPE_LONG = 5,
+    TOPIC_CONFIG_TYPE_DOUBLE = 6,
+    TOPIC_CONFIG_TYPE_LIST = 7,
+};
+
+enum topic_config_use {
+    TOPIC_CONFIG_USE_EFFECTIVE,
+    TOPIC_CONFIG_USE_STORED,
+    TOPIC_CONFIG_USE_OBSOLETE,
+};
+
+/* A row of topic_config.def. */
+struct topic_config_info {
+    const char *name;
+    enum topic_config_type type;
+    enum topic_config_use use;
+    struct parse_range range; /* For numbers. */
+    const char *choices;      /* Separated by '|'; NULL if the type does not restrict words. */
+    const char *standard;     /* The built-in default; NULL for a majority of the replicas. */
+    const char *broker_name;  /* May be NULL. */
+    const char *help;
+};
+
+/* A value as text. It is returned by value, so that its `text` can be a printf argument. */
+struct topic_config_value {
+    char text[64];
+};
+
+/* The numbers are those of Kafka's IncrementalAlterConfigs. */
+enum topic_config_action {
+    TOPIC_CONFIG_ACTION_SET,
+    TOPIC_CONFIG_ACTION_DELETE,   /* Return to the default. */
+    TOPIC_CONFIG_ACTION_APPEND,   /* Add items to a list. */
+    TOPIC_CONFIG_ACTION_SUBTRACT, /* Remove items from a list. */
+};
+
+/* A requested change. All fields are untrusted. */
+struct topic_config_change {
+    struct bytes name;
+    struct bytes value;
+    enum topic_config_action action;
+};
+
+struct topic_config_changes {
+    const struct topic_config_change *items;
+    uint32_t count;
+    bool replaces_all; /* Delete the overrides that `items` does not name. */
+};
+
+/** Return the description of @key. */
+const struct topic_config_info *topic_config_info(enum topic_config key);
+
+/** Return the text that @key was set to on @topic, or NULL. The result points into @topic. */
+const char *topic_config_override(const struct cluster_topic *topic, enum topic_config key);
+
+/** Return the value of @key on @topic: its override, or else the default that the topic uses. */
+struct topic_config_value topic_config_value(const struct cluster_topic *topic,
+                                             enum topic_config key);
+
+/** Return the value of @key on @topic as a number. For one of several words, that is its index. */
+int64_t topic_config_number(const struct cluster_topic *topic, enum topic_config key);
+
+/**
+ * Apply @changes to the overrides, the quorums and the settings of @topic. A deleted override is
+ * replaced by the setting of @defaults. The caller must then check the quorums and the settings.
+ *
+ * PYR_ERR_INVALID: a name or a value is invalid. @topic is then partly changed.
+ */
+MUST_CHECK enum pyr_err topic_configs_change(struct cluster_topic *topic,
+                                             const struct cluster_topic *defaults,
+                                             const struct topic_config_changes *changes,
+                                             struct pyr_error *reterr);
+
+/** Update the overrides of @topic, whose quorums or settings were changed from those of @before
+ * (TCF-1). PYR_ERR_INVALID: the overrides do not fit into the topic's record. */
+MUST_CHECK enum pyr_err topic_configs_record(struct cluster_topic *topic,
+                                             const struct cluster_topic *before,
+                                             struct pyr_error *reterr);
+
+/** Return the smallest write quorum that min.insync.replicas allows on @topic; 1 if it is unset. */
+int32_t topic_config_quorum_min(const struct cluster_topic *topic);
+
+#endif /* METADATA_TOPIC_CONFIG_H */

@@ -1,0 +1,439 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests of topic configurations (metadata/topic_config.c), through the controller's operations.
+ */
+#include <stdio.h>
+
+#include "base/strbuf.h"
+#include "lib/case.h"
+#include "metadata_case.h"
+
+struct config_case {
+    struct fixture *fixture;
+    struct controller_ctx ctx;
+    enum request_part rejected;
+    struct pyr_error error;
+    struct cluster_topic topic;
+};
+
+static struct topic_config_change set(const char *name, const char *value)
+{
+    return (struct topic_config_change){bytes_of_text(name), bytes_of_text(value),
+                                        TOPIC_CONFIG_ACTION_SET};
+}
+
+static struct topic_config_change with(enum topic_config_action action,
+                                       const char *name,
+                                       const char *value)
+{
+    return (struct topic_config_change){bytes_of_text(name), bytes_of_text(value), action};
+}
+
+static struct topic_config_change unset(const char *name)
+{
+    return with(TOPIC_CONFIG_ACTION_DELETE, name, "");
+}
+
+static void case_begin(struct config_case *test)
+{
+    *test = (struct config_case){.fixture = fixture_create(1, 5, 0)};
+    test->ctx = fixture_controller_ctx(test->fixture);
+    test->ctx.ret_rejected = &test->rejected;
+}
+
+/* Commit @result, and read the topic back from its encoded record. */
+static void commit(struct config_case *test, const struct controller_result *result)
+{
+    CHECK(fixture_commit(test->fixture, result));
+    CHECK(metadata_image_topic(test->fixture->meta, &result->topic.id, &test->topic));
+}
+
+static enum pyr_err create(struct config_case *test, struct cluster_create_request creation)
+{
+    struct controller_result result;
+    creation.name = creation.name ? creation.name : "orders";
+    test->rejected = REQUEST_PART_NONE;
+    enum pyr_err err = cluster_topic_create(&test->ctx, &creation, &result, &test->error);
+    if (err == PYR_OK) {
+        commit(test, &result);
+    }
+    return err;
+}
+
+static enum pyr_err alter(struct config_case *test, struct cluster_alter_request alteration)
+{
+    struct controller_result result;
+    alteration.selector.topic = test->topic.id;
+    test->rejected = REQUEST_PART_NONE;
+    enum pyr_err err = cluster_topic_alter(&test->ctx, &alteration, &result, &test->error);
+    if (err == PYR_OK) {
+        commit(test, &result);
+    }
+    return err;
+}
+
+static enum pyr_err change(struct config_case *test, struct topic_config_change item)
+{
+    return alter(
+        test, (struct cluster_alter_request){.is_incremental = true, .configs = {&item, 1, false}});
+}
+
+#define CHECK_VALUE(test, key, expected) \
+    CHECK_TEXT(topic_config_value(&(test)->topic, TOPIC_CONFIG_##key).text, expected)
+
+/* A tool that reads all values and writes them back must succeed and change nothing. */
+TEST(topic_config, accepts_the_values_that_it_reports)
+{
+    struct config_case test;
+    struct topic_config_value values[TOPIC_CONFIG_COUNT];
+    struct topic_config_change items[TOPIC_CONFIG_COUNT];
+    case_begin(&test);
+    CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
+    CHECK_INT(test.topic.overrides.bytes, 0);
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const struct topic_config_info *info = topic_config_info(key);
+        values[key] = topic_config_value(&test.topic, key);
+        CHECK_TEXT(values[key].text, info->standard ? info->standard : "2");
+        items[key] = set(info->name, values[key].text);
+    }
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES), BATCH_BYTES_MAX);
+
+    struct cluster_alter_request all = {.is_incremental = true,
+                                        .configs = {items, TOPIC_CONFIG_COUNT, true}};
+    CHECK_INT(alter(&test, all), PYR_OK);
+
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        CHECK_TEXT(topic_config_override(&test.topic, key), values[key].text);
+    }
+    CHECK_INT(test.topic.settings.retention_ms, 0);
+    CHECK_INT(test.topic.settings.segment_age_ms, 0);
+    CHECK_INT(test.topic.settings.compaction.max_lag_ms, 0);
+    CHECK_INT(test.topic.initial_rules.voter_count, 0);
+    all.configs.count = 0;
+    CHECK_INT(alter(&test, all), PYR_OK);
+    CHECK_INT(test.topic.overrides.bytes, 0);
+    fixture_destroy(test.fixture);
+}
+
+/* Kafka's 0 is a real limit, while a setting of 0 means no limit or the default. */
+TEST(topic_config, converts_values_to_settings)
+{
+    const struct topic_config_change items[] = {set("cleanup.policy", "delete, compact"),
+                                                set("retention.ms", "0"),
+                                                set("retention.bytes", "0"),
+                                                set("segment.bytes", " 8192 "),
+                                                set("segment.ms", "7"),
+                                                set("min.compaction.lag.ms", "8"),
+                                                set("max.compaction.lag.ms", "9"),
+                                                set("delete.retention.ms", "0"),
+                                                set("min.cleanable.dirty.ratio", "1e-3"),
+                                                set("compression.type", "lz4"),
+                                                set("pyralog.sync", "batch"),
+                                                set("preallocate", "TRUE")};
+    struct config_case test;
+    case_begin(&test);
+
+    CHECK_INT(create(&test, (struct cluster_create_request){.configs = {items, 12, false}}),
+              PYR_OK);
+
+    const struct cluster_settings *settings = &test.topic.settings;
+    CHECK_INT(settings->cleanup, PYR_CLEANUP_COMPACT_DELETE);
+    CHECK_INT(settings->retention_ms, 1);
+    CHECK_INT(settings->retention_bytes, 1);
+    CHECK_INT(settings->segment_bytes, 8192);
+    CHECK_INT(settings->segment_age_ms, 7);
+    CHECK_INT(settings->compaction.min_lag_ms, 8);
+    CHECK_INT(settings->compaction.max_lag_ms, 9);
+    CHECK_INT(settings->compaction.tombstone_retention_ms, 1);
+    CHECK_INT(settings->compaction.dirty_percent, 1);
+    CHECK_INT(settings->compression, BATCH_CODEC_LZ4);
+    CHECK_INT(settings->policy, PARTITION_POLICY_BATCH);
+    CHECK_INT(settings->interval_ms, SYNC_INTERVAL_MS_DEFAULT);
+    CHECK_VALUE(&test, CLEANUP, "delete,compact");
+    CHECK_VALUE(&test, RETENTION_MS, "0");
+    CHECK_VALUE(&test, PREALLOCATE, "true");
+    CHECK_INT(change(&test, set("min.cleanable.dirty.ratio", "0.29")), PYR_OK);
+    CHECK_INT(settings->compaction.dirty_percent, 29);
+    CHECK_INT(change(&test, set("compression.type", "uncompressed")), PYR_OK);
+    CHECK_INT(settings->compression, BATCH_CODEC_NONE);
+    fixture_destroy(test.fixture);
+}
+
+TEST(topic_config, explains_invalid_values)
+{
+    static const char *const cases[][3] = {
+        {"retention.mss", "1", "unknown topic configuration 'retention.mss'"},
+        {"retention.ms", "-2", "invalid retention.ms: '-2' is below -1"},
+        {"segment.bytes", "100", "invalid segment.bytes: '100' is below 4096"},
+        {"cleanup.policy", "compact,x",
+         "invalid cleanup.policy: 'compact,x' is not a list of delete|compact"},
+        {"preallocate", "yes", "invalid preallocate: 'yes' is not one of false|true"},
+        {"min.cleanable.dirty.ratio", "nan",
+         "invalid min.cleanable.dirty.ratio: 'nan' is not a number from 0 to 1"},
+        {"leader.replication.throttled.replicas", "all",
+         "invalid leader.replication.throttled.replicas: 'all' is not '*' or a list of "
+         "partition:node pairs"},
+        {"pyralog.write.quorum", "4", "write_quorum 4 must not exceed the number of voters, 3"},
+    };
+    struct config_case test;
+    case_begin(&test);
+    CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
+    for (size_t index = 0; index < sizeof cases / sizeof *cases; index++) {
+        CHECK_INT(change(&test, set(cases[index][0], cases[index][1])), PYR_ERR_INVALID);
+        CHECK_TEXT(test.error.message + strlen("topic 'orders': "), cases[index][2]);
+        CHECK_INT(test.rejected, REQUEST_PART_CONFIG);
+    }
+    CHECK_INT(change(&test, with(TOPIC_CONFIG_ACTION_APPEND, "retention.ms", "1")),
+              PYR_ERR_INVALID);
+    const struct topic_config_change nul = {bytes_of_text("retention.ms"),
+                                            {(const uint8_t *)"1\0002", 3},
+                                            TOPIC_CONFIG_ACTION_SET};
+    CHECK_INT(change(&test, nul), PYR_ERR_INVALID);
+    fixture_destroy(test.fixture);
+}
+
+/* As in Kafka, a retention limit is kept but has no effect while the policy lacks `delete`. */
+TEST(topic_config, applies_retention_only_with_the_delete_policy)
+{
+    struct config_case test;
+    case_begin(&test);
+    test.ctx.default_settings.retention_bytes = 5000;
+    const struct topic_config_change items[] = {set("retention.ms", "1000"),
+                                                set("cleanup.policy", "compact")};
+    CHECK_INT(create(&test, (struct cluster_create_request){.settings = test.ctx.default_settings,
+                                                            .configs = {items, 2, false}}),
+              PYR_OK);
+    CHECK_INT(test.topic.settings.retention_ms + test.topic.settings.retention_bytes, 0);
+    CHECK_VALUE(&test, RETENTION_MS, "1000");
+
+    CHECK_INT(change(&test, with(TOPIC_CONFIG_ACTION_APPEND, "cleanup.policy", "delete,compact")),
+              PYR_OK);
+    CHECK_VALUE(&test, CLEANUP, "compact,delete");
+    CHECK_INT(test.topic.settings.retention_ms, 1000);
+    CHECK_INT(test.topic.settings.retention_bytes, 5000);
+
+    CHECK_INT(change(&test, with(TOPIC_CONFIG_ACTION_SUBTRACT, "cleanup.policy", "delete,compact")),
+              PYR_OK);
+    CHECK_VALUE(&test, CLEANUP, "");
+    CHECK_INT(test.topic.settings.cleanup, PYR_CLEANUP_DELETE);
+    CHECK_INT(test.topic.settings.retention_ms, 0);
+
+    CHECK_INT(change(&test, unset("cleanup.policy")), PYR_OK);
+    CHECK_INT(test.topic.settings.retention_ms, 1000);
+    fixture_destroy(test.fixture);
+}
+
+/* Checks TCF-2. */
+TEST(topic_config, derives_the_write_quorum)
+{
+    static const struct {
+        const char *name;
+        const char *value; /* NULL deletes the override. */
+        int32_t write_quorum;
+    } steps[] = {
+        {"min.insync.replicas", "1", 2},  {"min.insync.replicas", "3", 3},
+        {"min.insync.replicas", "9", 3},  {"retention.ms", "5", 3},
+        {"min.insync.replicas", "1", 2},  {"pyralog.write.quorum", "1", 1},
+        {"min.insync.replicas", "2", 0},  {"pyralog.write.quorum", NULL, 2},
+        {"pyralog.write.quorum", "3", 3}, {"min.insync.replicas", NULL, 3},
+    };
+    struct config_case test;
+    case_begin(&test);
+    CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
+    for (size_t index = 0; index < sizeof steps / sizeof *steps; index++) {
+        const char *name = steps[index].name;
+        enum pyr_err err =
+            change(&test, steps[index].value ? set(name, steps[index].value) : unset(name));
+        CHECK_INT(err == PYR_OK ? test.topic.rules.write_quorum : 0, steps[index].write_quorum);
+    }
+    CHECK_INT(test.topic.initial_rules.write_quorum, 2);
+
+    CHECK_INT(change(&test, unset("pyralog.write.quorum")), PYR_OK);
+    CHECK_INT(change(&test, set("min.insync.replicas", "4")), PYR_OK);
+    CHECK_INT(alter(&test,
+                    (struct cluster_alter_request){.is_incremental = true, .rules.voter_count = 5}),
+              PYR_OK);
+    CHECK_INT(test.topic.rules.write_quorum, 4);
+    CHECK(!topic_config_override(&test.topic, TOPIC_CONFIG_WRITE_QUORUM));
+    fixture_destroy(test.fixture);
+}
+
+/* Checks TCF-1: the requests of native clients carry settings instead of names. */
+TEST(topic_config, follows_native_changes)
+{
+    struct config_case test;
+    case_begin(&test);
+    test.ctx.default_settings.segment_bytes = 8192;
+    CHECK_INT(create(&test, (struct cluster_create_request){.settings.segment_bytes = 8192,
+                                                            .settings.retention_bytes = 9000}),
+              PYR_OK);
+    CHECK(!topic_config_override(&test.topic, TOPIC_CONFIG_SEGMENT_BYTES));
+    CHECK_VALUE(&test, SEGMENT_BYTES, "8192");
+    CHECK_TEXT(topic_config_override(&test.topic, TOPIC_CONFIG_RETENTION_BYTES), "9000");
+    CHECK_INT(change(&test, set("cleanup.policy", "compact")), PYR_OK);
+    CHECK_INT(change(&test, set("delete.retention.ms", "0")), PYR_OK);
+    CHECK_INT(change(&test, set("max.message.bytes", "100")), PYR_OK);
+    CHECK_INT(change(&test, set("min.insync.replicas", "3")), PYR_OK);
+
+    struct cluster_alter_request native = {.settings = test.topic.settings,
+                                           .rules.write_quorum = 1};
+    native.settings.cleanup = PYR_CLEANUP_DELETE;
+    native.settings.compaction.dirty_percent = 7;
+    CHECK_INT(alter(&test, native), PYR_OK);
+
+    CHECK_VALUE(&test, CLEANUP, "delete");
+    CHECK_VALUE(&test, RETENTION_BYTES, "-1");
+    CHECK_TEXT(topic_config_override(&test.topic, TOPIC_CONFIG_DIRTY_RATIO), "0.07");
+    CHECK_TEXT(topic_config_override(&test.topic, TOPIC_CONFIG_WRITE_QUORUM), "1");
+    CHECK_VALUE(&test, MIN_IN_SYNC, "1");
+    CHECK_VALUE(&test, DELETE_RETENTION_MS, "0");
+    CHECK_VALUE(&test, MAX_MESSAGE_BYTES, "100");
+    fixture_destroy(test.fixture);
+}
+
+TEST(topic_config, stores_a_long_throttle_list_as_a_wildcard)
+{
+    const char *name = "leader.replication.throttled.replicas";
+    struct config_case test;
+    char list[512];
+    struct strbuf text = strbuf_of(list, sizeof list);
+    for (int partition = 0; partition < 50; partition++) {
+        strbuf_format(&text, "%d:1,", partition);
+    }
+    case_begin(&test);
+    CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
+
+    CHECK_INT(change(&test, set(name, "0:1, 0:2")), PYR_OK);
+    CHECK_VALUE(&test, LEADER_THROTTLE, "0:1,0:2");
+    CHECK_INT(change(&test, set(name, list)), PYR_OK);
+    CHECK_VALUE(&test, LEADER_THROTTLE, "*");
+    fixture_destroy(test.fixture);
+}
+
+/* -- Replica assignments -- */
+
+static void check_replicas(const struct config_case *test, int32_t number, const char *expected)
+{
+    struct cluster_partition partition;
+    char digits[REPLICATION_FACTOR_MAX + 1] = {0};
+    CHECK(metadata_image_partition(test->fixture->meta, &test->topic.id, number, &partition));
+    for (int32_t index = 0; index < partition.replica_count; index++) {
+        digits[index] = (char)('0' + partition.replicas[index].node.value);
+    }
+    CHECK_TEXT(digits, expected);
+}
+
+TEST(cluster_assignment, places_replicas_as_the_client_asks)
+{
+    static const struct node_id nodes[] = {{5}, {1}, {4}, {2}, {3}, {1}, {1}, {9}};
+    struct config_case test;
+    case_begin(&test);
+    struct cluster_create_request creation = {.partition_count = 2,
+                                              .rules.voter_count = 3,
+                                              .assignment = {2, 3, nodes + 1}};
+    CHECK_INT(create(&test, creation), PYR_ERR_INVALID);
+    CHECK_TEXT(test.error.message, "topic 'orders': cannot assign a replica to node 1: it is "
+                                   "listed twice for one partition");
+    CHECK_INT(test.rejected, REQUEST_PART_ASSIGNMENT);
+    creation.assignment.nodes = nodes;
+    CHECK_INT(create(&test, creation), PYR_OK);
+    check_replicas(&test, 0, "514");
+    check_replicas(&test, 1, "231");
+
+    CHECK_INT(alter(&test, (struct cluster_alter_request){.is_incremental = true,
+                                                          .rules.voter_count = 2,
+                                                          .assignment = {2, 2, nodes}}),
+              PYR_OK);
+    check_replicas(&test, 1, "42");
+
+    /* The new partition starts with three replicas, like the others did. */
+    struct cluster_alter_request growth = {.is_incremental = true,
+                                           .partition_count = 3,
+                                           .assignment = {1, 2, nodes + 6}};
+    CHECK_INT(alter(&test, growth), PYR_ERR_INVALID);
+    growth.assignment = (struct cluster_assignment){2, 2, nodes};
+    CHECK_INT(alter(&test, growth), PYR_ERR_INVALID);
+    growth.assignment = (struct cluster_assignment){1, 2, nodes + 3};
+    CHECK_INT(alter(&test, growth), PYR_OK);
+    check_replicas(&test, 2, "23");
+    CHECK_INT(alter(&test, growth), PYR_ERR_INVALID);
+    CHECK_INT(test.rejected, REQUEST_PART_PARTITIONS);
+    fixture_destroy(test.fixture);
+}
+
+TEST(cluster_topic_name_check, allows_what_kafka_allows)
+{
+    static const char *const good[] = {"_schemas", "__debezium-heartbeat.x", ".a", "...",
+                                       "__meta2"};
+    static const char *const bad[] = {".", "..", "__offsets", "__consumer_offsets"};
+    for (size_t index = 0; index < sizeof good / sizeof *good; index++) {
+        CHECK_INT(cluster_topic_name_check(good[index], NULL), PYR_OK);
+    }
+    for (size_t index = 0; index < sizeof bad / sizeof *bad; index++) {
+        CHECK_INT(cluster_topic_name_check(bad[index], NULL), PYR_ERR_INVALID);
+    }
+}
+
+/* -- The reference page -- */
+
+static void put_allowed(struct strbuf *page, const struct topic_config_info *info)
+{
+    if (info->choices) {
+        strbuf_put(page, info->type == TOPIC_CONFIG_TYPE_LIST ? "a list of " : "");
+        for (const char *at = info->choices; *at; at++) {
+            strbuf_format(page, *at == '|' ? ", " : "%c", *at);
+        }
+    } else if (info->range.min == info->range.max) {
+        strbuf_put(page, info->type == TOPIC_CONFIG_TYPE_LIST ? "a list" : "text");
+    } else if (info->range.min == -INT64_MAX) {
+        strbuf_put(page, "a number");
+    } else if (info->range.max == INT64_MAX || info->range.max == INT32_MAX) {
+        strbuf_format(page, "%lld or more", (long long)info->range.min);
+    } else {
+        strbuf_format(page, "%lld to %lld", (long long)info->range.min, (long long)info->range.max);
+    }
+}
+
+static void put_table(struct strbuf *page, const char *title, bool is_effective)
+{
+    strbuf_format(page, "\n## %s\n\n| name | values | default | %s |\n|---|---|---|---|\n", title,
+                  is_effective ? "meaning" : "note");
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const struct topic_config_info *info = topic_config_info(key);
+        const char *standard = info->standard ? info->standard : "a majority";
+        if ((info->use == TOPIC_CONFIG_USE_EFFECTIVE) == is_effective) {
+            strbuf_format(page, "| `%s` | ", info->name);
+            put_allowed(page, info);
+            strbuf_format(page, " | %s | %s |\n",
+                          strcmp(standard, "9223372036854775807") == 0 ? "no limit" : standard,
+                          info->help);
+        }
+    }
+}
+
+TEST(topic_config, reference_page_is_current)
+{
+    enum { PAGE_BYTES = 32768 };
+
+    static const char begin[] = "<!-- configurations: begin -->\n";
+    char *before = calloc(2, PAGE_BYTES);
+    FILE *file = fopen(PAGE_PATH, "re");
+    CHECK(before && file && fread(before, 1, PAGE_BYTES - 1, file) > 0 && fclose(file) == 0);
+    const char *head_end = strstr(before, begin);
+    const char *tail = strstr(before, "<!-- configurations: end -->");
+    CHECK(head_end && tail);
+
+    struct strbuf page = strbuf_of(before + PAGE_BYTES, PAGE_BYTES);
+    strbuf_format(&page, "%.*s%s", (int)(head_end - before), before, begin);
+    put_table(&page, "Configurations that take effect", true);
+    put_table(&page, "Configurations that are only stored", false);
+    strbuf_format(&page, "\n%s", tail);
+
+    if (getenv("PYRALOG_RECORD")) {
+        file = fopen(PAGE_PATH, "we");
+        CHECK(file && fputs(page.data, file) >= 0 && fclose(file) == 0);
+    } else {
+        CHECK_TEXT(before, page.data);
+    }
+    free(before);
+}
