@@ -822,8 +822,21 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Voters of the metadata log. Five tolerate two failures; other nodes are learners. */
 #define METADATA_VOTERS_MAX 5
 
-/* Client requests in flight per shard. */
-#define REQUESTS_MAX 65536
+/* A shard stops reading requests while this many operations of its connections are pending.
+ * Fetches, joins and syncs that may wait have their own limit, beyond which they do not wait. */
+#define REQUESTS_MAX   32768
+#define LONG_POLLS_MAX 131072
+
+/* Maximum size of the results of one operation, apart from the batches of a fetch. */
+#define OP_RESULTS_BYTES_MAX ((size_t)(32 * MIB))
+
+/* How soon a shard posts operations again after another shard's mailbox was full. */
+#define MAIL_RETRY_NS UINT64_C(1000000)
+
+/* A shard's memory for fetch results that are not sent yet (node/service/fetch_result.h), and the
+ * number of accounts in which it tracks how much each session holds. */
+#define FETCH_MEMORY_BYTES_DEFAULT ((uint64_t)(64 * MIB))
+#define FETCH_ACCOUNTS             4093
 
 /* Maximum time that any request waits at a node, so that a dead client's slots are freed. */
 #define REQUEST_MS_MAX 60000
@@ -832,10 +845,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define READ_SLICE_NS UINT64_C(10000000)
 
 /* Reads that a shard has no time for wait in a backlog (node/service/backlog.h). These are the
- * number of queues, the maximum requests per queue, and the maximum wait. */
-#define BACKLOG_QUEUES             64
-#define BACKLOG_QUEUE_REQUESTS_MAX 8192
-#define BACKLOG_WAIT_NS_MAX        UINT64_C(5000000000)
+ * number of queues and the maximum wait. */
+#define BACKLOG_QUEUES      64
+#define BACKLOG_WAIT_NS_MAX UINT64_C(5000000000)
 
 /* Maximum segment reads that a shard runs on the job threads at once. Each read holds up to one
  * response in memory. */

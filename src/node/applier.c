@@ -13,7 +13,7 @@ static void applier_fail(struct applier *applier, const struct pyr_error *error)
     hosted_wake_at(applier->hosted, applier->retry_ns);
 }
 
-static void on_segment_read(struct hosted_partition *hosted, const struct log_read *read)
+static void on_segment_read(struct hosted_partition *hosted, struct log_read *read)
 {
     struct applier *applier = read->ctx;
     ASSERT(applier->is_reading);

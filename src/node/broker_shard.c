@@ -2,7 +2,8 @@
 /*
  * The event loop step of a shard. After I/O completions, timers and mail are dispatched,
  * broker_step processes newly durable writes, active partitions, the metadata log and heartbeats.
- * It then replicates new appends, one message per follower, and starts the WAL write.
+ * It then replicates new appends, one message per follower, and starts the WAL write. Last, it
+ * hands completed operations to their front ends and posts those for other shards.
  */
 #include "node/broker_shard.h"
 
@@ -80,8 +81,7 @@ void broker_send(struct broker_shard *broker,
     message->sender = sender_of(broker->node);
     message->sender.storage = storage_id_is_set(&as) ? as : message->sender.storage;
     size_t head = wire_head_bytes(message);
-    if (!broker->env.buffer_acquire(broker->env.ctx, head + message->payload.count, false,
-                                    &space)) {
+    if (!broker->env.buffer_acquire(broker->env.ctx, head + message->payload.count, &space)) {
         return;
     }
     struct pyr_error error;
@@ -229,51 +229,6 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
 }
 
-/* Decode the request in @frame. If it is invalid, tell the client why, close its @connection, and
- * return false. */
-static bool decode_request(struct broker_shard *broker,
-                           uint64_t connection,
-                           const struct broker_frame *frame,
-                           struct wire_message *ret_message)
-{
-    struct pyr_error error;
-    struct wire_arena space = {.data = broker->scratch, .bytes = BROKER_SCRATCH_BYTES};
-    enum pyr_err err = wire_decode(frame->bytes, &space, ret_message, &error);
-    /* Requests have even kind numbers, and responses odd ones. */
-    if (err == PYR_OK && (wire_is_peer(ret_message->kind) || (int)ret_message->kind % 2 != 0)) {
-        err = err_set(&error, PYR_ERR_INVALID, "received %s, which is not a client request",
-                      wire_kind_name(ret_message->kind));
-    }
-    if (err != PYR_OK) {
-        broker_log(broker, "frame_refused", "%s", error.message);
-    }
-    if (err != PYR_OK && broker->env.client_reject) {
-        broker->env.client_reject(broker->env.ctx, connection, &error);
-    }
-    return err == PYR_OK;
-}
-
-void broker_on_client_frame(struct broker_shard *broker,
-                            uint64_t connection,
-                            const struct broker_frame *frame)
-{
-    struct wire_message message;
-    broker->now_ns = io_now_mono_ns(broker->io);
-    bool is_decoded = decode_request(broker, connection, frame, &message);
-    struct request *request = NULL;
-    if (is_decoded && message.kind >= WIRE_METADATA) {
-        request = request_create(broker, connection, frame, &message);
-    } else {
-        if (is_decoded) {
-            handle_client_hello(broker, connection, &message);
-        }
-        broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
-    }
-    if (request) {
-        backlog_admit(broker, request, &message);
-    }
-}
-
 /* -- Steps -- */
 
 static void poll_active_partitions(struct broker_shard *broker)
@@ -293,6 +248,12 @@ static void poll_active_partitions(struct broker_shard *broker)
 void broker_step(struct broker_shard *broker)
 {
     broker->now_ns = io_now_mono_ns(broker->io);
+    broker->service.needs_step = false;
+    if (broker->is_halted) {
+        routing_step(broker);
+        view_release(broker);
+        return;
+    }
     broker->turns++;
     shard_step(broker->shard);
     replica_manager_step(broker);
@@ -310,17 +271,23 @@ void broker_step(struct broker_shard *broker)
     heartbeats_step(broker);
     shard_replicas_step(broker->shard); /* Replicate what this step appended. */
     shard_kick(broker->shard);
+    routing_step(broker);
     view_release(broker);
     broker->backlog.slice_end_ns = 0;
 }
 
 uint64_t broker_deadline_ns(const struct broker_shard *broker)
 {
+    uint64_t routing_ns = routing_deadline_ns(broker);
+    if (broker->is_halted) {
+        return routing_ns;
+    }
     if (broker->backlog.is_behind) {
         return broker->now_ns;
     }
     bool has_waiting = broker->active || broker->needs_poll || broker->replica_ops;
     uint64_t poll_ns = has_waiting ? broker->now_ns + BROKER_POLL_NS : UINT64_MAX;
+    poll_ns = poll_ns < routing_ns ? poll_ns : routing_ns;
     poll_ns = poll_ns < broker->groups_ns ? poll_ns : broker->groups_ns;
     poll_ns = poll_ns < broker->next_timer_ns ? poll_ns : broker->next_timer_ns;
     return poll_ns < broker->heartbeat_ns ? poll_ns : broker->heartbeat_ns;
@@ -370,9 +337,11 @@ enum pyr_err broker_open(struct io_loop *loop,
     broker->prng = prng_of(options->seed, 0);
     broker->scratch = io_alloc_raw(io, BROKER_SCRATCH_BYTES, BLOCK_BYTES);
     broker->rows = io_alloc_raw(io, BROKER_ROWS_BYTES, BLOCK_BYTES);
+    broker->fetch_memory.bytes_max =
+        options->fetch_bytes_max > 0 ? options->fetch_bytes_max : FETCH_MEMORY_BYTES_DEFAULT;
     view_release(broker);
-    bool has_memory = leadership_init(broker) && broker->scratch && broker->rows &&
-                      (broker->index > 0 || leaders_open(broker));
+    bool has_memory = routing_open(broker) && leadership_init(broker) && broker->scratch &&
+                      broker->rows && (broker->index > 0 || leaders_open(broker));
     enum pyr_err err = has_memory
                            ? shard_open(loop, &shard, &broker->shard, ret_report, reterr)
                            : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
@@ -401,12 +370,16 @@ bool broker_is_stopped(const struct broker_shard *broker)
     return broker->is_stopping && broker->hosted_count == 0;
 }
 
-static void requests_free(struct broker_shard *broker)
+void broker_halt(struct broker_shard *broker)
 {
-    while (broker->free_requests) {
-        struct request *next = broker->free_requests->next;
-        io_free(broker->io, broker->free_requests);
-        broker->free_requests = next;
+    broker->is_stopping = true;
+    broker->is_halted = true;
+    backlog_close(broker);
+    if (broker->shard) {
+        replica_manager_close(broker);
+    }
+    if (broker->manager) {
+        manager_fail_requests(broker->manager);
     }
 }
 
@@ -415,16 +388,12 @@ void broker_close(struct broker_shard *broker)
     if (!broker) {
         return;
     }
-    broker->is_stopping = true;
-    backlog_close(broker);
-    if (broker->shard) {
-        replica_manager_close(broker);
-    }
+    broker_halt(broker);
+    routing_close(broker);
     manager_close(broker->manager);
     leaders_close(broker);
     view_detach(broker);
     shard_close(broker->shard);
-    requests_free(broker);
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         heartbeat_remove_peer(broker, &broker->peers[number]);
     }

@@ -6,7 +6,8 @@
  * WAL and the replicas whose names hash to it. Shards communicate by mailbox messages. Shard 0 also
  * hosts the metadata log, publishes a view of it, and tells the shards which replicas to host. All
  * outside effects go through struct broker_env, which the server implements with threads and
- * sockets, and the simulator with virtual ones.
+ * sockets, and the simulator with virtual ones. Client requests arrive as operations
+ * (service/service.h).
  *
  * A produce request is copied into the leader's write cache, validated, written to the WAL and
  * replicated. The response is sent once a quorum has the batch. If the cache is full, the request
@@ -65,12 +66,9 @@ enum broker_priority {
 struct broker_env {
     void *ctx; /* Passed to every callback. */
 
-    /** Acquire a send buffer of @bytes, for a client if @is_response, or else for a peer. Returns
-     * false if out of memory. Pass the buffer to peer_send, client_send or buffer_release. */
-    bool (*buffer_acquire)(void *ctx,
-                           size_t bytes,
-                           bool is_response,
-                           struct send_buffer *ret_buffer);
+    /** Acquire a send buffer of @bytes. Returns false if out of memory. Pass the buffer to
+     * peer_send or buffer_release. */
+    bool (*buffer_acquire)(void *ctx, size_t bytes, struct send_buffer *ret_buffer);
     /** Release an unsent buffer. */
     void (*buffer_release)(void *ctx, const struct send_buffer *buffer);
     /** Send @buffer to @node and take ownership of it. Delivery is not guaranteed. */
@@ -80,11 +78,7 @@ struct broker_env {
                       const struct send_buffer *buffer);
     /** Return whether the process of @node appears to have exited. May be NULL. */
     bool (*peer_is_gone)(void *ctx, struct node_id node);
-    /** Send @buffer on @connection, which may have closed, and take ownership of it. */
-    void (*client_send)(void *ctx, uint64_t connection, const struct send_buffer *buffer);
-    /** Send @error on @connection and close it. May be NULL. */
-    void (*client_reject)(void *ctx, uint64_t connection, const struct pyr_error *error);
-    /** Release a frame that was passed to broker_on_peer_frame or broker_on_client_frame. */
+    /** Release a frame that was passed to broker_on_peer_frame. */
     void (*frame_release)(void *ctx, void *handle);
     /** Post @msg to shard @index, whose thread passes it to broker_on_shard_msg. Returns false if
      * the mailbox is full; the caller then still owns @msg. */
@@ -141,6 +135,8 @@ struct broker_options {
     struct shard_options shard;      /* Storage options. Their delete_grace_ns is ignored. */
     struct stats_counters *counters; /* Request counters, owned by the caller. May be NULL. */
     uint64_t seed;
+    /* Memory for fetch results that are not sent yet; 0 means FETCH_MEMORY_BYTES_DEFAULT. */
+    uint64_t fetch_bytes_max;
 };
 
 /** Open the shard on @loop, with all replicas that the node is known to host. Blocks during
@@ -158,7 +154,16 @@ void broker_stop(struct broker_shard *broker);
 /** Return whether the shutdown has finished, so that closing interrupts nothing. */
 bool broker_is_stopped(const struct broker_shard *broker);
 
-/** Close @broker (NULL does nothing). Blocks. */
+/** Close all replicas now, which completes the operations that wait on them. Blocks. Afterward,
+ * broker_step only passes operations and their results between the shards. */
+void broker_halt(struct broker_shard *broker);
+
+/** Return whether no operation or fetch result connects @broker to a session or to another shard.
+ * Before the host closes any shard, it must halt all of them, close all their sessions, and keep
+ * running all of them until this has returned true once for each. */
+bool broker_is_drained(const struct broker_shard *broker);
+
+/** Close @broker (NULL does nothing), which must be drained. Blocks. */
 void broker_close(struct broker_shard *broker);
 
 /** Run pending work. Call after every io_loop_dispatch and when broker_deadline_ns is reached. */
@@ -174,12 +179,6 @@ size_t broker_handshake(const struct broker_node *node, struct bytes_mut out);
  * handshake to every shard. Any other frame goes to one shard: the frame's shard number modulo the
  * shard count. */
 void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame *frame);
-
-/** Handle an untrusted client request and take ownership of @frame. Requests that are not about a
- * log go to shard 0. */
-void broker_on_client_frame(struct broker_shard *broker,
-                            uint64_t connection,
-                            const struct broker_frame *frame);
 
 /** Handle @msg from another shard of this node and take ownership of it. */
 void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg);

@@ -11,18 +11,6 @@
 #include "partition/cleanup/cleanup.h"
 #include "segment/log.h"
 
-ASSERT_STATIC(offsetof(struct wire_produce_response, error) == 0, "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_fetch_response, error) == 0, "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_find_offset_response, error) == 0,
-              "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_metadata_response, error) == 0, "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_producer_id_response, error) == 0,
-              "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_log_response, error) == 0, "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_topic_response, error) == 0, "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_node_status_response, error) == 0,
-              "error must be the first field");
-
 static enum stats_role role_of(const struct consensus *consensus)
 {
     switch (consensus->role) {
@@ -172,44 +160,28 @@ void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
     }
 }
 
-static enum stats_request request_category(enum wire_kind kind)
+void broker_count_op(struct broker_shard *broker, const struct op *op)
 {
-    switch ((uint32_t)kind) {
-    case WIRE_PRODUCE:
-        return STATS_REQUEST_PRODUCE;
-    case WIRE_FETCH:
-        return STATS_REQUEST_FETCH;
-    case WIRE_METADATA:
-    case WIRE_FIND_OFFSET:
-    case WIRE_PRODUCER_ID:
-    case WIRE_NODE_STATUS:
-        return STATS_REQUEST_META;
-    default:
-        return STATS_REQUEST_ADMIN;
-    }
-}
+    const struct produce_op *produce = (const struct produce_op *)op;
+    const struct fetch_op *fetch = (const struct fetch_op *)op;
+    struct stats_response count = {.is_failed = status_error(op->status) != PYR_OK};
+    enum stats_request category = STATS_REQUEST_ADMIN;
 
-void broker_count_response(struct broker_shard *broker,
-                           const struct request *request,
-                           const struct wire_message *response)
-{
-    /* The error code is the first field of every response. */
-    enum pyr_err err = response->as.outcome.error;
-    struct stats_response count = {.is_failed = err != PYR_OK,
-                                   .latency_ns = io_now_mono_ns(broker->io) - request->since_ns};
-    ASSERT((int)response->kind == (int)request->kind + 1);
-
-    if (!broker->counters) {
+    /* One request can park a fetch on each of many partitions, and cancel all but one. */
+    if (!broker->counters || (op->kind == OP_FETCH && op->is_canceled && fetch->bytes == 0)) {
         return;
     }
-    if (request->kind == WIRE_PRODUCE && err == PYR_OK) {
-        const struct wire_produce_response *body = &response->as.produce_response;
-        count.records =
-            body->offset_end > body->offset ? (uint64_t)(body->offset_end - body->offset) : 0;
-        count.bytes = request->as.produce.batch.count;
+    if (op->kind == OP_PRODUCE) {
+        category = STATS_REQUEST_PRODUCE;
+        bool has_offsets = !count.is_failed && produce->offset_end > produce->offset;
+        count.records = has_offsets ? (uint64_t)(produce->offset_end - produce->offset) : 0;
+        count.bytes = count.is_failed ? 0 : produce->batch.count;
+    } else if (op->kind == OP_FETCH) {
+        category = STATS_REQUEST_FETCH;
+        count.bytes = fetch->bytes;
+    } else if (op_rules_of(op)->is_read || op->kind == OP_PRODUCER_ID) {
+        category = STATS_REQUEST_META;
     }
-    if (request->kind == WIRE_FETCH) {
-        count.bytes = response->payload.count;
-    }
-    stats_count(broker->counters, request_category(request->kind), &count);
+    count.latency_ns = io_now_mono_ns(broker->io) - op->since_ns;
+    stats_count(broker->counters, category, &count);
 }

@@ -424,16 +424,25 @@ struct node_id hosted_leader(const struct hosted_partition *hosted)
     return consensus_peer(consensus, consensus->leader)->node;
 }
 
-uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct request *request)
+int32_t hosted_leader_epoch(const struct hosted_partition *hosted)
+{
+    /* The promised epoch is the leader's epoch only while there is a leader. It also rises in
+     * elections that nobody wins, and a client must not wait for a leader of such an epoch. */
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    return hosted_leader(hosted).value != 0 ? consensus->promised_epoch
+                                            : epochs_position(&consensus->epochs).epoch;
+}
+
+uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct op *op)
 {
     if (hosted_leader(hosted).value != 0) {
-        return request->deadline_ns;
+        return op->deadline_ns;
     }
     /* Wait half an election timeout, which is long enough for a leadership transfer to finish. */
     uint64_t lost_ns = hosted->last_leader == 0 ? hosted->leader_ns : hosted->broker->now_ns;
-    uint64_t since_ns = lost_ns > request->since_ns ? lost_ns : request->since_ns;
+    uint64_t since_ns = lost_ns > op->since_ns ? lost_ns : op->since_ns;
     uint64_t end_ns = since_ns + hosted->broker->node->timeout_ns / 2;
-    return end_ns < request->deadline_ns ? end_ns : request->deadline_ns;
+    return end_ns < op->deadline_ns ? end_ns : op->deadline_ns;
 }
 
 /* Note a change of leader. Return false if it could not be reported yet. */
@@ -458,10 +467,6 @@ bool hosted_poll(struct hosted_partition *hosted)
 }
 
 /* -- Segment reads -- */
-
-/* A shard refuses a fetch from a segment while this many reads are unfinished. The limit keeps the
- * wait of a read, and of a replica that is closing, to seconds. */
-enum { SEGMENT_READS_MAX = 1024 };
 
 struct hosted_read {
     /* Must be first: the completion callback casts it to the enclosing struct. */
@@ -537,16 +542,12 @@ enum pyr_err hosted_read(struct hosted_partition *hosted,
                          struct pyr_error *reterr)
 {
     struct broker_shard *broker = hosted->broker;
-    bool is_busy = wanted->want.is_record_offset && broker->read_count >= SEGMENT_READS_MAX;
-    struct hosted_read *read =
-        is_busy ? NULL : io_alloc(broker->io, sizeof *read, _Alignof(struct hosted_read));
+    struct hosted_read *read = io_alloc(broker->io, sizeof *read, _Alignof(struct hosted_read));
     if (!read) {
         struct segment_view view = wanted->view;
         segment_log_view_release(hosted->partition->segments, &view);
-        return is_busy ? err_set(reterr, PYR_ERR_BUSY,
-                                 "too many fetches are waiting for this node's disk; retry")
-                       : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'",
-                                 hosted->partition->name);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'",
+                       hosted->partition->name);
     }
     *read = (struct hosted_read){.log = *wanted, .hosted = hosted, .done = done};
     read->log.reader.buffer_bytes_min = wanted->want.bytes_max + BLOCK_BYTES;

@@ -12,7 +12,9 @@
 #include "group/coordinator.h"
 #include "kv/time_search.h"
 #include "node/broker_shard.h"
+#include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
+#include "node/service/partition_ops.h"
 #include "partition/log/reader.h"
 #include "partition/replica/replica.h"
 #include "record/validate.h"
@@ -21,64 +23,59 @@
 struct balance;
 struct heartbeat_pair;
 struct groups;
+struct hosted_partition;
 struct hosted_read;
 struct leader_table;
 struct metadata_manager;
 struct shard_msg;
 
-/* -- Requests -- */
+/* -- Operations -- */
 
-/* A client request that is waiting for its response. */
-struct request {
-    struct request *next;
-    uint64_t connection;
-    uint64_t correlation;
-    uint64_t since_ns;
-    uint64_t deadline_ns; /* A response is sent by this time at the latest. */
-    /* The request's frame. It is held until the response, so that it counts against the client's
-     * flow-control window. */
-    struct broker_frame frame;
-    enum wire_kind kind;
-    uint8_t version;
-
-    union {
-        struct {
-            struct wire_produce args;
-            struct bytes batch; /* Points into the frame. */
-            struct batch_validation validation;
-            bool is_validated; /* The batch's records are valid. */
-            /* The append's result, set after validation. RAISE_TOKEN and LOG_TRIM requests use it
-             * too. */
-            struct replica_response response;
-        } produce;
-
-        struct {
-            struct wire_fetch args;
-            struct replica_read *read; /* The pending quorum read, if any. */
-            /* Until when the fetch waits for corrupt data to be repaired; 0 if it is not
-             * waiting. */
-            uint64_t repair_deadline_ns;
-            /* End offset of the writes that the leader had acknowledged before fsync when this
-             * fetch arrived. */
-            int64_t relaxed_ack_end;
-            int64_t cleaned_to; /* For the response; see partition_view_continue. */
-            /* True once the fetch's consistency level is satisfied, so it may return records. */
-            bool is_allowed;
-        } fetch;
-
-        struct wire_find_offset find;
-
-        struct {
-            struct group_wait wait;
-            struct replica_response response; /* Append result of an offset commit. */
-        } group;
-
-    } as;
+/* Waiting operations, oldest first. A zeroed queue is empty. */
+struct op_queue {
+    struct op *first;
+    struct op *last;
 };
 
-struct request_queue {
-    struct request *first;
-    struct request *last;
+/* Where and how one kind of operation runs. Exactly one of the start functions is set. */
+struct op_rules {
+    void (*start_on)(struct hosted_partition *hosted, struct op *op); /* On its partition. */
+    void (*start)(struct broker_shard *broker, struct op *op);
+    /** Called if @op is canceled while it is in any queue. May be NULL. */
+    void (*cancel)(struct hosted_partition *hosted, struct op *op);
+    bool needs_shard_0;
+    bool is_write;     /* It appends the client's data or commands to its partition. */
+    bool is_read;      /* Its result can be large, so it takes turns; see service/backlog.h. */
+    bool is_long_poll; /* It may wait for other clients until its timeout. */
+};
+
+struct mail_queue {
+    struct op_mail *first;
+    struct op_mail *last;
+};
+
+/* The operations of a shard that are on their way; see service/routing.c. */
+struct service {
+    uint64_t session_count;      /* Sessions started so far. */
+    uint32_t pending_count;      /* Operations submitted on this shard and not completed. */
+    uint32_t long_poll_count;    /* How many of those are long polls. */
+    uint32_t running_count;      /* Operations that this shard is running, for any shard. */
+    struct mail_queue completed; /* Operations whose `done` is due. */
+    struct mail_queue *outboxes; /* One for each shard of the node. */
+    bool has_mail;               /* Some outbox is not empty. */
+    bool is_mail_blocked;        /* The last attempt to post an outbox failed. */
+    bool needs_step;             /* Work has arrived since the last step began. */
+    struct op *spare_ops;
+    uint32_t spare_count;
+};
+
+/* The memory that a shard's fetch results hold; see service/fetch_result.h. */
+struct fetch_memory {
+    uint64_t bytes_max;
+    uint64_t bytes;
+    uint64_t accounts[FETCH_ACCOUNTS]; /* The shares of `bytes`, indexed by session id. */
+    uint64_t cache_bytes; /* The size of the referenced cache chunks, counted for each result. */
+    bool has_waiting;     /* A fetch is waiting for memory. */
 };
 
 /* -- Hosted partitions -- */
@@ -134,13 +131,13 @@ struct hosted_partition {
     struct deferred_msg *deferred_first; /* Deferred replication messages, oldest first. */
     struct deferred_msg *deferred_last;
     uint32_t deferred_count;
-    struct request_queue awaiting_space;  /* Produces waiting for cache space. */
-    struct request_queue awaiting_commit; /* Produces appended and waiting for commit. */
-    /* Committed LOG_TRIMs waiting for the log start offset to advance. */
-    struct request_queue awaiting_trim;
-    struct request_queue fetching; /* Fetches waiting for records. */
-    uint32_t pending_reads;        /* Reads, searches and validation jobs in progress. */
-    struct groups *groups;         /* NULL unless this is a partition of `__offsets`. */
+    struct op_queue awaiting_space;  /* Produces waiting for cache space. */
+    struct op_queue awaiting_commit; /* Produces appended and waiting for commit. */
+    /* Committed deletions of records, waiting for the log start offset to advance. */
+    struct op_queue awaiting_trim;
+    struct op_queue fetching; /* Fetches waiting for records. */
+    uint32_t pending_reads;   /* Reads, searches and validation jobs in progress. */
+    struct groups *groups;    /* NULL unless this is a partition of `__offsets`. */
 
     struct in_sync in_sync;
     int32_t last_leader; /* The node that led at the last poll, 0 if none did, or -1 before it. */
@@ -201,7 +198,7 @@ struct validator {
     size_t step_cost; /* Decompression work done on the shard's thread in this step. */
     bool has_waiting; /* A batch did not fit into this step. */
     struct hosted_partition *hosted; /* The partition of the running job; NULL if none runs. */
-    struct request *request;
+    struct produce_op *produce;
     struct io_job job;
     enum pyr_err err;
     struct pyr_error error;
@@ -209,17 +206,19 @@ struct validator {
 
 /* A shard's offset lookups by timestamp; see service/list_offsets.c. */
 struct time_lookups {
-    struct request_queue waiting;
+    struct op_queue waiting;
     struct hosted_partition *hosted; /* The partition being searched; NULL if no search runs. */
-    struct request *request;
+    struct find_offset_op *find;
+    int64_t guess_ms;  /* The timestamp being searched for. */
+    int64_t upper_ms;  /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
+    int64_t stride_ms; /* How far the next guess may go beyond the latest record found. */
     struct io_job job;
     struct time_search search;
 };
 
 /* Reads that wait for the shard's next time slice; see service/backlog.h. */
 struct backlog {
-    struct request_queue queues[BACKLOG_QUEUES];
-    uint32_t counts[BACKLOG_QUEUES];
+    struct op_queue queues[BACKLOG_QUEUES];
     uint32_t count;
     uint32_t turn; /* The queue that was served last. */
     /* When this event loop iteration's time slice for serving reads ends; 0 until its first
@@ -240,6 +239,7 @@ struct broker_shard {
     uint64_t now_ns; /* The current time, cached at the start of each event loop step. */
     uint64_t turns;
     bool is_stopping;
+    bool is_halted;
     uint64_t stop_ns;                    /* When shutdown was requested. */
     struct bytes_mut compress_workspace; /* Allocated when a topic first needs a codec. */
 
@@ -253,9 +253,8 @@ struct broker_shard {
     struct hosted_partition *timers[TIMER_SLOTS];
     uint64_t next_timer_ns; /* No partition timer expires before this time. */
 
-    /* Number of pending client requests in all queues; at most REQUESTS_MAX. */
-    uint32_t request_count;
-    struct request *free_requests;
+    struct service service;
+    struct fetch_memory fetch_memory;
     struct validator validator;
     struct backlog backlog;
     struct time_lookups lookups;
@@ -320,79 +319,93 @@ struct bytes string_bytes(const char *text);
 /** Copy @text into the @bytes_max bytes at @ret_text, truncating it if needed and adding a NUL. */
 void string_copy(struct bytes text, char *ret_text, size_t bytes_max);
 
-/* -- service/request.c -- */
+/* -- service/routing.c -- */
 
-/** Respond to a CLIENT_HELLO or PING, which any shard can do immediately. */
-void handle_client_hello(struct broker_shard *broker,
-                         uint64_t connection,
-                         const struct wire_message *message);
+/** Allocate the outboxes. Return false if out of memory. */
+bool routing_open(struct broker_shard *broker);
 
-/** Create a request for @message and take ownership of @frame. If too many are pending, send an
- * error response and return NULL. */
-struct request *request_create(struct broker_shard *broker,
-                               uint64_t connection,
-                               const struct broker_frame *frame,
-                               const struct wire_message *message);
+/** Free the outboxes and the spare operations. */
+void routing_close(struct broker_shard *broker);
 
-/** Return the deadline of @request for a client timeout of @wait_ms. */
-uint64_t request_until_ns(const struct request *request, uint32_t wait_ms);
+/** Handle the list @mail from another shard. */
+void routing_receive(struct broker_shard *broker, struct op_mail *mail);
 
-/** Return whether so many requests are pending that long polls must not wait. */
-bool broker_is_overloaded(const struct broker_shard *broker);
+/** Send the completed @op back to its session. */
+void routing_return(struct broker_shard *broker, struct op *op);
 
-/** Dispatch @request, decoded as @message, to its handler. */
-void request_dispatch(struct broker_shard *broker,
-                      struct request *request,
-                      const struct wire_message *message);
+/** Call `done` for the completed operations, and post the outboxes. */
+void routing_step(struct broker_shard *broker);
 
-/** Send @response and free @request. The caller sets kind, payload and body. */
-void request_respond(struct broker_shard *broker,
-                     struct request *request,
-                     struct wire_message *response);
+/** Return when the next step is due because of operations, or UINT64_MAX. */
+uint64_t routing_deadline_ns(const struct broker_shard *broker);
 
-/** Like request_respond(), with the batches of @run as the payload. The payload size in @response
- * must be the one that batches_export() returns for them. */
-void request_respond_batches(struct broker_shard *broker,
-                             struct request *request,
-                             struct wire_message *response,
-                             const struct segment_run *run);
+/* -- service/service.c -- */
 
-/** Fail @request with @error. @leader is a hint where to retry. */
-void request_fail(struct broker_shard *broker,
-                  struct request *request,
-                  const struct pyr_error *error,
-                  struct node_id leader);
+/** Return the status for the error @err of a lower layer. */
+enum status status_of(enum pyr_err err);
 
-/** Free @request without responding. */
-void request_drop(struct broker_shard *broker, struct request *request);
+/** Return the rules for the kind of @op. */
+const struct op_rules *op_rules_of(const struct op *op);
 
-/** Append @request to @queue. */
-void queue_push(struct request_queue *queue, struct request *request);
+/** Check @op and pass it to its handler. */
+void op_dispatch(struct broker_shard *broker, struct op *op);
 
-/** Put the requests of @front before those of @queue. */
-void queue_prepend(struct request_queue *queue, struct request_queue front);
+/** Cancel @op, which was sent to this shard and may have completed. */
+void op_cancel(struct broker_shard *broker, struct op *op);
 
-/** Remove and return the first request of the non-empty @queue. */
-struct request *queue_pop(struct request_queue *queue);
+/** Compare the leader epoch that the client of @op expects with that of @hosted. */
+enum status op_check_epoch(const struct hosted_partition *hosted, const struct op *op);
 
-/** Fail all requests in @queue with @error. */
+/** Return when the timeout of @op expires. A long poll that was canceled has no time left. */
+uint64_t op_timeout_ns(const struct op *op);
+
+/** Give @op a copy of @message instead of the default message of its status. */
+void op_set_message(struct op *op, const char *message);
+
+/** Complete @op, which must be in no queue and must not be used afterward. If its results did not
+ * fit into memory, it fails. */
+void op_complete(struct broker_shard *broker, struct op *op, enum status status);
+
+/** Complete @op with the failure @status and a copy of @message. */
+void op_fail_as(struct broker_shard *broker,
+                struct op *op,
+                enum status status,
+                const char *message);
+
+/** Complete @op with @error. @leader is a hint where to retry. */
+void op_fail(struct broker_shard *broker,
+             struct op *op,
+             const struct pyr_error *error,
+             struct node_id leader);
+
+/** Append @op to @queue. */
+void queue_push(struct op_queue *queue, struct op *op);
+
+/** Put @op at the front of @queue. */
+void queue_push_front(struct op_queue *queue, struct op *op);
+
+/** Remove @op from the queue in which it waits. */
+void queue_remove(struct op *op);
+
+/** Remove and return the first operation of the non-empty @queue. @queue may be a copy of a queue
+ * that was then cleared, if the caller empties the copy before it returns. */
+struct op *queue_pop(struct op_queue *queue);
+
+/** Fail all operations in @queue with @error. */
 void queue_fail_all(struct broker_shard *broker,
-                    struct request_queue *queue,
+                    struct op_queue *queue,
                     const struct pyr_error *error,
                     struct node_id leader);
 
 /* -- collect_stats.c -- */
 
-/** Record the response @response to @request in the statistics. */
-void broker_count_response(struct broker_shard *broker,
-                           const struct request *request,
-                           const struct wire_message *response);
+/** Record the completed @op in the statistics. */
+void broker_count_op(struct broker_shard *broker, const struct op *op);
 
 /* -- service/status.c -- */
 
-/** Respond to a NODE_STATUS request with one page of partitions. @subject is the pagination cursor:
- * the hash table bucket to start from. */
-void handle_node_status(struct broker_shard *broker, struct request *request, struct bytes subject);
+/** Run OP_NODE_STATUS. Its cursor is the hash table bucket to start from. */
+void node_status_start(struct broker_shard *broker, struct op *op);
 
 /* -- hosted_partition.c -- */
 
@@ -418,7 +431,7 @@ MUST_CHECK enum pyr_err hosted_close(struct hosted_partition *hosted);
 /** Schedule @hosted to be polled in this step or the next. */
 void hosted_wake(struct hosted_partition *hosted);
 
-typedef void (*hosted_read_fn)(struct hosted_partition *hosted, const struct log_read *read);
+typedef void (*hosted_read_fn)(struct hosted_partition *hosted, struct log_read *read);
 
 /** Start the segment read described by @wanted, which is copied. Takes ownership of its view, even
  * on failure. @done may be called before this returns. If the segment was removed or rewritten in
@@ -448,10 +461,13 @@ bool hosted_is_metadata(const struct hosted_partition *hosted);
 /** Return the current leader, or node 0 if it is unknown. */
 struct node_id hosted_leader(const struct hosted_partition *hosted);
 
-/** Return when @request must stop waiting on @hosted. If the replica knows no leader, this is
- * earlier than the request's deadline, because this node may be cut off while the others have
+/** Return the epoch of the current leader or, if there is none, the last epoch in the log. */
+int32_t hosted_leader_epoch(const struct hosted_partition *hosted);
+
+/** Return when @op must stop waiting on @hosted. If the replica knows no leader, this is
+ * earlier than the operation's deadline, because this node may be cut off while the others have
  * elected one. */
-uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct request *request);
+uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct op *op);
 
 /** Return whether @hosted is its log's only voter and is still waiting for the cluster metadata to
  * confirm that this node hosts it (NOD-7). */
@@ -478,8 +494,11 @@ void rpc_drop_deferred(struct hosted_partition *hosted);
 
 /* -- service/produce.c -- */
 
-/** Start handling a PRODUCE request. */
-void produce_start(struct hosted_partition *hosted, struct request *request);
+/** Start OP_PRODUCE, OP_RAISE_TOKEN or OP_DELETE_RECORDS. */
+void produce_start(struct hosted_partition *hosted, struct op *op);
+
+/** Complete @op if it is only waiting for its commit. */
+void produce_cancel(struct hosted_partition *hosted, struct op *op);
 
 /** Retry deferred appends and respond to finished ones. Return whether any are still waiting. */
 bool produce_poll(struct hosted_partition *hosted);
@@ -487,14 +506,13 @@ bool produce_poll(struct hosted_partition *hosted);
 /** Respond to all appended but uncommitted requests that their outcome is unknown. */
 void produce_abandon(struct hosted_partition *hosted);
 
-/** Start handling a request to raise the fencing token (RAISE_TOKEN) or the log start (LOG_TRIM).
- * as.produce.args holds the timeout and the token; its expected_end holds the new log start. */
-void control_request_start(struct hosted_partition *hosted, struct request *request);
-
 /* -- service/fetch.c -- */
 
-/** Start handling a FETCH request. */
-void fetch_start(struct hosted_partition *hosted, struct request *request);
+/** Start OP_FETCH. */
+void fetch_start(struct hosted_partition *hosted, struct op *op);
+
+/** Make @op stop waiting for records. */
+void fetch_cancel(struct hosted_partition *hosted, struct op *op);
 
 /** Respond to the waiting fetches that are ready. Return true if this function must be called again
  * soon, or false if the remaining fetches only wait for a commit or a timer. */
@@ -505,8 +523,12 @@ void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error);
 
 /* -- service/list_offsets.c -- */
 
-/** Start handling a FIND_OFFSET request, whose arguments are in as.find. */
-void list_offsets_start(struct hosted_partition *hosted, struct request *request);
+/** Start OP_FIND_OFFSET. */
+void list_offsets_start(struct hosted_partition *hosted, struct op *op);
+
+/** Return the newest epoch of the log that is not above @epoch, and the record offset at which it
+ * ends. */
+struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch);
 
 /* -- leadership.c -- */
 
@@ -519,14 +541,10 @@ void leadership_step(struct broker_shard *broker);
 /** Transfer leadership to the most caught-up voter. */
 void hosted_transfer_leadership(struct hosted_partition *hosted);
 
-/** Handle a request to transfer leadership to node @to. */
-void handle_leader_move(struct hosted_partition *hosted,
-                        struct request *request,
-                        struct node_id to);
+/** Run OP_LEADER_MOVE. */
+void leader_move_start(struct hosted_partition *hosted, struct op *op);
 
-/** Force a reconfiguration without the permanently lost voters listed in @args. */
-void handle_force_reconfigure(struct hosted_partition *hosted,
-                              struct request *request,
-                              const struct wire_force_reconfigure *args);
+/** Run OP_FORCE_RECONFIGURE. */
+void force_reconfigure_start(struct hosted_partition *hosted, struct op *op);
 
 #endif /* NODE_INTERNAL_H */

@@ -2,7 +2,7 @@
 /*
  * Leadership transfer. Only a leader can start one, so each shard handles its own logs.
  *
- * A LEADER_MOVE request transfers to the named node, and a shutdown to the most caught-up voter.
+ * OP_LEADER_MOVE transfers to the named node, and a shutdown to the most caught-up voter.
  * Every second, logs are also returned to their preferred leader if it is alive and caught up
  * (metadata/leader_balance.h). That happens only after LEADERSHIP_MIN_NS of leadership, so a manual
  * transfer lasts at least that long.
@@ -40,8 +40,9 @@ static int32_t voter_find(const struct hosted_partition *hosted, struct node_id 
     return QUORUM_NO_MEMBER;
 }
 
-void handle_leader_move(struct hosted_partition *hosted, struct request *request, struct node_id to)
+void leader_move_start(struct hosted_partition *hosted, struct op *op)
 {
+    struct node_id to = ((struct node_op *)op)->node;
     struct broker_shard *broker = hosted->broker;
     const struct consensus *consensus = replica_consensus(hosted->replica);
     struct pyr_error error;
@@ -55,12 +56,12 @@ void handle_leader_move(struct hosted_partition *hosted, struct request *request
                       hosted->partition->name);
     }
     if (err != PYR_OK || number < 0) {
-        request_fail(broker, request, &error, hosted_leader(hosted));
+        op_fail(broker, op, &error, hosted_leader(hosted));
         return;
     }
     replica_transfer_leadership(hosted->replica, &consensus->set.members[number]);
     hosted_wake(hosted);
-    request_respond(broker, request, &(struct wire_message){.kind = WIRE_LEADER_MOVE_RESPONSE});
+    op_complete(broker, op, STATUS_OK);
 }
 
 /* Return whether voter @number has probably deleted its replica: a reassignment is removing it, and
@@ -93,29 +94,25 @@ static uint32_t voters_alive(const struct hosted_partition *hosted)
     return alive;
 }
 
-void handle_force_reconfigure(struct hosted_partition *hosted,
-                              struct request *request,
-                              const struct wire_force_reconfigure *args)
+void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)
 {
-    struct node_id nodes[WIRE_REPLICAS_MAX];
+    const struct replicas_op *lost = (struct replicas_op *)op;
     struct pyr_error error;
     int64_t missing = 0;
     enum pyr_err err = PYR_OK;
-    ASSERT(args->node_count <= WIRE_REPLICAS_MAX);
 
-    for (uint32_t index = 0; index < args->node_count && err == PYR_OK; index++) {
-        nodes[index] = args->nodes[index].node;
-        if (nodes[index].value <= 0) {
-            err = err_set(&error, PYR_ERR_INVALID, "there is no node %d", nodes[index].value);
+    for (uint32_t index = 0; index < lost->node_count && err == PYR_OK; index++) {
+        if (lost->nodes[index].value <= 0) {
+            err = err_set(&error, PYR_ERR_INVALID, "there is no node %d", lost->nodes[index].value);
         }
     }
     if (err == PYR_OK) {
-        const struct consensus_force_request order = {nodes, (int32_t)args->node_count,
+        const struct consensus_force_request order = {lost->nodes, (int32_t)lost->node_count,
                                                       voters_alive(hosted)};
         err = replica_force_reconfigure(hosted->replica, &order, &missing, &error);
     }
     if (err != PYR_OK) {
-        request_fail(hosted->broker, request, &error, (struct node_id){0});
+        op_fail(hosted->broker, op, &error, (struct node_id){0});
         return;
     }
     /* `missing` counts records and internal entries (control batches) together: the replica cannot
@@ -127,9 +124,8 @@ void handle_force_reconfigure(struct hosted_partition *hosted,
                                : "no records are known to be missing, but some may have been lost",
                    missing);
     hosted_wake(hosted);
-    request_respond(hosted->broker, request,
-                    &(struct wire_message){.kind = WIRE_FORCE_RECONFIGURE_RESPONSE,
-                                           .as.log_response.message = bytes_of_text(text)});
+    op_set_message(op, text);
+    op_complete(hosted->broker, op, STATUS_OK);
 }
 
 void hosted_transfer_leadership(struct hosted_partition *hosted)

@@ -329,6 +329,11 @@ static void strays_step(struct broker_shard *broker)
 
 void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg)
 {
+    if (msg->kind == SHARD_MSG_OPS) {
+        routing_receive(broker, msg->mail);
+        shard_msg_free(broker, msg);
+        return;
+    }
     if (msg->kind == SHARD_MSG_CHECK_STRAY) {
         ASSERT(broker->manager);
         manager_on_stray_check(broker->manager, msg);

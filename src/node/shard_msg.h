@@ -3,13 +3,15 @@
  * Messages between the shards of one node.
  *
  * Shard 0 sends SHARD_MSG_START_REPLICA and SHARD_MSG_STOP_REPLICA to the shard that a log's name
- * hashes to. Any shard sends the other kinds to shard 0. Messages are allocated with io_alloc,
- * passed through a mailbox, and freed by the receiver.
+ * hashes to. Any shard sends the reports and questions to shard 0. Messages are allocated with
+ * io_alloc, passed through a mailbox, and freed by the receiver.
  */
 #ifndef NODE_SHARD_MSG_H
 #define NODE_SHARD_MSG_H
 
 #include "node/internal.h"
+
+struct op_mail;
 
 enum shard_msg_kind {
     SHARD_MSG_START_REPLICA,  /* Host a replica of this log. */
@@ -17,11 +19,13 @@ enum shard_msg_kind {
     SHARD_MSG_LEADER_CHANGED, /* Carries a report of a partition's leader. */
     SHARD_MSG_CHECK_STRAY,    /* Asks whether a local log was deleted or reassigned. */
     SHARD_MSG_REASSIGNED,     /* Reports that the log's reassignment is complete. */
+    SHARD_MSG_OPS,            /* Operations and results, between any two shards. */
 };
 
 struct shard_msg {
     enum shard_msg_kind kind;
     struct shard_msg *next; /* Queue link. */
+    struct op_mail *mail;   /* OPS: the list of contents; see service/routing.c. */
     /* For starting or stopping a replica: earliest time to retry after a failure. */
     uint64_t retry_ns;
     struct log_id log;

@@ -13,8 +13,8 @@
  * reading all connections while the shard is overloaded. It never drops a response.
  *
  * Invariants:
- *   PRO-1  the front end releases each frame exactly once, and the host each response
- *   PRO-2  the host sends the responses of a connection in the order in which it was given them
+ *   FRO-1  the front end releases each frame exactly once, and the host each response
+ *   FRO-2  the host sends the responses of a connection in the order in which it was given them
  *
  * Threads: everything runs on the thread of the shard that owns the connection.
  */

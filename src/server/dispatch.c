@@ -282,12 +282,10 @@ static void on_trouble(void *ctx, const struct transport_from *from, const char 
 
 /* -- Host callbacks for shards -- */
 
-static bool buffer_acquire(void *ctx, size_t bytes, bool is_response, struct send_buffer *ret_space)
+static bool buffer_acquire(void *ctx, size_t bytes, struct send_buffer *ret_space)
 {
     const struct network *network = ctx;
-    struct transport_buffer *buffer =
-        is_response ? transport_buffer_acquire_response(network->transport, bytes)
-                    : transport_buffer_acquire(network->transport, bytes);
+    struct transport_buffer *buffer = transport_buffer_acquire(network->transport, bytes);
     if (!buffer) {
         return false;
     }
@@ -335,22 +333,6 @@ static bool peer_is_gone(void *ctx, struct node_id node)
     return transport_peer_is_gone(network->transport, node);
 }
 
-static void client_send(void *ctx, uint64_t connection, const struct send_buffer *space)
-{
-    const struct network *network = ctx;
-    struct transport_buffer *buffer = trim_buffer(space);
-    ASSERT(connection != 0);
-    ignore_send_error(transport_send_on_deferred(
-        network->transport, (struct connection_id){connection}, TRANSPORT_BULK, buffer));
-    transport_buffer_release(buffer);
-}
-
-static void client_reject(void *ctx, uint64_t connection, const struct pyr_error *error)
-{
-    const struct network *network = ctx;
-    transport_reject(network->transport, (struct connection_id){connection}, error);
-}
-
 void network_flush(struct network *network)
 {
     transport_flush(network->transport);
@@ -382,8 +364,6 @@ struct broker_env network_broker_env(struct network *network)
                                .buffer_release = buffer_release,
                                .peer_send = peer_send,
                                .peer_is_gone = peer_is_gone,
-                               .client_send = client_send,
-                               .client_reject = client_reject,
                                .frame_release = frame_release,
                                .post_shard_msg = post_shard_msg,
                                .log_event = log_event};

@@ -56,14 +56,7 @@ static void peers_receive(struct io_mailbox *mailbox, void *item)
 
 static void clients_receive(struct io_mailbox *mailbox, void *item)
 {
-    struct worker *worker = mailbox->ctx;
-    const struct transport_buffer *buffer = item;
-    uint64_t connection = buffer->tag;
-    struct broker_frame frame;
-    ASSERT(connection != 0);
-    if (accept_frame(worker, item, &frame)) {
-        broker_on_client_frame(worker->broker, connection, &frame);
-    }
+    release(mailbox->ctx, item);
 }
 
 static void shard_msgs_receive(struct io_mailbox *mailbox, void *item)

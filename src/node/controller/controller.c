@@ -66,36 +66,6 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
     };
 }
 
-static struct request_id request_id_of(const struct wire_uuid *uuid)
-{
-    struct request_id id;
-    memcpy(id.value, uuid->value, REQUEST_ID_BYTES);
-    return id;
-}
-
-static struct cluster_settings settings_of(const struct wire_settings *settings)
-{
-    return (struct cluster_settings){
-        .policy = (enum partition_policy)settings->sync,
-        .interval_ms = settings->sync_interval_ms,
-        .compression =
-            (enum batch_codec)(settings->compression > 0 ? settings->compression - 1 : 0),
-        .cleanup = (enum pyr_cleanup)settings->cleanup_policy,
-        .compaction = {settings->min_compaction_lag_ms, settings->max_compaction_lag_ms,
-                       settings->tombstone_retention_ms, settings->dirty_percent},
-        .segment_bytes = settings->segment_bytes,
-        .retention_ms = settings->retention_ms,
-        .retention_bytes = settings->retention_bytes};
-}
-
-static struct quorum_rules rules_of(const struct wire_settings *settings)
-{
-    return (struct quorum_rules){.voter_count = (int32_t)settings->replication_factor,
-                                 .write_quorum = (int32_t)settings->write_quorum,
-                                 .read_quorum = (int32_t)settings->read_quorum,
-                                 .unclean_election = settings->unclean_election};
-}
-
 static uint64_t or_default(uint64_t value, uint64_t fallback)
 {
     return value > 0 ? value : fallback;
@@ -104,117 +74,119 @@ static uint64_t or_default(uint64_t value, uint64_t fallback)
 /* Fill unset topic settings from this node's defaults. Quorum sizes depend on each other, so their
  * defaults apply only if none is set. */
 static void apply_topic_defaults(const struct broker_node *node,
-                                 const struct wire_settings *args,
+                                 const struct topic_op *args,
                                  struct cluster_create_request *creation)
 {
     const struct cluster_settings *defaults = &node->topic_settings;
     struct cluster_settings *settings = &creation->settings;
+    const struct pyr_compaction *compaction = &args->settings.compaction;
 
-    if (args->replication_factor == 0 && args->write_quorum == 0 && args->read_quorum == 0 &&
-        !args->unclean_election) {
+    if (args->rules.voter_count == 0 && args->rules.write_quorum == 0 &&
+        args->rules.read_quorum == 0 && !args->rules.unclean_election) {
         creation->rules = node->topic_rules;
     }
-    if (args->sync == PYR_SYNC_DEFAULT) {
-        settings->policy = defaults->policy;
-    }
-    if (settings->policy != PARTITION_POLICY_ALWAYS && args->sync_interval_ms == 0) {
+    settings->policy = args->has_policy ? settings->policy : defaults->policy;
+    if (settings->policy != PARTITION_POLICY_ALWAYS && settings->interval_ms == 0) {
         settings->interval_ms = defaults->interval_ms;
     }
-    settings->compression = args->compression > 0 ? settings->compression : defaults->compression;
-    settings->segment_bytes = or_default(args->segment_bytes, defaults->segment_bytes);
-    settings->segment_age_ms = defaults->segment_age_ms;
-    settings->cleanup = (enum pyr_cleanup)or_default(args->cleanup_policy, defaults->cleanup);
+    settings->compression = args->has_compression ? settings->compression : defaults->compression;
+    settings->segment_bytes = or_default(settings->segment_bytes, defaults->segment_bytes);
+    settings->segment_age_ms = or_default(settings->segment_age_ms, defaults->segment_age_ms);
+    settings->cleanup = (enum pyr_cleanup)or_default(settings->cleanup, defaults->cleanup);
     if (settings->cleanup != PYR_CLEANUP_COMPACT) {
-        settings->retention_ms = or_default(args->retention_ms, defaults->retention_ms);
-        settings->retention_bytes = or_default(args->retention_bytes, defaults->retention_bytes);
+        settings->retention_ms = or_default(settings->retention_ms, defaults->retention_ms);
+        settings->retention_bytes =
+            or_default(settings->retention_bytes, defaults->retention_bytes);
     }
     settings->retention_ms *= settings->retention_ms != PYR_FOREVER;
     settings->retention_bytes *= settings->retention_bytes != PYR_FOREVER;
     settings->compaction = (struct pyr_compaction){
-        or_default(args->min_compaction_lag_ms, defaults->compaction.min_lag_ms),
-        or_default(args->max_compaction_lag_ms, defaults->compaction.max_lag_ms),
-        or_default(args->tombstone_retention_ms, defaults->compaction.tombstone_retention_ms),
-        (uint32_t)or_default(args->dirty_percent, defaults->compaction.dirty_percent)};
+        or_default(compaction->min_lag_ms, defaults->compaction.min_lag_ms),
+        or_default(compaction->max_lag_ms, defaults->compaction.max_lag_ms),
+        or_default(compaction->tombstone_retention_ms, defaults->compaction.tombstone_retention_ms),
+        (uint32_t)or_default(compaction->dirty_percent, defaults->compaction.dirty_percent)};
 }
 
-/* Build a topic selector from an id or a name. The name is copied to @text. */
-static struct cluster_topic_selector topic_selector(const struct wire_uuid *request,
-                                                    const struct wire_uuid *topic,
-                                                    struct bytes name,
-                                                    char *text)
+static enum pyr_err evaluate_creation(struct metadata_manager *manager,
+                                      const struct controller_ctx *ctx,
+                                      const struct topic_op *args,
+                                      const char *name,
+                                      struct pyr_error *reterr)
 {
-    struct cluster_topic_selector choice = {.request = request_id_of(request), .name = text};
-    ASSERT(name.count <= TOPIC_NAME_BYTES_MAX);
+    struct cluster_create_request creation = {.request = args->request,
+                                              .name = name,
+                                              .partition_count = args->partition_count,
+                                              .rules = args->rules,
+                                              .settings = args->settings};
+    apply_topic_defaults(manager->broker->node, args, &creation);
+    /* `__offsets` is created when the first consumer group needs it, and has fixed settings. */
+    if (strcmp(name, OFFSETS_TOPIC) == 0) {
+        creation = (struct cluster_create_request){.request = creation.request,
+                                                   .name = name,
+                                                   .is_internal = true,
+                                                   .partition_count = OFFSETS_PARTITIONS,
+                                                   .settings.cleanup = PYR_CLEANUP_COMPACT};
+        /* Zero, the default, except in tests that want the log compacted early. */
+        creation.settings.segment_bytes = manager->broker->node->metadata_segment_bytes;
+    }
+    return cluster_topic_create(ctx, &creation, &manager->change, reterr);
+}
 
-    memcpy(choice.topic.value, topic->value, TOPIC_ID_BYTES);
-    string_copy(name, text, TOPIC_NAME_BYTES_MAX + 1);
-    return choice;
+static enum pyr_err evaluate_topic_op(struct metadata_manager *manager,
+                                      const struct controller_ctx *ctx,
+                                      const struct topic_op *args,
+                                      struct pyr_error *reterr)
+{
+    char name[TOPIC_NAME_BYTES_MAX + 1];
+    const struct cluster_topic_selector selector = {args->request, args->topic, name};
+
+    string_copy(args->name, name, sizeof name);
+    if (args->op.kind == OP_TOPIC_CREATE) {
+        return evaluate_creation(manager, ctx, args, name, reterr);
+    }
+    if (args->op.kind == OP_TOPIC_ALTER) {
+        const struct cluster_alter_request alteration = {.selector = selector,
+                                                         .version = args->version,
+                                                         .partition_count = args->partition_count,
+                                                         .rules = args->rules,
+                                                         .settings = args->settings,
+                                                         .keeps_compression =
+                                                             !args->has_compression};
+        return cluster_topic_alter(ctx, &alteration, &manager->change, reterr);
+    }
+    return args->op.kind == OP_TOPIC_DELETE
+               ? cluster_topic_delete(ctx, &selector, &manager->change, reterr)
+               : cluster_topic_restore(ctx, &selector, &manager->change, reterr);
+}
+
+static bool is_topic_op(const struct op *op)
+{
+    return op->kind >= OP_TOPIC_CREATE && op->kind <= OP_TOPIC_RESTORE;
 }
 
 static enum pyr_err evaluate_request(struct metadata_manager *manager,
-                                     const struct wire_message *message,
+                                     const struct op *op,
                                      struct pyr_error *reterr)
 {
     const struct controller_ctx ctx = make_context(manager);
-    struct controller_result *decision = &manager->change;
-    char name[TOPIC_NAME_BYTES_MAX + 1];
 
-    if (message->kind == WIRE_TOPIC_CREATE) {
-        const struct wire_topic_create *create = &message->as.topic_create;
-        string_copy(create->name, name, sizeof name);
-        struct cluster_create_request creation = {.request = request_id_of(&create->request),
-                                                  .name = name,
-                                                  .partition_count =
-                                                      (int32_t)create->partition_count,
-                                                  .rules = rules_of(&create->settings),
-                                                  .settings = settings_of(&create->settings)};
-        apply_topic_defaults(manager->broker->node, &create->settings, &creation);
-        /* `__offsets` is created when the first consumer group needs it, and has fixed settings. */
-        if (strcmp(name, OFFSETS_TOPIC) == 0) {
-            creation = (struct cluster_create_request){.request = creation.request,
-                                                       .name = name,
-                                                       .is_internal = true,
-                                                       .partition_count = OFFSETS_PARTITIONS,
-                                                       .settings.cleanup = PYR_CLEANUP_COMPACT};
-            /* Zero, the default, except in tests that want the log compacted early. */
-            creation.settings.segment_bytes = manager->broker->node->metadata_segment_bytes;
-        }
-        return cluster_topic_create(&ctx, &creation, decision, reterr);
+    if (is_topic_op(op)) {
+        return evaluate_topic_op(manager, &ctx, (const struct topic_op *)op, reterr);
     }
-    if (message->kind == WIRE_PARTITION_MOVE) {
-        const struct wire_partition_move *args = &message->as.partition_move;
-        struct cluster_reassignment move = {.log = args->log,
-                                            .node_count = (int32_t)args->node_count};
-        if (args->node_count > REPLICATION_FACTOR_MAX) {
-            return err_set(reterr, PYR_ERR_INVALID, "%u nodes given, but at most %d are supported",
-                           args->node_count, REPLICATION_FACTOR_MAX);
-        }
-        for (uint32_t index = 0; index < args->node_count; index++) {
-            move.nodes[index] = args->nodes[index].node;
-        }
-        return cluster_partition_reassign(&ctx, &move, args->moves, decision, reterr);
+    if (op->kind == OP_DECOMMISSION) {
+        const struct node_op *args = (const struct node_op *)op;
+        return cluster_node_decommission(&ctx, args->node, args->is_undo, &manager->change, reterr);
     }
-    if (message->kind == WIRE_NODE_LEAVE) {
-        return cluster_node_decommission(&ctx, message->as.node_leave.node,
-                                         message->as.node_leave.is_back, decision, reterr);
+    const struct replicas_op *args = (const struct replicas_op *)op;
+    struct cluster_reassignment move = {.log = op->log, .node_count = (int32_t)args->node_count};
+    if (args->node_count > REPLICATION_FACTOR_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "%u nodes given, but at most %d are supported",
+                       args->node_count, REPLICATION_FACTOR_MAX);
     }
-    if (message->kind == WIRE_TOPIC_ALTER) {
-        const struct wire_topic_alter *alter = &message->as.topic_alter;
-        const struct cluster_alter_request alteration = {
-            .selector = topic_selector(&alter->request, &alter->topic, (struct bytes){0}, name),
-            .version = alter->version,
-            .partition_count = (int32_t)alter->partition_count,
-            .rules = rules_of(&alter->settings),
-            .settings = settings_of(&alter->settings),
-            .keeps_compression = alter->settings.compression == 0};
-        return cluster_topic_alter(&ctx, &alteration, decision, reterr);
+    for (uint32_t index = 0; index < args->node_count; index++) {
+        move.nodes[index] = args->nodes[index];
     }
-    const struct wire_topic_selector *args = &message->as.topic_selector;
-    const struct cluster_topic_selector choice =
-        topic_selector(&args->request, &args->topic, args->name, name);
-    return message->kind == WIRE_TOPIC_DELETE
-               ? cluster_topic_delete(&ctx, &choice, decision, reterr)
-               : cluster_topic_restore(&ctx, &choice, decision, reterr);
+    return cluster_partition_reassign(&ctx, &move, args->reassignments, &manager->change, reterr);
 }
 
 /* -- Periodic tasks -- */
@@ -351,11 +323,12 @@ static enum pyr_err append_change(struct metadata_manager *manager, struct pyr_e
                          &manager->append_result, reterr);
 }
 
-static void send_topic_response(struct metadata_manager *manager, struct request *request)
+static void complete_request(struct metadata_manager *manager, struct op *op)
 {
-    struct wire_message response = {.kind = (enum wire_kind)((int)request->kind + 1)};
-    memcpy(response.as.topic_response.topic.value, manager->change.topic.id.value, TOPIC_ID_BYTES);
-    request_respond(manager->broker, request, &response);
+    if (is_topic_op(op)) {
+        ((struct topic_op *)op)->topic = manager->change.topic.id;
+    }
+    op_complete(manager->broker, op, STATUS_OK);
 }
 
 /* Check the outcome of the pending change. Return whether the next one can start. */
@@ -373,14 +346,14 @@ static bool poll_pending_change(struct metadata_manager *manager)
     if (fate == COMMIT_STATUS_PENDING || (fate == COMMIT_STATUS_COMMITTED && !is_applied)) {
         return false;
     }
-    struct request *request = manager->pending_request;
+    struct op *op = manager->pending_request;
     manager->has_pending_change = false;
     manager->pending_request = NULL;
-    if (request && fate == COMMIT_STATUS_COMMITTED) {
-        send_topic_response(manager, request);
-    } else if (request) {
+    if (op && fate == COMMIT_STATUS_COMMITTED) {
+        complete_request(manager, op);
+    } else if (op) {
         /* The change did not commit. Requeue the request, to be evaluated again or rejected. */
-        queue_push(&manager->admin_requests, request);
+        queue_push(&manager->admin_requests, op);
     }
     return true;
 }
@@ -392,15 +365,15 @@ static void reject_not_controller(struct metadata_manager *manager)
     queue_fail_all(manager->broker, &manager->admin_requests, &error, hosted_leader(manager->log));
 }
 
-/* Return whether the in-memory metadata includes everything committed before @request arrived. A
+/* Return whether the in-memory metadata includes everything committed before @op arrived. A
  * successful change needs no such check, because its append is conditional (DCN-1). A rejection
  * appends nothing, so without this check a new or deposed controller could report an existing topic
  * as missing. */
-static bool image_is_current(const struct metadata_manager *manager, const struct request *request)
+static bool image_is_current(const struct metadata_manager *manager, const struct op *op)
 {
     struct replica *replica = manager->log->replica;
 
-    bool is_new = replica_lease_holds(replica) || replica_barrier_holds(replica, request->since_ns);
+    bool is_new = replica_lease_holds(replica) || replica_barrier_holds(replica, op->since_ns);
     return is_new && metadata_image_end(manager->meta) >= manager->log->partition->offset_committed;
 }
 
@@ -408,14 +381,11 @@ static bool image_is_current(const struct metadata_manager *manager, const struc
 static bool process_next_request(struct metadata_manager *manager)
 {
     struct broker_shard *broker = manager->broker;
-    struct request *request = manager->admin_requests.first;
-    struct wire_message message;
+    struct op *op = manager->admin_requests.first;
     struct pyr_error error;
-    bool is_read = broker_decode(broker, &request->frame, &message);
-    ASSERT(is_read); /* Cannot fail: the frame was decoded successfully when it arrived. */
-    enum pyr_err err = evaluate_request(manager, &message, &error);
+    enum pyr_err err = evaluate_request(manager, op, &error);
     bool is_early = false;
-    if (err != PYR_OK && !image_is_current(manager, request)) {
+    if (err != PYR_OK && !image_is_current(manager, op)) {
         is_early = true;
         err = err_set(&error, PYR_ERR_BUSY,
                       "timed out waiting for a quorum to confirm the controller");
@@ -424,17 +394,17 @@ static bool process_next_request(struct metadata_manager *manager)
         manager->has_pending_change = err == PYR_OK;
         is_early = err == PYR_ERR_BUSY;
     }
-    if (is_early && request->deadline_ns > broker->now_ns) {
+    if (is_early && op->deadline_ns > broker->now_ns) {
         return false;
     }
     (void)queue_pop(&manager->admin_requests);
     if (err != PYR_OK) {
-        request_fail(broker, request, &error, hosted_leader(manager->log));
+        op_fail(broker, op, &error, hosted_leader(manager->log));
     } else if (manager->has_pending_change) {
-        manager->pending_request = request;
+        manager->pending_request = op;
     } else {
         /* There is nothing to append: the change is already in effect. */
-        send_topic_response(manager, request);
+        complete_request(manager, op);
     }
     return true;
 }
@@ -462,8 +432,7 @@ static void expire_requests(struct metadata_manager *manager)
 
     while (manager->admin_requests.first &&
            manager->admin_requests.first->deadline_ns <= manager->broker->now_ns) {
-        request_fail(manager->broker, queue_pop(&manager->admin_requests), &error,
-                     (struct node_id){0});
+        op_fail(manager->broker, queue_pop(&manager->admin_requests), &error, (struct node_id){0});
     }
 }
 
@@ -516,32 +485,19 @@ void controller_step(struct metadata_manager *manager)
     }
 }
 
-void controller_enqueue(struct metadata_manager *manager,
-                        struct request *request,
-                        const struct wire_message *message)
+void controller_enqueue(struct broker_shard *broker, struct op *op)
 {
-    ASSERT(request->kind == message->kind);
+    struct metadata_manager *manager = broker->manager;
+    struct bytes name = is_topic_op(op) ? ((struct topic_op *)op)->name : (struct bytes){0};
 
-    /* Reject a topic name that contains a NUL byte: it would be cut short and match another
-     * topic. */
-    bool is_selector = message->kind == WIRE_TOPIC_DELETE || message->kind == WIRE_TOPIC_RESTORE;
-    struct bytes name = message->kind == WIRE_TOPIC_CREATE ? message->as.topic_create.name
-                        : is_selector                      ? message->as.topic_selector.name
-                                                           : (struct bytes){0};
-    if (name.count > 0 && memchr(name.data, 0, name.count)) {
-        const struct pyr_error error = {.code = PYR_ERR_INVALID,
-                                        .message = "a topic name must not contain a NUL byte"};
-        request_fail(manager->broker, request, &error, (struct node_id){0});
+    /* Such a name would be cut short and match another topic. */
+    if (name.count > TOPIC_NAME_BYTES_MAX || (name.count > 0 && memchr(name.data, 0, name.count))) {
+        op_fail_as(broker, op, STATUS_INVALID_REQUEST,
+                   "a topic name must not contain a NUL byte or be longer than 249 bytes");
         return;
     }
-    uint32_t timeout_ms =
-        message->kind == WIRE_TOPIC_CREATE     ? message->as.topic_create.timeout_ms
-        : message->kind == WIRE_TOPIC_ALTER    ? message->as.topic_alter.timeout_ms
-        : message->kind == WIRE_PARTITION_MOVE ? message->as.partition_move.timeout_ms
-        : message->kind == WIRE_NODE_LEAVE     ? message->as.node_leave.timeout_ms
-                                               : message->as.topic_selector.timeout_ms;
-    request->deadline_ns = request_until_ns(request, timeout_ms);
-    queue_push(&manager->admin_requests, request);
+    op->deadline_ns = op_timeout_ns(op);
+    queue_push(&manager->admin_requests, op);
     if (manager->log) {
         hosted_wake(manager->log);
     }

@@ -442,28 +442,10 @@ struct node_id manager_controller(const struct metadata_manager *manager)
     return is_behind ? (struct node_id){0} : hosted_leader(manager->log);
 }
 
-void manager_handle_request(struct metadata_manager *manager,
-                            struct request *request,
-                            const struct wire_message *message)
-{
-    switch ((uint32_t)request->kind) {
-    case WIRE_METADATA:
-        handle_metadata(manager, request, message);
-        return;
-    case WIRE_PRODUCER_ID:
-        handle_producer_id(manager, request, &message->as.producer_id);
-        return;
-    default:
-        controller_enqueue(manager, request, message);
-        return;
-    }
-}
-
-/* Fail all admin requests. The outcome of the pending change is unknown. */
-static void fail_admin_requests(struct metadata_manager *manager)
+void manager_fail_requests(struct metadata_manager *manager)
 {
     struct broker_shard *broker = manager->broker;
-    struct request *decided = manager->pending_request;
+    struct op *decided = manager->pending_request;
     const struct pyr_error stopped = {.code = PYR_ERR_NOT_LEADER,
                                       .message = "the node is stopping"};
     const struct pyr_error unknown = {.code = PYR_ERR_TIMEOUT,
@@ -474,9 +456,9 @@ static void fail_admin_requests(struct metadata_manager *manager)
     manager->pending_request = NULL;
     manager->has_pending_change = false;
     if (decided) {
-        request_fail(broker, decided, &unknown, (struct node_id){0});
+        op_fail(broker, decided, &unknown, (struct node_id){0});
     }
-    queue_fail_all(broker, &manager->admin_requests, &stopped, (struct node_id){0}); /* NOD-1 */
+    queue_fail_all(broker, &manager->admin_requests, &stopped, (struct node_id){0});
 }
 
 void manager_on_partition_closed(struct metadata_manager *manager,
@@ -485,7 +467,7 @@ void manager_on_partition_closed(struct metadata_manager *manager,
     ASSERT(!manager->applier.is_reading || manager->log != hosted);
 
     if (manager->log == hosted) {
-        fail_admin_requests(manager);
+        manager_fail_requests(manager);
         manager->log = NULL;
     }
 }
@@ -550,7 +532,6 @@ void manager_close(struct metadata_manager *manager)
     struct io *io = manager->broker->io;
     ASSERT(!manager->applier.is_reading);
 
-    fail_admin_requests(manager);
     io_free(io, manager->undelivered);
     metadata_image_destroy(manager->meta);
     io_free(io, manager->memory);

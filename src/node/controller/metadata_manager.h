@@ -72,10 +72,10 @@ struct metadata_manager {
     struct producer_ids producer_ids;
 
     /* Controller state. */
-    struct request_queue admin_requests; /* Admin requests in arrival order. */
-    bool has_pending_change;             /* A metadata change is appended but not yet applied. */
+    struct op_queue admin_requests; /* Admin requests in arrival order. */
+    bool has_pending_change;        /* A metadata change is appended but not yet applied. */
     /* The request waiting for the pending metadata change, or NULL. */
-    struct request *pending_request;
+    struct op *pending_request;
     struct controller_result change;
     struct replica_response append_result; /* Result of appending the change. */
     uint8_t *memory;                       /* Batch buffer of CLUSTER_DECISION_BYTES_MAX. */
@@ -114,10 +114,8 @@ struct quorum_config manager_config(const struct replica_id *members,
                                     uint32_t count,
                                     uint32_t staying);
 
-/** Start handling a request that is not addressed to a specific log. */
-void manager_handle_request(struct metadata_manager *manager,
-                            struct request *request,
-                            const struct wire_message *message);
+/** Fail all admin operations, because the node is stopping. */
+void manager_fail_requests(struct metadata_manager *manager);
 
 /** Handle a SHARD_MSG_CHECK_STRAY message: if the log's topic is gone, tell the shard to remove
  * it. */
@@ -140,10 +138,8 @@ void manager_on_reassigned(struct metadata_manager *manager,
 
 /* -- producer_ids.c -- */
 
-/** Respond to PRODUCER_ID with a new id, or with the next epoch of an existing one. */
-void handle_producer_id(struct metadata_manager *manager,
-                        struct request *request,
-                        const struct wire_producer_id *args);
+/** Run OP_PRODUCER_ID. */
+void producer_id_start(struct broker_shard *broker, struct op *op);
 
 /** If this node is running out of producer ids, ask for a new block or start using it. */
 void producer_ids_step(struct metadata_manager *manager);
@@ -154,18 +150,9 @@ void producer_ids_on_request(struct metadata_manager *manager, struct node_id no
 /* -- controller.c -- */
 
 /** Queue an admin request for the controller. */
-void controller_enqueue(struct metadata_manager *manager,
-                        struct request *request,
-                        const struct wire_message *message);
+void controller_enqueue(struct broker_shard *broker, struct op *op);
 
 /** Advance the controller. */
 void controller_step(struct metadata_manager *manager);
-
-/* -- node/service/metadata.c -- */
-
-/** Respond to a METADATA request. */
-void handle_metadata(struct metadata_manager *manager,
-                     struct request *request,
-                     const struct wire_message *message);
 
 #endif /* CONTROLLER_METADATA_MANAGER_H */

@@ -62,26 +62,21 @@ void producer_ids_step(struct metadata_manager *manager)
     }
 }
 
-void handle_producer_id(struct metadata_manager *manager,
-                        struct request *request,
-                        const struct wire_producer_id *args)
+void producer_id_start(struct broker_shard *broker, struct op *op)
 {
-    struct producer_ids *ids = &manager->producer_ids;
-    struct wire_message response = {.kind = WIRE_PRODUCER_ID_RESPONSE};
-    struct wire_producer_id_response *body = &response.as.producer_id_response;
+    struct producer_ids *ids = &broker->manager->producer_ids;
+    struct producer_id_op *id = (struct producer_id_op *)op;
 
-    if (args->producer >= 0 && args->epoch >= 0 && args->epoch < INT16_MAX) {
-        body->producer = args->producer;
-        body->epoch = args->epoch + 1;
+    if (id->producer >= 0 && id->epoch >= 0 && id->epoch < INT16_MAX) {
+        id->epoch++;
     } else if (ids->next < ids->end) {
-        body->producer = ids->next++;
+        id->producer = ids->next++;
+        id->epoch = 0;
     } else {
-        const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                        .message =
-                                            "the node is waiting for producer ids from the "
-                                            "controller; check that a majority of the nodes is up"};
-        request_fail(manager->broker, request, &error, (struct node_id){0});
+        op_fail_as(broker, op, STATUS_BUSY,
+                   "the node is waiting for producer ids from the controller; check that a "
+                   "majority of the nodes is up");
         return;
     }
-    request_respond(manager->broker, request, &response);
+    op_complete(broker, op, STATUS_OK);
 }

@@ -3,12 +3,10 @@
 
 #include "base/checksum.h"
 
-void backlog_refuse(struct broker_shard *broker, struct request *request)
+void backlog_refuse(struct broker_shard *broker, struct op *op)
 {
-    const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                    .message = "too many read requests are waiting on this node; "
-                                               "send fewer at a time, and retry"};
-    request_fail(broker, request, &error, (struct node_id){0});
+    op_fail_as(broker, op, STATUS_BUSY,
+               "too many read requests are waiting on this node; send fewer at a time, and retry");
 }
 
 bool backlog_slice_is_over(struct broker_shard *broker)
@@ -23,37 +21,27 @@ bool backlog_slice_is_over(struct broker_shard *broker)
     return is_over;
 }
 
-void backlog_admit(struct broker_shard *broker,
-                   struct request *request,
-                   const struct wire_message *message)
+void backlog_admit(struct broker_shard *broker, struct op *op)
 {
     struct backlog *backlog = &broker->backlog;
-    bool is_read = request->kind == WIRE_FETCH || request->kind == WIRE_FIND_OFFSET ||
-                   request->kind == WIRE_METADATA || request->kind == WIRE_NODE_STATUS;
 
-    if (!is_read || (backlog->count == 0 && !backlog_slice_is_over(broker))) {
-        request_dispatch(broker, request, message);
+    if (!op_rules_of(op)->is_read || broker->is_halted ||
+        (backlog->count == 0 && !backlog_slice_is_over(broker))) {
+        op_dispatch(broker, op);
         return;
     }
-    const struct bytes connection = {(const uint8_t *)&request->connection, sizeof(uint64_t)};
-    uint32_t index = checksum_crc32c(0, connection) % BACKLOG_QUEUES;
-    if (backlog->counts[index] == BACKLOG_QUEUE_REQUESTS_MAX || broker_is_overloaded(broker)) {
-        backlog_refuse(broker, request);
-        return;
-    }
-    queue_push(&backlog->queues[index], request);
-    backlog->counts[index]++;
+    const struct bytes session = {(const uint8_t *)&op->session->id, sizeof op->session->id};
+    queue_push(&backlog->queues[checksum_crc32c(0, session) % BACKLOG_QUEUES], op);
     backlog->count++;
 }
 
-static struct request *backlog_pop(struct backlog *backlog)
+static struct op *backlog_pop(struct backlog *backlog)
 {
     ASSERT(backlog->count > 0);
 
     do {
         backlog->turn = (backlog->turn + 1) % BACKLOG_QUEUES;
-    } while (backlog->counts[backlog->turn] == 0);
-    backlog->counts[backlog->turn]--;
+    } while (!backlog->queues[backlog->turn].first);
     backlog->count--;
     return queue_pop(&backlog->queues[backlog->turn]);
 }
@@ -64,14 +52,11 @@ void backlog_step(struct broker_shard *broker)
 
     broker->backlog.is_behind = false;
     while (broker->backlog.count > 0 && !is_over) {
-        struct request *request = backlog_pop(&broker->backlog);
-        struct wire_message message;
-        if (broker->now_ns - request->since_ns > BACKLOG_WAIT_NS_MAX) {
-            backlog_refuse(broker, request);
+        struct op *op = backlog_pop(&broker->backlog);
+        if (broker->now_ns - op->since_ns > BACKLOG_WAIT_NS_MAX) {
+            backlog_refuse(broker, op);
         } else {
-            bool is_decoded = broker_decode(broker, &request->frame, &message);
-            ASSERT(is_decoded); /* The frame was decoded successfully when it arrived. */
-            request_dispatch(broker, request, &message);
+            op_dispatch(broker, op);
         }
         is_over = backlog_slice_is_over(broker);
     }

@@ -7,7 +7,7 @@
  * shard's heartbeats until it lost its leaderships.
  *
  * A shard therefore serves reads for at most READ_SLICE_NS in each iteration of its event loop.
- * Reads that arrive later wait in the backlog, whose queues are selected by connection and served
+ * Reads that arrive later wait in the backlog, whose queues are selected by session and served
  * in turn. A client that floods the shard mostly delays its own requests.
  */
 #ifndef SERVICE_BACKLOG_H
@@ -15,10 +15,8 @@
 
 #include "node/internal.h"
 
-/** Dispatch @request, decoded as @message, or put it in the backlog if it has to wait. */
-void backlog_admit(struct broker_shard *broker,
-                   struct request *request,
-                   const struct wire_message *message);
+/** Dispatch @op, or put it in the backlog if it has to wait. */
+void backlog_admit(struct broker_shard *broker, struct op *op);
 
 /** Dispatch requests from the backlog until the time slice is over, but at least one. */
 void backlog_step(struct broker_shard *broker);
@@ -27,8 +25,8 @@ void backlog_step(struct broker_shard *broker);
  * without sleeping. A caller must serve one request before it asks, so that it makes progress. */
 bool backlog_slice_is_over(struct broker_shard *broker);
 
-/** Fail the read @request with PYR_ERR_BUSY, because too many reads are waiting. */
-void backlog_refuse(struct broker_shard *broker, struct request *request);
+/** Fail the read @op with STATUS_BUSY, because too many reads are waiting. */
+void backlog_refuse(struct broker_shard *broker, struct op *op);
 
 /** Fail the requests in the backlog and the waiting timestamp lookups, because the shard closes. */
 void backlog_close(struct broker_shard *broker);

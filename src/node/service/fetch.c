@@ -1,121 +1,109 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Handles FETCH: returns whole batches up to the high watermark. All offsets in requests and
- * responses are record offsets (partition/log/offsets.h).
+ * Runs OP_FETCH: returns whole batches up to the high watermark. All offsets in the operation are
+ * record offsets (partition/log/offsets.h).
  *
  * A fetch first satisfies its consistency level. `local` always passes, `leader` needs a lease or a
- * heartbeat round after the request arrived, and `quorum` queries a read quorum. Cached batches are
- * then returned immediately, and segments are read on the thread pool. If there are no records, the
- * fetch is parked until a commit or its timeout. A fetch that hits corruption waits briefly for a
- * repair from another replica.
+ * heartbeat round after the fetch arrived, and `quorum` queries a read quorum. Cached batches are
+ * then returned immediately, and segments are read on the thread pool. If there are no records, or
+ * no memory for them, the fetch is parked until there are or its time is up. A fetch that hits
+ * corruption waits briefly for a repair from another replica.
  */
 #include <inttypes.h>
 
 #include "node/service/backlog.h"
-#include "record/batch.h"
+#include "node/service/fetch_result.h"
 
 /* How long a fetch waits for a repair, and how often it retries in that time. */
 #define REPAIR_WAIT_NS UINT64_C(2000000000)
 
-enum { REPAIR_RETRIES = 20 };
+enum {
+    REPAIR_RETRIES = 20,
+    /* A fetch does not start a segment read while this many are unfinished. The limit keeps the
+     * wait of a read, and of a replica that is closing, to seconds. */
+    SEGMENT_READS_MAX = 1024,
+};
 
-/* -- Responses -- */
+/* What an attempt to serve a fetch leaves to do. */
+enum fetch_progress {
+    FETCH_DONE,    /* Nothing: the fetch has completed, or its segment read has started. */
+    FETCH_SLEEPS,  /* Try again after a commit, or at the deadline. */
+    FETCH_RETRIES, /* Try again in every step. */
+};
 
-/* Respond with the batches of @run. They still have raw offsets and may include internal entries;
- * request_respond_batches() converts them. */
-static void fetch_respond(struct hosted_partition *hosted,
-                          struct request *request,
-                          const struct segment_run *run)
+static size_t smaller(size_t left, size_t right)
 {
-    ASSERT(request->kind == WIRE_FETCH);
-    ASSERT(!request->as.fetch.read);
-
-    struct record_bounds bounds = partition_record_bounds(hosted->partition);
-    struct wire_message response = {
-        .kind = WIRE_FETCH_RESPONSE,
-        .payload = {run->data.data, batches_export(run->data, 0, NULL)},
-        .as.fetch_response = {.cleaned_to = request->as.fetch.cleaned_to,
-                              .offset_start = bounds.start,
-                              .offset_committed = bounds.committed,
-                              .offset_end = bounds.end,
-                              .offset_next = run->record_next}};
-    request_respond_batches(hosted->broker, request, &response, run);
+    return left < right ? left : right;
 }
 
-/* Return the newest epoch of the log that is not above @epoch, and the record offset at which it
- * ends. */
-static struct wire_position epoch_end(const struct hosted_partition *hosted, int32_t epoch)
-{
-    struct quorum_position end = epochs_end_of(&replica_consensus(hosted->replica)->epochs, epoch);
+/* -- Completing -- */
 
-    return (struct wire_position){.epoch = end.epoch,
-                                  .end = partition_record_offset(hosted->partition, end.end)};
+static void quorum_read_finish(struct hosted_partition *hosted, struct fetch_op *fetch)
+{
+    if (fetch->read) {
+        replica_read_end(hosted->replica, fetch->read);
+        io_free(hosted->broker->io, fetch->read);
+        fetch->read = NULL;
+    }
+}
+
+static void fetch_complete(struct hosted_partition *hosted,
+                           struct fetch_op *fetch,
+                           enum status status)
+{
+    quorum_read_finish(hosted, fetch);
+    fetch->bounds = partition_record_bounds(hosted->partition);
+    if (status != STATUS_OK) {
+        fetch->op.leader = hosted_leader(hosted);
+    }
+    op_complete(hosted->broker, &fetch->op, status);
 }
 
 /* Return whether the consumer's position has diverged from this log, which can happen after a
  * forced reconfiguration lost records. */
 static bool has_diverged(const struct hosted_partition *hosted,
-                         const struct request *request,
+                         const struct fetch_op *fetch,
                          struct record_bounds bounds)
 {
-    const struct wire_fetch *args = &request->as.fetch.args;
-
-    if (args->epoch <= 0 || args->offset < bounds.start || MUTANT(reader_by_offset_alone)) {
+    if (fetch->last_epoch <= 0 || fetch->offset < bounds.start || MUTANT(reader_by_offset_alone)) {
         return false;
     }
-    if (args->offset > bounds.committed && args->level == WIRE_LEVEL_LOCAL) {
+    if (fetch->offset > bounds.committed && fetch->level == READ_LOCAL) {
         /* This replica may merely be behind the consumer, and its uncommitted batches may still be
          * truncated. Report divergence only if its committed data reaches a newer epoch than the
          * consumer's. */
         const struct epoch_table *epochs = &replica_consensus(hosted->replica)->epochs;
-        return epochs_before(epochs, hosted->partition->offset_committed) > args->epoch;
+        return epochs_before(epochs, hosted->partition->offset_committed) > fetch->last_epoch;
     }
-    struct wire_position end = epoch_end(hosted, args->epoch);
-    return args->offset > end.end || (end.epoch != EPOCH_NONE && end.epoch != args->epoch);
+    struct epoch_end end = hosted_epoch_end(hosted, fetch->last_epoch);
+    return fetch->offset > end.offset ||
+           (end.epoch != EPOCH_NONE && end.epoch != fetch->last_epoch);
 }
 
-/* Fail @request with @error, including the log's offsets in the response. */
 static void fetch_fail(struct hosted_partition *hosted,
-                       struct request *request,
+                       struct fetch_op *fetch,
                        const struct pyr_error *error)
 {
-    ASSERT(!request->as.fetch.read);
-
-    struct record_bounds bounds = partition_record_bounds(hosted->partition);
-    struct wire_message response = {
-        .kind = WIRE_FETCH_RESPONSE,
-        .as.fetch_response = {.error = error->code,
-                              .message = {(const uint8_t *)error->message, strlen(error->message)},
-                              .leader = hosted_leader(hosted),
-                              .offset_start = bounds.start,
-                              .offset_committed = bounds.committed,
-                              .offset_end = bounds.end}};
-    if (error->code == PYR_ERR_OUT_OF_RANGE && has_diverged(hosted, request, bounds)) {
-        response.as.fetch_response.has_diverged = true;
-        response.as.fetch_response.divergence = epoch_end(hosted, request->as.fetch.args.epoch);
+    if (error->code == PYR_ERR_OUT_OF_RANGE &&
+        has_diverged(hosted, fetch, partition_record_bounds(hosted->partition))) {
+        fetch->has_diverged = true;
+        fetch->divergence = hosted_epoch_end(hosted, fetch->last_epoch);
     }
-    request_respond(hosted->broker, request, &response);
-}
-
-static void quorum_read_finish(struct hosted_partition *hosted, struct request *request)
-{
-    struct replica_read *read = request->as.fetch.read;
-    if (read) {
-        replica_read_end(hosted->replica, read);
-        io_free(hosted->broker->io, read);
-        request->as.fetch.read = NULL;
-    }
+    op_set_message(&fetch->op, error->message);
+    /* The partition was deleted here, which does not tell whether it still exists elsewhere. */
+    bool is_gone = error->code == PYR_ERR_NOT_FOUND;
+    fetch_complete(hosted, fetch, is_gone ? STATUS_NOT_LEADER : status_of(error->code));
 }
 
 /* -- Consistency levels -- */
 
 /* Start or advance the quorum read. Returns PYR_ERR_BUSY while responses are outstanding. */
 static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
-                                     struct request *request,
+                                     struct fetch_op *fetch,
                                      struct pyr_error *reterr)
 {
     struct io *io = hosted->broker->io;
-    struct replica_read *read = request->as.fetch.read;
+    struct replica_read *read = fetch->read;
     if (!read) {
         read = io_alloc(io, sizeof *read, _Alignof(struct replica_read));
         enum pyr_err err =
@@ -125,164 +113,171 @@ static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
             io_free(io, read);
             return err;
         }
-        request->as.fetch.read = read;
+        fetch->read = read;
     }
     if (replica_read_step(hosted->replica, read) != QUORUM_READ_DONE) {
         return PYR_ERR_BUSY;
     }
-    quorum_read_finish(hosted, request);
+    quorum_read_finish(hosted, fetch);
     return PYR_OK;
 }
 
-/* Return whether this leader has committed everything acknowledged before @request arrived. */
-static bool is_newest(struct hosted_partition *hosted, const struct request *request)
+/* Return whether this leader has committed everything acknowledged before @fetch arrived. */
+static bool is_newest(struct hosted_partition *hosted, const struct fetch_op *fetch)
 {
     const struct partition *partition = hosted->partition;
 
-    bool is_committed = partition->offset_committed >= request->as.fetch.relaxed_ack_end ||
+    bool is_committed = partition->offset_committed >= fetch->relaxed_ack_end ||
                         partition->offset_committed == partition->offset_end;
     return is_committed && (replica_lease_holds(hosted->replica) ||
-                            replica_barrier_holds(hosted->replica, request->since_ns));
+                            replica_barrier_holds(hosted->replica, fetch->op.since_ns));
 }
 
-/* Return PYR_OK if the consistency level of @request is satisfied, or PYR_ERR_BUSY to wait. */
+/* Return PYR_OK if the consistency level of @fetch is satisfied, or PYR_ERR_BUSY to wait. */
 static enum pyr_err level_check(struct hosted_partition *hosted,
-                                struct request *request,
+                                struct fetch_op *fetch,
                                 struct pyr_error *reterr)
 {
-    if (request->as.fetch.is_allowed) {
+    int32_t epoch = 0;
+
+    if (fetch->level == READ_LEADER && !replica_leads(hosted->replica, &epoch)) {
+        return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
+                       hosted->partition->name);
+    }
+    if (fetch->is_allowed || fetch->level == READ_LOCAL) {
         return PYR_OK;
     }
-    int32_t epoch = 0;
-    switch (request->as.fetch.args.level) {
-    case WIRE_LEVEL_LOCAL:
-        return PYR_OK;
-    case WIRE_LEVEL_LEADER:
-        if (!replica_leads(hosted->replica, &epoch)) {
-            return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
-                           hosted->partition->name);
-        }
-        return is_newest(hosted, request) ? PYR_OK : PYR_ERR_BUSY;
-    case WIRE_LEVEL_QUORUM:
-        return quorum_read_poll(hosted, request, reterr);
-    default:
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "invalid read level %u: expected 0 (local), 1 (leader) or 2 (quorum)",
-                       request->as.fetch.args.level);
+    if (fetch->level == READ_QUORUM) {
+        return quorum_read_poll(hosted, fetch, reterr);
+    }
+    return is_newest(hosted, fetch) ? PYR_OK : PYR_ERR_BUSY;
+}
+
+/* -- Size limits -- */
+
+/* Decide how much @fetch may return of the @wanted bytes, and take that from its budget. */
+static void budget_take(struct fetch_op *fetch, size_t wanted)
+{
+    struct fetch_budget *budget = fetch->budget;
+    int64_t granted = (int64_t)wanted;
+
+    if (budget) {
+        int64_t left = atomic_load(&budget->bytes_left);
+        do {
+            granted = left > 0 ? (int64_t)smaller((size_t)left, wanted) : 0;
+        } while (!atomic_compare_exchange_weak(&budget->bytes_left, &left, left - granted));
+    }
+    fetch->bytes_granted = (size_t)granted;
+    fetch->may_exceed =
+        fetch->may_exceed || !budget || !atomic_exchange(&budget->has_records, true);
+}
+
+/* Give back the part of the budget that the result of @fetch does not use. */
+static void budget_settle(const struct fetch_op *fetch)
+{
+    if (fetch->budget) {
+        atomic_fetch_add(&fetch->budget->bytes_left,
+                         (int64_t)fetch->bytes_granted - (int64_t)fetch->bytes);
     }
 }
 
 /* -- Reading -- */
 
-/* Park @request until the corruption that @read found is repaired. Return false if it has waited
- * too long. */
+/* Park @fetch until the corruption that @read found is repaired. Return false if it has waited too
+ * long. */
 static bool wait_for_repair(struct hosted_partition *hosted,
-                            struct request *request,
+                            struct fetch_op *fetch,
                             const struct log_read *read)
 {
     uint64_t now_ns = hosted->broker->now_ns;
 
-    if (request->as.fetch.repair_deadline_ns == 0) {
-        request->as.fetch.repair_deadline_ns = now_ns + REPAIR_WAIT_NS;
+    if (fetch->repair_deadline_ns == 0) {
+        fetch->repair_deadline_ns = now_ns + REPAIR_WAIT_NS;
     }
-    if (now_ns >= request->as.fetch.repair_deadline_ns) {
+    if (now_ns >= fetch->repair_deadline_ns) {
         return false;
     }
     partition_report_damage(hosted->partition, read->reader.run.offset_next);
-    queue_push(&hosted->fetching, request);
+    queue_push(&hosted->fetching, &fetch->op);
     hosted_wake_at(hosted, now_ns + REPAIR_WAIT_NS / REPAIR_RETRIES);
     return true;
 }
 
-static void on_segment_read(struct hosted_partition *hosted, const struct log_read *read)
+/* Return the fetch memory that is set aside for the segment read of @fetch. */
+static int64_t read_charge(const struct fetch_op *fetch)
 {
-    struct request *request = read->ctx;
+    return (int64_t)(fetch->bytes_granted + BLOCK_BYTES);
+}
+
+static void on_segment_read(struct hosted_partition *hosted, struct log_read *read)
+{
+    struct fetch_op *fetch = read->ctx;
+    bool has_result =
+        read->err == PYR_OK && fetch_result_from_segment(hosted->broker, fetch, &read->reader);
+
+    fetch_memory_charge(hosted->broker, fetch, -read_charge(fetch));
+    budget_settle(fetch);
     if (read->err == PYR_ERR_BUSY) { /* The segment was removed or rewritten; retry. */
-        queue_push(&hosted->fetching, request);
+        queue_push(&hosted->fetching, &fetch->op);
         hosted_wake(hosted);
     } else if (read->err == PYR_OK) {
-        fetch_respond(hosted, request, &read->reader.run);
-    } else if (read->err != PYR_ERR_CORRUPT || !wait_for_repair(hosted, request, read)) {
-        fetch_fail(hosted, request, &read->error);
+        fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
+    } else if (read->err != PYR_ERR_CORRUPT || !wait_for_repair(hosted, fetch, read)) {
+        fetch_fail(hosted, fetch, &read->error);
     }
 }
 
-static size_t fetch_bytes_max(const struct request *request)
-{
-    size_t wanted = request->as.fetch.args.bytes_max;
-    size_t most = FETCH_BYTES_MAX;
-    return wanted < most ? wanted : most;
-}
-
-/* Respond to a fetch with the cached batches in @view, which start at the raw offset @raw (see
- * partition/log/offsets.h). Return false, without responding, if the fetch should wait until
- * bytes_min bytes are available. */
-static bool fetch_cached(struct hosted_partition *hosted,
-                         struct request *request,
-                         const struct partition_view *view,
-                         int64_t raw,
-                         bool is_late)
-{
-    bool is_all = view->offset_next == view->offset_end;
-    bool is_little = is_all && view->data.count < request->as.fetch.args.bytes_min;
-
-    if (is_little && !is_late) {
-        return false;
-    }
-    struct segment_run run = {.data = view->data,
-                              .offset_next = view->offset_next,
-                              .internal_count = raw - request->as.fetch.args.offset};
-    if (run.data.count > fetch_bytes_max(request)) {
-        run.offset_next = batches_limit(&run.data, fetch_bytes_max(request));
-    }
-    run.record_next = partition_record_offset(hosted->partition, run.offset_next);
-    fetch_respond(hosted, request, &run);
-    return true;
-}
-
+/* Start reading up to @bytes_max from the segment of @view, and take ownership of @view. */
 static void fetch_segment(struct hosted_partition *hosted,
-                          struct request *request,
-                          const struct partition_view *view)
+                          struct fetch_op *fetch,
+                          struct partition_view *view,
+                          size_t bytes_max)
 {
     struct pyr_error error;
-    const struct log_read read = {.ctx = request,
+
+    budget_take(fetch, smaller(bytes_max, view->segment.info.end.position));
+    if (fetch->bytes_granted == 0 && !fetch->may_exceed) {
+        partition_view_release(hosted->partition, view);
+        fetch_complete(hosted, fetch, STATUS_OK);
+        return;
+    }
+    const struct log_read read = {.ctx = fetch,
                                   .view = view->segment,
-                                  .want = {.offset = request->as.fetch.args.offset,
+                                  .want = {.offset = fetch->offset,
                                            .is_record_offset = true,
                                            .offset_end = view->offset_end,
-                                           .bytes_max = fetch_bytes_max(request)}};
-
+                                           .bytes_max = fetch->bytes_granted}};
+    fetch_memory_charge(hosted->broker, fetch, read_charge(fetch));
     if (hosted_read(hosted, &read, on_segment_read, &error) != PYR_OK) {
-        fetch_fail(hosted, request, &error);
+        fetch_memory_charge(hosted->broker, fetch, -read_charge(fetch));
+        budget_settle(fetch);
+        fetch_fail(hosted, fetch, &error);
     }
 }
 
 /* Locate the data at the requested offset, in the cache or a segment. *@ret_raw is the raw offset
- * of the view. Returns PYR_ERR_BUSY until the request's consistency level is satisfied. */
+ * of the view. Returns PYR_ERR_BUSY until the consistency level of @fetch is satisfied. */
 static enum pyr_err fetch_view(struct hosted_partition *hosted,
-                               struct request *request,
+                               struct fetch_op *fetch,
                                struct partition_view *ret_view,
                                int64_t *ret_raw,
                                struct pyr_error *reterr)
 {
     struct partition *partition = hosted->partition;
-    enum pyr_err err = level_check(hosted, request, reterr);
+    enum pyr_err err = level_check(hosted, fetch, reterr);
 
     if (err != PYR_OK) {
         return err;
     }
-    int64_t offset = request->as.fetch.args.offset;
+    int64_t offset = fetch->offset;
     struct record_bounds bounds = partition_record_bounds(partition);
-    if (has_diverged(hosted, request, bounds)) {
+    if (has_diverged(hosted, fetch, bounds)) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "log diverged: records read before offset %" PRId64
                        " were lost with their disks and have been replaced by other records",
                        offset);
     }
-    if (!request->as.fetch.is_allowed) {
-        request->as.fetch.is_allowed = true;
-        request->deadline_ns = request_until_ns(request, request->as.fetch.args.wait_ms);
-    }
+    fetch->is_allowed = true;
     if (offset < bounds.start || offset > bounds.end) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "offset %" PRId64 " is out of range: log '%s' starts at %" PRId64
@@ -294,113 +289,137 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
      * make the consumer reset its position. */
     *ret_raw = offset < bounds.committed ? partition_raw_floor(partition, offset)
                                          : partition->offset_committed;
-    /* Start from the client's value in every attempt: a read that failed has returned nothing. */
-    int64_t *cleaned_to = &request->as.fetch.cleaned_to;
-    *cleaned_to = request->as.fetch.args.cleaned_to;
-    if (*cleaned_to <= 0 && offset == bounds.start) {
-        *cleaned_to = INT64_MAX; /* A consumer at the log start cannot miss a tombstone. */
+    if (fetch->cleaned_to <= 0 && offset == bounds.start) {
+        fetch->cleaned_to = INT64_MAX; /* A consumer at the log start cannot miss a tombstone. */
     }
-    return partition_view_continue(partition, *ret_raw, NULL, cleaned_to, ret_view, reterr);
+    return partition_view_continue(partition, *ret_raw, NULL, &fetch->cleaned_to, ret_view, reterr);
 }
 
-/* Return when @request stops waiting. A fetch at consistency level `local` needs no leader, so it
- * waits until its own deadline. */
-static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted,
-                                  const struct request *request)
+/* Update the deadline of @fetch, and return when it stops waiting. Satisfying the consistency level
+ * may take longer than the client wants to wait for records. A fetch at level `local` needs no
+ * leader, so it waits until its own deadline. */
+static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted, struct fetch_op *fetch)
 {
-    return request->as.fetch.args.level == WIRE_LEVEL_LOCAL ? request->deadline_ns
-                                                            : hosted_deadline_ns(hosted, request);
+    struct op *op = &fetch->op;
+
+    op->deadline_ns = op_timeout_ns(op) + (fetch->is_allowed ? 0 : FETCH_READ_INDEX_NS);
+    return fetch->level == READ_LOCAL ? op->deadline_ns : hosted_deadline_ns(hosted, op);
 }
 
-/* Respond to @request or start its segment read. Return false if it must wait. */
-static bool fetch_try(struct hosted_partition *hosted, struct request *request)
+/* Serve @fetch from @view, which starts at the raw offset @raw, and take ownership of @view. */
+static enum fetch_progress fetch_read(struct hosted_partition *hosted,
+                                      struct fetch_op *fetch,
+                                      struct partition_view *view,
+                                      int64_t raw,
+                                      bool is_late)
 {
-    struct pyr_error error = {0};
-    struct partition_view view = {0};
+    struct broker_shard *broker = hosted->broker;
+    bool is_cached = view->kind == PARTITION_VIEW_CACHE;
+    size_t space = fetch_memory_available(broker, fetch);
+    size_t bytes_min = smaller(fetch->bytes_min, FETCH_BYTES_MAX);
+    size_t bytes_max = smaller(smaller(fetch->bytes_max, FETCH_BYTES_MAX), space);
+    size_t cached =
+        is_cached ? fetch_cached_bytes(view, bytes_min > bytes_max ? bytes_min : bytes_max) : 0;
+    enum fetch_progress progress = FETCH_DONE;
+
+    if (view->kind == PARTITION_VIEW_NONE || (is_cached && cached < bytes_min && !is_late)) {
+        progress = FETCH_SLEEPS;
+    } else if (space == 0 || (!is_cached && broker->read_count >= SEGMENT_READS_MAX)) {
+        broker->fetch_memory.has_waiting = true;
+        progress = FETCH_RETRIES;
+    } else if (is_cached) {
+        budget_take(fetch, smaller(bytes_max, cached));
+        bool has_result = fetch_result_from_cache(broker, fetch, view, raw - fetch->offset);
+        budget_settle(fetch);
+        fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
+    } else {
+        fetch_segment(hosted, fetch, view, bytes_max);
+        return FETCH_DONE;
+    }
+    partition_view_release(hosted->partition, view);
+    if (progress != FETCH_DONE && is_late) {
+        fetch_complete(hosted, fetch, STATUS_OK);
+        return FETCH_DONE;
+    }
+    return progress;
+}
+
+/* Complete @fetch or start its segment read, if that is possible yet. */
+static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fetch_op *fetch)
+{
+    struct pyr_error error;
+    struct partition_view view;
     int64_t raw = 0;
 
-    enum pyr_err err = fetch_view(hosted, request, &view, &raw, &error);
-    bool is_late = fetch_deadline_ns(hosted, request) <= hosted->broker->now_ns;
+    enum status status = op_check_epoch(hosted, &fetch->op);
+    if (status != STATUS_OK) {
+        fetch_complete(hosted, fetch, status);
+        return FETCH_DONE;
+    }
+    view.kind = PARTITION_VIEW_NONE;
+    enum pyr_err err = fetch_view(hosted, fetch, &view, &raw, &error);
+    bool is_late = fetch_deadline_ns(hosted, fetch) <= hosted->broker->now_ns;
+    if (err == PYR_OK) {
+        return fetch_read(hosted, fetch, &view, raw, is_late);
+    }
     if (err == PYR_ERR_BUSY && !is_late) {
-        return false;
+        return FETCH_RETRIES;
     }
-    if (err != PYR_OK) {
-        if (err == PYR_ERR_BUSY) {
-            (void)err_set(&error, PYR_ERR_TIMEOUT,
-                          "timed out waiting for a quorum to confirm the read");
-        }
-        quorum_read_finish(hosted, request);
-        fetch_fail(hosted, request, &error);
-        return true;
+    if (err == PYR_ERR_BUSY) {
+        (void)err_set(&error, PYR_ERR_TIMEOUT,
+                      "timed out waiting for a quorum to confirm the read");
     }
-    bool is_done = true;
-    switch (view.kind) {
-    case PARTITION_VIEW_NONE:
-        is_done = is_late;
-        if (is_late) {
-            fetch_respond(hosted, request,
-                          &(struct segment_run){.record_next = request->as.fetch.args.offset});
-        }
-        break;
-    case PARTITION_VIEW_CACHE:
-        is_done = fetch_cached(hosted, request, &view, raw, is_late);
-        partition_view_release(hosted->partition, &view);
-        break;
-    case PARTITION_VIEW_SEGMENT:
-        fetch_segment(hosted, request, &view);
-        break;
-    }
-    return is_done;
+    fetch_fail(hosted, fetch, &error);
+    return FETCH_DONE;
 }
 
-/* Park @request. Return true if it needs polling because its consistency level is not yet
- * satisfied; otherwise a commit or timer wakes it. */
-static bool fetch_wait(struct hosted_partition *hosted, struct request *request)
+/* Serve @fetch, which is in no queue, or else park it. */
+static enum fetch_progress fetch_run(struct hosted_partition *hosted, struct fetch_op *fetch)
 {
-    ASSERT(request->deadline_ns > hosted->broker->now_ns);
+    enum fetch_progress progress = fetch_try(hosted, fetch);
 
-    queue_push(&hosted->fetching, request);
-    if (request->as.fetch.is_allowed) {
-        hosted_wake_at(hosted, fetch_deadline_ns(hosted, request));
+    if (progress != FETCH_DONE) {
+        queue_push(&hosted->fetching, &fetch->op);
     }
-    return !request->as.fetch.is_allowed;
+    if (progress == FETCH_SLEEPS) {
+        hosted_wake_at(hosted, fetch_deadline_ns(hosted, fetch));
+    }
+    return progress;
 }
 
-void fetch_start(struct hosted_partition *hosted, struct request *request)
+void fetch_start(struct hosted_partition *hosted, struct op *op)
 {
-    ASSERT(request->kind == WIRE_FETCH);
+    struct fetch_op *fetch = (struct fetch_op *)op;
 
-    request->deadline_ns =
-        request_until_ns(request, request->as.fetch.args.wait_ms) + FETCH_READ_INDEX_NS;
-    request->as.fetch.relaxed_ack_end = replica_relaxed_ack_end(hosted->replica);
-    if (fetch_try(hosted, request)) {
-        return;
-    }
-    if (broker_is_overloaded(hosted->broker)) {
-        const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                        .message =
-                                            "too many long-poll requests are waiting on this node"};
-        quorum_read_finish(hosted, request);
-        fetch_fail(hosted, request, &error);
-        return;
-    }
-    if (fetch_wait(hosted, request)) {
+    fetch->offset_next = fetch->offset;
+    fetch->relaxed_ack_end = replica_relaxed_ack_end(hosted->replica);
+    if (fetch_run(hosted, fetch) == FETCH_RETRIES) {
         hosted_wake(hosted);
+    }
+}
+
+void fetch_cancel(struct hosted_partition *hosted, struct op *op)
+{
+    if (op->queue == &hosted->fetching) {
+        queue_remove(op);
+        if (fetch_run(hosted, (struct fetch_op *)op) == FETCH_RETRIES) {
+            hosted_wake(hosted);
+        }
     }
 }
 
 bool fetch_poll(struct hosted_partition *hosted)
 {
+    const struct op *last = hosted->fetching.last;
     bool needs_poll = false;
 
-    struct request_queue waiting = hosted->fetching;
-    hosted->fetching = (struct request_queue){0};
-    while (waiting.first) {
-        struct request *request = queue_pop(&waiting);
-        if (!fetch_try(hosted, request)) {
-            needs_poll = fetch_wait(hosted, request) || needs_poll;
-        } else if (waiting.first && backlog_slice_is_over(hosted->broker)) {
-            queue_prepend(&hosted->fetching, waiting);
+    /* A fetch that keeps waiting goes to the back of the queue, behind @last. */
+    for (bool is_last = !last; !is_last;) {
+        struct op *op = queue_pop(&hosted->fetching);
+        is_last = op == last;
+        enum fetch_progress progress = fetch_run(hosted, (struct fetch_op *)op);
+        needs_poll = needs_poll || progress == FETCH_RETRIES;
+        if (progress == FETCH_DONE && !is_last && backlog_slice_is_over(hosted->broker)) {
             return true;
         }
     }
@@ -410,8 +429,6 @@ bool fetch_poll(struct hosted_partition *hosted)
 void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error)
 {
     while (hosted->fetching.first) {
-        struct request *request = queue_pop(&hosted->fetching);
-        quorum_read_finish(hosted, request);
-        fetch_fail(hosted, request, error);
+        fetch_fail(hosted, (struct fetch_op *)queue_pop(&hosted->fetching), error);
     }
 }

@@ -328,38 +328,47 @@ static void expire_idle_group(struct groups *groups)
 
 /* -- Requests -- */
 
-void groups_wait(struct groups *groups, struct request *request)
+void groups_wait(struct groups *groups, struct group_op *op)
 {
-    uint64_t due_ns = request->deadline_ns;
-    ASSERT(request->as.group.wait.result == GROUP_PENDING);
+    uint64_t due_ns = op->op.deadline_ns;
+    ASSERT(op->wait.result == GROUP_PENDING);
 
-    queue_push(&groups->waiting, request);
+    queue_push(&groups->waiting, &op->op);
     groups->waiting_ns = due_ns < groups->waiting_ns ? due_ns : groups->waiting_ns;
+}
+
+void group_cancel(struct hosted_partition *hosted, struct op *op)
+{
+    if (hosted->groups && op->queue == &hosted->groups->waiting) {
+        op->deadline_ns = 0;
+        hosted->groups->waiting_ns = 0;
+        hosted_wake(hosted);
+    }
 }
 
 /* Respond to parked requests that have a result or have timed out. */
 static void poll_waiting(struct groups *groups)
 {
     uint64_t now_ns = groups->hosted->broker->now_ns;
-    struct request_queue queue = groups->waiting;
+    struct op_queue queue = groups->waiting;
     bool has_news = coordinator_has_completions(groups->coordinator);
 
     if (!has_news && groups->waiting_ns > now_ns) {
         return;
     }
-    groups->waiting = (struct request_queue){0};
+    groups->waiting = (struct op_queue){0};
     groups->waiting_ns = UINT64_MAX;
     while (queue.first) {
-        struct request *request = queue_pop(&queue);
-        struct group_wait *wait = &request->as.group.wait;
-        if (wait->result == GROUP_PENDING && request->deadline_ns > now_ns) {
-            groups_wait(groups, request);
+        struct group_op *op = (struct group_op *)queue_pop(&queue);
+        struct group_wait *wait = &op->wait;
+        if (wait->result == GROUP_PENDING && op->op.deadline_ns > now_ns) {
+            groups_wait(groups, op);
             continue;
         }
         if (wait->result == GROUP_PENDING) {
             coordinator_cancel_wait(groups->coordinator, wait, now_ns);
         }
-        group_respond(groups, request);
+        group_respond(groups, op);
     }
 }
 
@@ -368,27 +377,27 @@ static void poll_waiting(struct groups *groups)
 static void process_queued(struct groups *groups, bool is_ready)
 {
     struct broker_shard *broker = groups->hosted->broker;
-    struct request_queue queue = groups->queued;
+    struct op_queue queue = groups->queued;
     bool is_paused = groups->pause_ns > broker->now_ns;
-    groups->queued = (struct request_queue){0};
+    groups->queued = (struct op_queue){0};
 
     while (queue.first) {
-        struct request *request = queue_pop(&queue);
-        bool may_take = is_ready && !(is_paused && request->kind == WIRE_OFFSETS_COMMIT);
+        struct group_op *op = (struct group_op *)queue_pop(&queue);
+        bool may_take = is_ready && !(is_paused && op->op.kind == OP_OFFSETS_COMMIT);
         bool is_taken =
-            may_take && is_caught_up(groups, request->since_ns) && group_process(groups, request);
+            may_take && is_caught_up(groups, op->op.since_ns) && group_process(groups, op);
         if (is_taken) {
             is_ready = !backlog_slice_is_over(broker);
             continue;
         }
-        is_paused = is_paused || request->kind == WIRE_GROUP_DELETE;
-        if (request->deadline_ns > broker->now_ns) {
-            queue_push(&groups->queued, request);
+        is_paused = is_paused || op->op.kind == OP_GROUP_DELETE;
+        if (op->op.deadline_ns > broker->now_ns) {
+            queue_push(&groups->queued, &op->op);
             continue;
         }
         const struct pyr_error late = {.code = PYR_ERR_BUSY,
                                        .message = "the group's coordinator is not ready"};
-        request_fail(broker, request, &late, (struct node_id){0});
+        op_fail(broker, &op->op, &late, (struct node_id){0});
     }
 }
 
@@ -402,19 +411,18 @@ static void respond_to_committed(struct groups *groups)
         .message = "timed out waiting for the commit; the write may still succeed"};
 
     while (groups->committing.first) {
-        struct request *request = groups->committing.first;
-        enum replica_commit_status fate =
-            replica_response_status(hosted->replica, &request->as.group.response);
-        bool is_over = hosted_deadline_ns(hosted, request) <= hosted->broker->now_ns;
+        struct group_op *op = (struct group_op *)groups->committing.first;
+        enum replica_commit_status fate = replica_response_status(hosted->replica, &op->response);
+        bool is_over = hosted_deadline_ns(hosted, &op->op) <= hosted->broker->now_ns;
         if (fate == COMMIT_STATUS_PENDING && !is_over) {
             return;
         }
         (void)queue_pop(&groups->committing);
         if (fate == COMMIT_STATUS_COMMITTED) {
-            group_respond(groups, request);
+            group_respond(groups, op);
         } else {
-            request_fail(hosted->broker, request, fate == COMMIT_STATUS_LOST ? &lost : &late,
-                         hosted_leader(hosted));
+            op_fail(hosted->broker, &op->op, fate == COMMIT_STATUS_LOST ? &lost : &late,
+                    hosted_leader(hosted));
         }
     }
 }

@@ -18,6 +18,7 @@
 
 #include "group/offsets.h"
 #include "node/applier.h"
+#include "node/service/group_ops.h"
 
 /* A consumer group whose membership record is appended and awaiting commit. */
 struct group_save {
@@ -37,11 +38,11 @@ struct groups {
     uint64_t expiry_ns; /* Next check for expired groups. */
     /* Offset commits are paused until this time, so that an expired group can be deleted. */
     uint64_t pause_ns;
-    uint64_t due_ns;                 /* Earliest deadline. */
-    struct request_queue queued;     /* Requests waiting to be processed or retried. */
-    struct request_queue waiting;    /* Requests waiting for other group members. */
-    uint64_t waiting_ns;             /* Earliest deadline of the requests in `waiting`. */
-    struct request_queue committing; /* Requests whose records are appended but not committed. */
+    uint64_t due_ns;            /* Earliest deadline. */
+    struct op_queue queued;     /* Requests waiting to be processed or retried. */
+    struct op_queue waiting;    /* Requests waiting for other group members. */
+    uint64_t waiting_ns;        /* Earliest deadline of the requests in `waiting`. */
+    struct op_queue committing; /* Requests whose records are appended but not committed. */
     struct group_save saves[GROUP_SAVES_MAX];
     uint32_t save_count;
     /* A group whose state could not be appended to `__offsets`; the append must be retried. */
@@ -61,31 +62,24 @@ void groups_drop(struct groups *groups, const struct pyr_error *error);
 /** Run pending work. Return whether @groups must be polled again soon. */
 bool groups_poll(struct groups *groups);
 
-/** Park @request until the other members of its consumer group arrive or the request times out. */
-void groups_wait(struct groups *groups, struct request *request);
+/** Park @op until the other members of its consumer group arrive or the request times out. */
+void groups_wait(struct groups *groups, struct group_op *op);
+
+/** Make the join or sync @op stop waiting for the other members. */
+void group_cancel(struct hosted_partition *hosted, struct op *op);
 
 /** Wake the partitions whose group deadlines have passed. */
 void groups_wake(struct broker_shard *broker);
 
 /* -- groups.c -- */
 
-/** Return the log that @message addresses, or NULL if it is not a group request. */
-const struct log_id *group_log(const struct wire_message *message);
+/** Queue the group operation @op on @hosted. */
+void group_enqueue(struct hosted_partition *hosted, struct op *op);
 
-/** Build the response to a group request of @kind. The response reports @error or, if the error
- * code is PYR_OK, the coordinator's @verdict. */
-struct wire_message group_make_response(enum wire_kind kind,
-                                        enum group_result verdict,
-                                        const struct pyr_error *error,
-                                        struct node_id leader);
+/** Process the queued @op. Return false if it must be retried. */
+bool group_process(struct groups *groups, struct group_op *op);
 
-/** Queue a group request on @hosted. */
-void group_enqueue(struct hosted_partition *hosted, struct request *request);
-
-/** Process a queued group request. Return false if it must be retried. */
-bool group_process(struct groups *groups, struct request *request);
-
-/** Respond to @request with its result. */
-void group_respond(struct groups *groups, struct request *request);
+/** Complete @op with the coordinator's result. */
+void group_respond(struct groups *groups, struct group_op *op);
 
 #endif /* SERVICE_GROUP_HOST_H */

@@ -1,111 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Handles consumer group and offset requests. A request is decoded again on every attempt, because
- * it may wait for its group several times and only its frame is kept.
+ * Runs the operations on consumer groups and offsets. Results are copied into the operation,
+ * because the group may change before the front end reads them.
  */
-#include <string.h>
-
 #include "group/group_record.h"
 #include "node/service/group_host.h"
 
-/* -- Routing and errors -- */
-
-const struct log_id *group_log(const struct wire_message *message)
-{
-    switch ((uint32_t)message->kind) {
-    case WIRE_OFFSETS_COMMIT:
-    case WIRE_OFFSETS_FETCH:
-        return &message->as.offsets.log;
-    case WIRE_GROUP_JOIN:
-        return &message->as.group_join.log;
-    case WIRE_GROUP_SYNC:
-        return &message->as.group_sync.log;
-    case WIRE_GROUP_LIST:
-        return &message->as.group_list.log;
-    case WIRE_GROUP_HEARTBEAT:
-    case WIRE_GROUP_LEAVE:
-    case WIRE_GROUP_DESCRIBE:
-    case WIRE_GROUP_DELETE:
-        return &message->as.group_request.log;
-    default:
-        ASSERT(message->kind < WIRE_GROUP_JOIN || message->kind > WIRE_GROUP_DELETE_RESPONSE);
-        return NULL;
-    }
-}
-
-/* Return the error message for @verdict, or NULL if it is not an error. */
-static const char *verdict_text(enum group_result verdict)
-{
-    switch (verdict) {
-    case GROUP_OK:
-    case GROUP_PENDING:
-        return NULL;
-    case GROUP_REBALANCING:
-        return "the group is rebalancing: rejoin";
-    case GROUP_UNKNOWN_MEMBER:
-        return "the group has no such member";
-    case GROUP_STALE_GENERATION:
-        return "the request's generation is not the group's current one: rejoin";
-    case GROUP_FENCED:
-        return "fenced by another member with the same instance id";
-    case GROUP_NO_COMMON_PROTOCOL:
-        return "none of these protocols is supported by the group's members";
-    case GROUP_INVALID_TIMEOUT:
-        return "the session timeout is out of range";
-    case GROUP_FULL:
-        return "the group has reached its member or storage limit";
-    case GROUP_NOT_EMPTY:
-        return "the group has members";
-    case GROUP_NOT_FOUND:
-        return "there is no such group";
-    }
-    ASSERT(false);
-    return NULL;
-}
-
-struct wire_message group_make_response(enum wire_kind kind,
-                                        enum group_result verdict,
-                                        const struct pyr_error *error,
-                                        struct node_id leader)
-{
-#define OUTCOME(row) \
-    ((struct row){.error = err, .message = text, .leader = leader, .verdict = (uint8_t)verdict})
-    struct wire_message response = {.kind = (enum wire_kind)((int)kind + 1)};
-    const char *why = verdict_text(verdict);
-    enum pyr_err err = why ? PYR_ERR_CONDITION : PYR_OK;
-    struct bytes text = why ? string_bytes(why) : (struct bytes){0};
-    if (error->code != PYR_OK) {
-        err = error->code;
-        text = string_bytes(error->message);
-    }
-    switch ((uint32_t)kind) {
-    case WIRE_OFFSETS_COMMIT:
-    case WIRE_OFFSETS_FETCH:
-        response.as.offsets_response = OUTCOME(wire_offsets_response);
-        break;
-    case WIRE_GROUP_JOIN:
-        response.as.group_join_response = OUTCOME(wire_group_join_response);
-        break;
-    case WIRE_GROUP_SYNC:
-        response.as.group_sync_response = OUTCOME(wire_group_sync_response);
-        break;
-    case WIRE_GROUP_LIST:
-        response.as.group_list_response =
-            (struct wire_group_list_response){.error = err, .message = text, .leader = leader};
-        break;
-    case WIRE_GROUP_DESCRIBE:
-        response.as.group_describe_response = OUTCOME(wire_group_describe_response);
-        break;
-    default:
-        ASSERT(kind >= WIRE_GROUP_HEARTBEAT && kind <= WIRE_GROUP_DELETE);
-        response.as.group_response = OUTCOME(wire_group_response);
-        break;
-    }
-    return response;
-#undef OUTCOME
-}
-
-void group_enqueue(struct hosted_partition *hosted, struct request *request)
+void group_enqueue(struct hosted_partition *hosted, struct op *op)
 {
     struct groups *groups = hosted->groups;
     struct pyr_error error;
@@ -113,134 +14,124 @@ void group_enqueue(struct hosted_partition *hosted, struct request *request)
     if (!groups) {
         (void)err_set(&error, PYR_ERR_INVALID, "log '%s' does not store consumer groups",
                       hosted->partition->name);
-        request_fail(hosted->broker, request, &error, (struct node_id){0});
+        op_fail(hosted->broker, op, &error, (struct node_id){0});
         return;
     }
-    request->deadline_ns = request->since_ns + GROUP_RESPONSE_NS;
-    queue_push(&groups->queued, request);
+    op->deadline_ns = op->since_ns + GROUP_RESPONSE_NS;
+    queue_push(&groups->queued, op);
     hosted_wake(hosted);
 }
 
-/* -- Join and sync responses -- */
+/* -- Results -- */
 
-/* Return the members of @group in the shard's scratch space. */
-static const struct wire_group_member *members_to_wire(struct broker_shard *broker,
-                                                       const struct group *group)
+static enum status status_of_result(enum group_result result)
 {
-    struct wire_group_member *rows = (struct wire_group_member *)(void *)broker->rows;
-    struct group_member_view *views = (struct group_member_view *)(void *)&rows[GROUP_MEMBERS_MAX];
+    static const enum status statuses[] = {[GROUP_OK] = STATUS_OK,
+                                           [GROUP_PENDING] = STATUS_GROUP_PENDING,
+                                           [GROUP_REBALANCING] = STATUS_GROUP_REBALANCING,
+                                           [GROUP_UNKNOWN_MEMBER] = STATUS_GROUP_UNKNOWN_MEMBER,
+                                           [GROUP_STALE_GENERATION] = STATUS_GROUP_STALE_GENERATION,
+                                           [GROUP_FENCED] = STATUS_GROUP_FENCED,
+                                           [GROUP_NO_COMMON_PROTOCOL] =
+                                               STATUS_GROUP_NO_COMMON_PROTOCOL,
+                                           [GROUP_INVALID_TIMEOUT] = STATUS_GROUP_INVALID_TIMEOUT,
+                                           [GROUP_FULL] = STATUS_GROUP_FULL,
+                                           [GROUP_NOT_EMPTY] = STATUS_GROUP_NOT_EMPTY,
+                                           [GROUP_NOT_FOUND] = STATUS_GROUP_NOT_FOUND};
 
-    group_members(group, views);
-    for (uint32_t index = 0; index < group_get_description(group).member_count; index++) {
-        rows[index] = (struct wire_group_member){.member = views[index].member,
-                                                 .instance = views[index].instance,
-                                                 .client = views[index].client,
-                                                 .metadata = views[index].metadata,
-                                                 .assignment = views[index].assignment};
+    return statuses[result];
+}
+
+static void copy_view(struct group_op *op, const struct group *group)
+{
+    struct region *results = &op->op.results;
+
+    op->view = group_get_description(group);
+    op->view.type = region_copy(results, op->view.type);
+    op->view.protocol = region_copy(results, op->view.protocol);
+    op->view.leader = region_copy(results, op->view.leader);
+}
+
+static void copy_members(struct group_op *op, const struct group *group)
+{
+    struct region *results = &op->op.results;
+    struct group_member_view *rows = region_alloc(results, op->view.member_count, sizeof *rows);
+    if (!rows) {
+        return;
     }
-    return rows;
-}
-
-static void fill_join_response(const struct groups *groups,
-                               const struct wire_group_join *join,
-                               struct wire_group_join_response *body)
-{
-    const struct group *group = coordinator_find(groups->coordinator, join->group);
-    ASSERT(group);
-
-    const struct group_view view = group_get_description(group);
-    body->generation = view.generation;
-    body->protocol = view.protocol;
-    body->group_leader = view.leader;
-    body->has_assignment = view.state == GROUP_STATE_STABLE;
-    if (bytes_equal(view.leader, join->member)) {
-        body->members = members_to_wire(groups->hosted->broker, group);
-        body->member_count = view.member_count;
+    group_members(group, rows);
+    for (uint32_t index = 0; index < op->view.member_count; index++) {
+        struct group_member_view *row = &rows[index];
+        row->member = region_copy(results, row->member);
+        row->instance = region_copy(results, row->instance);
+        row->client = region_copy(results, row->client);
+        row->metadata = region_copy(results, row->metadata);
+        row->assignment = region_copy(results, row->assignment);
     }
+    op->members = rows;
+    op->member_count = op->view.member_count;
 }
 
-static void fill_sync_response(const struct groups *groups,
-                               const struct wire_group_sync *sync,
-                               struct wire_group_sync_response *body)
+void group_respond(struct groups *groups, struct group_op *op)
 {
-    const struct group *group = coordinator_find(groups->coordinator, sync->group);
-    struct group_member_view member = {0};
-    ASSERT(group);
+    bool is_ok = op->wait.result == GROUP_OK;
 
-    bool is_found = group_member_find(group, sync->member, &member);
-    ASSERT(is_found);
-    body->assignment = member.assignment;
-}
-
-void group_respond(struct groups *groups, struct request *request)
-{
-    struct broker_shard *broker = groups->hosted->broker;
-    enum group_result verdict = request->as.group.wait.result;
-    const struct pyr_error none = {0};
-    struct wire_message response =
-        group_make_response(request->kind, verdict, &none, (struct node_id){0});
-    struct wire_message args;
-    bool is_member = request->kind == WIRE_GROUP_JOIN || request->kind == WIRE_GROUP_SYNC;
-    if (is_member && verdict == GROUP_OK) {
-        bool is_read = broker_decode(broker, &request->frame, &args);
-        ASSERT(is_read); /* Cannot fail: the frame was decoded successfully when it arrived. */
-        if (request->kind == WIRE_GROUP_JOIN) {
-            fill_join_response(groups, &args.as.group_join, &response.as.group_join_response);
-        } else {
-            fill_sync_response(groups, &args.as.group_sync, &response.as.group_sync_response);
+    if (is_ok && op->op.kind == OP_GROUP_JOIN) {
+        const struct group *group = coordinator_find(groups->coordinator, op->group);
+        copy_view(op, group);
+        if (bytes_equal(op->view.leader, op->member)) {
+            copy_members(op, group);
         }
+    } else if (is_ok && op->op.kind == OP_GROUP_SYNC) {
+        struct group_member_view member = {0};
+        bool is_found = group_member_find(coordinator_find(groups->coordinator, op->group),
+                                          op->member, &member);
+        ASSERT(is_found);
+        op->assignment = region_copy(&op->op.results, member.assignment);
     }
-    request_respond(broker, request, &response);
+    bool is_canceled =
+        op->wait.result == GROUP_PENDING && op->op.is_canceled && op->op.is_long_poll;
+    op_complete(groups->hosted->broker, &op->op,
+                is_canceled ? STATUS_CANCELED : status_of_result(op->wait.result));
 }
 
 /* -- Offsets -- */
 
-/* Append @batch and respond to @request once the batch commits. Return false if the log is busy and
- * the caller must retry. */
+/* Append @batch and complete @op once the batch commits. Return false if the log is busy and the
+ * caller must retry. */
 static bool append_for(struct groups *groups,
-                       struct request *request,
+                       struct group_op *op,
                        const struct offsets_batch *batch)
 {
     struct pyr_error error;
-    ASSERT(request->as.group.wait.result == GROUP_OK);
+    ASSERT(op->wait.result == GROUP_OK);
 
     if (batch->batch.count == 0) {
-        group_respond(groups, request);
+        group_respond(groups, op);
         return true;
     }
-    enum pyr_err err = hosted_append(groups->hosted, batch->batch, batch->expected_end,
-                                     &request->as.group.response, &error);
+    enum pyr_err err =
+        hosted_append(groups->hosted, batch->batch, batch->expected_end, &op->response, &error);
     if (err == PYR_OK) {
-        queue_push(&groups->committing, request);
+        queue_push(&groups->committing, &op->op);
     } else if (err != PYR_ERR_BUSY) {
-        request_fail(groups->hosted->broker, request, &error, hosted_leader(groups->hosted));
+        op_fail(groups->hosted->broker, &op->op, &error, hosted_leader(groups->hosted));
     }
     return err != PYR_ERR_BUSY;
 }
 
-/* Append the consumer offsets of a validated offset commit request to the log. Return false if the
- * caller must retry. */
-static bool store_offsets(struct groups *groups,
-                          struct request *request,
-                          const struct wire_offsets *args)
+/* Append the offsets of a validated commit to the log. Return false if the caller must retry. */
+static bool store_offsets(struct groups *groups, struct group_op *op)
 {
     struct broker_shard *broker = groups->hosted->broker;
-    struct group_offset *rows = (struct group_offset *)(void *)broker->rows;
     size_t bytes = OFFSETS_BATCH_HEAD_BYTES;
-    ASSERT(args->offset_count * sizeof *rows <= BROKER_ROWS_BYTES);
 
-    for (uint32_t index = 0; index < args->offset_count; index++) {
-        const struct wire_group_offset *row = &args->offsets[index];
-        rows[index] = (struct group_offset){.partition = (int32_t)row->partition,
-                                            .offset = row->offset,
-                                            .epoch = row->epoch,
-                                            .metadata = row->metadata};
-        memcpy(rows[index].topic.value, row->topic.value, TOPIC_ID_BYTES);
-        bytes += OFFSETS_ROW_HEAD_BYTES + args->group.count + row->metadata.count;
+    for (uint32_t index = 0; index < op->offset_count; index++) {
+        bytes += OFFSETS_ROW_HEAD_BYTES + op->group.count + op->offsets[index].metadata.count;
     }
-    const struct group_commit commit = {.group = args->group,
-                                        .rows = rows,
-                                        .row_count = args->offset_count,
+    const struct group_commit commit = {.group = op->group,
+                                        .rows = op->offsets,
+                                        .row_count = op->offset_count,
                                         .now_ms = partition_now_ms(groups->hosted->partition)};
     struct offsets_batch batch = {0};
     struct pyr_error error;
@@ -251,168 +142,144 @@ static bool store_offsets(struct groups *groups,
                            : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory committing offsets");
     bool is_handled = true;
     if (err == PYR_OK) {
-        is_handled = append_for(groups, request, &batch);
+        is_handled = append_for(groups, op, &batch);
     } else {
-        request_fail(broker, request, &error, (struct node_id){0});
+        op_fail(broker, &op->op, &error, (struct node_id){0});
     }
     io_free(broker->io, memory);
     return is_handled;
 }
 
-static void offset_put(struct wire_group_offset *rows,
-                       uint32_t *count,
-                       const struct group_offset *row)
+/* Complete @op with the requested offsets (GRP-6). */
+static void handle_offsets_fetch(struct groups *groups, struct group_op *op)
 {
-    ASSERT(*count < WIRE_OFFSETS_MAX);
-
-    struct wire_group_offset *place = &rows[(*count)++];
-    *place = (struct wire_group_offset){.partition = (uint32_t)row->partition,
-                                        .offset = row->offset,
-                                        .epoch = row->epoch,
-                                        .metadata = row->metadata};
-    memcpy(place->topic.value, row->topic.value, TOPIC_ID_BYTES);
-}
-
-/* Respond with the requested offsets (GRP-6). */
-static void handle_offsets_fetch(struct groups *groups,
-                                 struct request *request,
-                                 const struct wire_offsets *args)
-{
-    struct broker_shard *broker = groups->hosted->broker;
-    struct wire_group_offset *rows = (struct wire_group_offset *)(void *)broker->rows;
-    uint32_t count = 0;
     struct group_offset row = {.partition = -1};
-    ASSERT(WIRE_OFFSETS_MAX * sizeof *rows <= BROKER_ROWS_BYTES);
+    uint32_t count = op->offset_count;
 
-    while (args->offset_count == 0 && count < WIRE_OFFSETS_MAX &&
-           offsets_next(groups->offsets, args->group, &row)) {
-        offset_put(rows, &count, &row);
+    while (op->offset_count == 0 && count < WIRE_OFFSETS_MAX &&
+           offsets_next(groups->offsets, op->group, &row)) {
+        count++;
     }
-    for (uint32_t index = 0; index < args->offset_count; index++) {
-        row = (struct group_offset){.partition = (int32_t)args->offsets[index].partition};
-        memcpy(row.topic.value, args->offsets[index].topic.value, TOPIC_ID_BYTES);
-        row.offset = offsets_find(groups->offsets, args->group, &row) ? row.offset : -1;
-        offset_put(rows, &count, &row);
+    struct group_offset *rows = region_alloc(&op->op.results, count, sizeof *rows);
+    row = (struct group_offset){.partition = -1};
+    for (uint32_t index = 0; rows && index < count; index++) {
+        if (op->offset_count == 0) {
+            (void)offsets_next(groups->offsets, op->group, &row);
+        } else {
+            row = (struct group_offset){.topic = op->offsets[index].topic,
+                                        .partition = op->offsets[index].partition};
+            row.offset = offsets_find(groups->offsets, op->group, &row) ? row.offset : -1;
+        }
+        rows[index] = row;
+        rows[index].metadata = region_copy(&op->op.results, row.metadata);
     }
-    struct wire_message response = {
-        .kind = WIRE_OFFSETS_FETCH_RESPONSE,
-        .as.offsets_response = {.offsets = rows, .offset_count = count}};
-    request_respond(broker, request, &response);
+    op->committed = rows;
+    op->committed_count = rows ? count : 0;
+    op_complete(groups->hosted->broker, &op->op, STATUS_OK);
 }
 
 /* -- Listing, describing and deleting -- */
 
-static void group_row_fill(const struct groups *groups,
-                           struct bytes name,
-                           struct wire_group_row *row)
+static struct group_summary summarize(const struct groups *groups, struct bytes name)
 {
     const struct group *group = coordinator_find(groups->coordinator, name);
     struct bytes record;
     struct group_record_head head = {0};
-    *row = (struct wire_group_row){.group = name};
+
     if (group) {
         const struct group_view view = group_get_description(group);
-        row->type = view.type;
-        row->state = (uint8_t)view.state;
-        row->members = view.member_count;
-    } else if (offsets_members(groups->offsets, name, &record) &&
-               group_record_head(record, &head, NULL) == PYR_OK) {
-        row->type = head.type;
-        row->state = head.state;
+        return (struct group_summary){name, view.type, view.state, view.member_count};
+    }
+    if (offsets_members(groups->offsets, name, &record) &&
+        group_record_head(record, &head, NULL) == PYR_OK) {
         /* The stored member count is normally 0 here: a group with members would be loaded in the
          * coordinator, unless memory ran out. */
-        row->members = head.members;
+        return (struct group_summary){name, head.type, (enum group_state)head.state, head.members};
     }
+    return (struct group_summary){.group = name};
 }
 
-/* Respond with the groups whose names sort after @after. */
-static void groups_list(struct groups *groups, struct request *request, struct bytes after)
+static void groups_list(struct groups *groups, struct group_op *op)
 {
-    struct wire_group_row *rows = (struct wire_group_row *)(void *)groups->hosted->broker->rows;
-    struct wire_message response = {.kind = WIRE_GROUP_LIST_RESPONSE};
-    struct wire_group_list_response *body = &response.as.group_list_response;
-    struct bytes name = after;
-    ASSERT(WIRE_GROUPS_MAX * sizeof *rows <= BROKER_ROWS_BYTES);
+    struct region *results = &op->op.results;
+    struct bytes name = op->group;
+    uint32_t count = 0;
 
-    while (body->group_count < WIRE_GROUPS_MAX && offsets_group_next(groups->offsets, &name)) {
-        group_row_fill(groups, name, &rows[body->group_count++]);
+    while (count < WIRE_GROUPS_MAX && offsets_group_next(groups->offsets, &name)) {
+        count++;
     }
-    body->groups = rows;
-    body->has_more = body->group_count == WIRE_GROUPS_MAX;
-    request_respond(groups->hosted->broker, request, &response);
+    struct group_summary *rows = region_alloc(results, count, sizeof *rows);
+    name = op->group;
+    while (rows && op->group_count < count && offsets_group_next(groups->offsets, &name)) {
+        struct group_summary *row = &rows[op->group_count++];
+        *row = summarize(groups, name);
+        row->group = region_copy(results, row->group);
+        row->type = region_copy(results, row->type);
+    }
+    op->groups = rows;
+    op->has_more = count == WIRE_GROUPS_MAX;
+    op_complete(groups->hosted->broker, &op->op, STATUS_OK);
 }
 
-static void group_describe(struct groups *groups, struct request *request, struct bytes name)
+static void group_describe(struct groups *groups, struct group_op *op)
 {
-    const struct group *group = coordinator_find(groups->coordinator, name);
+    const struct group *group = coordinator_find(groups->coordinator, op->group);
     struct group_offset row = {.partition = -1};
     struct group_record_head head = {0};
     struct bytes record;
-    struct wire_message response = {.kind = WIRE_GROUP_DESCRIBE_RESPONSE};
-    struct wire_group_describe_response *body = &response.as.group_describe_response;
 
     if (group) {
-        const struct group_view view = group_get_description(group);
-        const struct wire_group_member *members = members_to_wire(groups->hosted->broker, group);
-        *body = (struct wire_group_describe_response){.state = (uint8_t)view.state,
-                                                      .generation = view.generation,
-                                                      .type = view.type,
-                                                      .protocol = view.protocol,
-                                                      .group_leader = view.leader,
-                                                      .members = members,
-                                                      .member_count = view.member_count};
-    } else if (offsets_members(groups->offsets, name, &record) &&
+        copy_view(op, group);
+        copy_members(op, group);
+    } else if (offsets_members(groups->offsets, op->group, &record) &&
                group_record_head(record, &head, NULL) == PYR_OK) {
-        *body =
-            (struct wire_group_describe_response){.generation = head.generation, .type = head.type};
-    } else if (!offsets_next(groups->offsets, name, &row)) {
-        request->as.group.wait.result = GROUP_NOT_FOUND;
-        group_respond(groups, request);
-        return;
+        op->view.generation = head.generation;
+        op->view.type = region_copy(&op->op.results, head.type);
+    } else if (!offsets_next(groups->offsets, op->group, &row)) {
+        op->wait.result = GROUP_NOT_FOUND;
     }
-    request_respond(groups->hosted->broker, request, &response);
+    group_respond(groups, op);
 }
 
-/* Handle @request to delete the consumer group @name. Return false if the caller must retry
- * later. */
-static bool group_delete(struct groups *groups, struct request *request, struct bytes name)
+/* Return false if the caller must retry later. */
+static bool group_delete(struct groups *groups, struct group_op *op)
 {
     struct hosted_partition *hosted = groups->hosted;
     struct io *io = hosted->broker->io;
-    const struct group *group = coordinator_find(groups->coordinator, name);
-    struct group_wait *wait = &request->as.group.wait;
+    const struct group *group = coordinator_find(groups->coordinator, op->group);
 
     if (group && group_get_description(group).member_count == 0) {
         /* Retry later: the last member just left, and the group's record is being written. */
         return false;
     }
     if (group) {
-        wait->result = GROUP_NOT_EMPTY;
-        group_respond(groups, request);
+        op->wait.result = GROUP_NOT_EMPTY;
+        group_respond(groups, op);
         return true;
     }
     struct pyr_error error;
     struct offsets_batch batch = {0};
     uint8_t *memory = io_alloc_raw(io, OFFSETS_BATCH_BYTES_MAX, 1);
     enum pyr_err err =
-        memory ? offsets_delete_group(groups->offsets, name, partition_now_ms(hosted->partition),
-                                      (struct bytes_mut){memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
-                                      &error)
-               : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory deleting a group");
+        memory
+            ? offsets_delete_group(groups->offsets, op->group, partition_now_ms(hosted->partition),
+                                   (struct bytes_mut){memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
+                                   &error)
+            : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory deleting a group");
     bool is_handled = true;
-    wait->result = batch.batch.count > 0 ? GROUP_OK : GROUP_NOT_FOUND;
+    op->wait.result = batch.batch.count > 0 ? GROUP_OK : GROUP_NOT_FOUND;
     if (err != PYR_OK) {
-        request_fail(hosted->broker, request, &error, (struct node_id){0});
+        op_fail(hosted->broker, &op->op, &error, (struct node_id){0});
     } else if (batch.batch.count == 0) {
-        group_respond(groups, request);
+        group_respond(groups, op);
     } else {
-        is_handled = append_for(groups, request, &batch);
+        is_handled = append_for(groups, op, &batch);
     }
     io_free(io, memory);
     return is_handled;
 }
 
-/* -- Request dispatch; a handler returns false to retry the request later -- */
+/* -- Dispatch; a handler returns false to retry the operation later -- */
 
 /* Load group @name into the coordinator if `__offsets` holds a membership record for it. */
 static void load_group(struct groups *groups, struct bytes name)
@@ -427,158 +294,96 @@ static void load_group(struct groups *groups, struct bytes name)
     }
 }
 
-static bool handle_join(struct groups *groups,
-                        struct request *request,
-                        const struct wire_group_join *join)
+static struct group_caller caller_of(const struct groups *groups, const struct group_op *op)
 {
-    struct group_wait *wait = &request->as.group.wait;
-    uint64_t now_ns = groups->hosted->broker->now_ns;
-    struct group_protocol protocols[GROUP_PROTOCOLS_MAX];
-    for (uint32_t index = 0; index < join->protocol_count; index++) {
-        protocols[index] =
-            (struct group_protocol){join->protocols[index].name, join->protocols[index].metadata};
-    }
-    const struct group_join_request joining = {.caller = {.group = join->group,
-                                                          .member = join->member,
-                                                          .instance = join->instance,
-                                                          .now_ns = now_ns},
-                                               .is_new = join->is_new,
-                                               .client = join->client,
-                                               .session_ms = join->session_ms,
-                                               .rebalance_ms = join->rebalance_ms,
-                                               .type = join->type,
-                                               .protocols = protocols,
-                                               .protocol_count = join->protocol_count};
+    return (struct group_caller){.group = op->group,
+                                 .member = op->member,
+                                 .instance = op->instance,
+                                 .generation = op->generation,
+                                 .now_ns = groups->hosted->broker->now_ns};
+}
 
-    if (join->is_new && offsets_is_full(groups->offsets)) {
-        wait->result = GROUP_FULL;
+static bool handle_join(struct groups *groups, struct group_op *op)
+{
+    const struct group_join_request joining = {.caller = caller_of(groups, op),
+                                               .is_new = op->is_new,
+                                               .client = op->client,
+                                               .session_ms = op->session_ms,
+                                               .rebalance_ms = op->rebalance_ms,
+                                               .type = op->type,
+                                               .protocols = op->protocols,
+                                               .protocol_count = op->protocol_count};
+
+    if (op->is_new && offsets_is_full(groups->offsets)) {
+        op->wait.result = GROUP_FULL;
         return true;
     }
-    load_group(groups, join->group); /* GRP-3 */
-    return coordinator_join(groups->coordinator, &joining, wait);
+    load_group(groups, op->group); /* GRP-3 */
+    return coordinator_join(groups->coordinator, &joining, &op->wait);
 }
 
-static bool handle_heartbeat_or_leave(struct groups *groups,
-                                      struct request *request,
-                                      const struct wire_group_request *call)
+static bool handle_member_op(struct groups *groups, struct group_op *op)
 {
-    struct group_wait *wait = &request->as.group.wait;
-    const struct group_caller caller = {.group = call->group,
-                                        .member = call->member,
-                                        .instance = call->instance,
-                                        .generation = call->generation,
-                                        .now_ns = groups->hosted->broker->now_ns};
-
-    return request->kind == WIRE_GROUP_LEAVE
-               ? coordinator_leave(groups->coordinator, &caller, wait)
-               : coordinator_heartbeat(groups->coordinator, &caller, wait);
-}
-
-static bool handle_member_request(struct groups *groups,
-                                  struct request *request,
-                                  const struct wire_message *message)
-{
-    uint64_t now_ns = groups->hosted->broker->now_ns;
-    struct group_wait *wait = &request->as.group.wait;
-    uint32_t wait_ms = 0;
+    const struct group_caller caller = caller_of(groups, op);
     bool is_handled = false;
 
-    if (message->kind == WIRE_GROUP_JOIN) {
-        wait_ms = message->as.group_join.wait_ms;
-        is_handled = handle_join(groups, request, &message->as.group_join);
-    } else if (message->kind == WIRE_GROUP_SYNC) {
-        const struct wire_group_sync *sync = &message->as.group_sync;
-        const struct group_caller caller = {.group = sync->group,
-                                            .member = sync->member,
-                                            .instance = sync->instance,
-                                            .generation = sync->generation,
-                                            .now_ns = now_ns};
-        struct group_assignment *rows =
-            (struct group_assignment *)(void *)groups->hosted->broker->rows;
-        for (uint32_t index = 0; index < sync->share_count; index++) {
-            rows[index] = (struct group_assignment){sync->shares[index].member,
-                                                    sync->shares[index].assignment};
-        }
-        wait_ms = sync->wait_ms;
-        is_handled = coordinator_sync(groups->coordinator, &caller, rows, sync->share_count, wait);
+    if (op->op.kind == OP_GROUP_JOIN) {
+        is_handled = handle_join(groups, op);
+    } else if (op->op.kind == OP_GROUP_SYNC) {
+        is_handled = coordinator_sync(groups->coordinator, &caller, op->assignments,
+                                      op->assignment_count, &op->wait);
+    } else if (op->op.kind == OP_GROUP_LEAVE) {
+        is_handled = coordinator_leave(groups->coordinator, &caller, &op->wait);
     } else {
-        is_handled = handle_heartbeat_or_leave(groups, request, &message->as.group_request);
+        is_handled = coordinator_heartbeat(groups->coordinator, &caller, &op->wait);
     }
-    if (is_handled && wait->result == GROUP_PENDING) {
-        bool may_wait = !broker_is_overloaded(groups->hosted->broker);
-        request->deadline_ns = request_until_ns(request, may_wait ? wait_ms : 0);
-        groups_wait(groups, request);
+    if (is_handled && op->wait.result == GROUP_PENDING) {
+        op->op.deadline_ns = op_timeout_ns(&op->op);
+        groups_wait(groups, op);
     } else if (is_handled) {
-        group_respond(groups, request);
+        group_respond(groups, op);
     }
     return is_handled;
 }
 
-static bool handle_offsets_commit(struct groups *groups,
-                                  struct request *request,
-                                  const struct wire_offsets *args)
+static bool handle_offsets_commit(struct groups *groups, struct group_op *op)
 {
-    const struct group_caller caller = {.group = args->group,
-                                        .member = args->member,
-                                        .instance = args->instance,
-                                        .generation = args->generation,
-                                        .now_ns = groups->hosted->broker->now_ns};
+    const struct group_caller caller = caller_of(groups, op);
 
-    if (!coordinator_validate_commit(groups->coordinator, &caller, &request->as.group.wait)) {
+    if (!coordinator_validate_commit(groups->coordinator, &caller, &op->wait)) {
         return false;
     }
-    if (request->as.group.wait.result != GROUP_OK) {
-        group_respond(groups, request);
+    if (op->wait.result != GROUP_OK) {
+        group_respond(groups, op);
         return true;
     }
-    return store_offsets(groups, request, args);
+    return store_offsets(groups, op);
 }
 
-static struct bytes group_named(const struct wire_message *message)
+bool group_process(struct groups *groups, struct group_op *op)
 {
-    switch ((uint32_t)message->kind) {
-    case WIRE_OFFSETS_COMMIT:
-    case WIRE_OFFSETS_FETCH:
-        return message->as.offsets.group;
-    case WIRE_GROUP_JOIN:
-        return message->as.group_join.group;
-    case WIRE_GROUP_SYNC:
-        return message->as.group_sync.group;
-    default:
-        ASSERT(message->kind >= WIRE_GROUP_HEARTBEAT);
-        return message->as.group_request.group;
-    }
-}
-
-bool group_process(struct groups *groups, struct request *request)
-{
-    struct broker_shard *broker = groups->hosted->broker;
-    struct wire_message message;
     struct pyr_error error;
-    bool is_read = broker_decode(broker, &request->frame, &message);
-    ASSERT(is_read); /* Cannot fail: the frame was decoded successfully when it arrived. */
 
-    if (message.kind == WIRE_GROUP_LIST) {
-        groups_list(groups, request, message.as.group_list.after);
+    if (op->op.kind == OP_GROUP_LIST) {
+        groups_list(groups, op);
         return true;
     }
-    struct bytes name = group_named(&message);
-    if (offsets_group_check(name, &error) != PYR_OK) {
-        request_fail(broker, request, &error, (struct node_id){0});
+    if (offsets_group_check(op->group, &error) != PYR_OK) {
+        op_fail(groups->hosted->broker, &op->op, &error, (struct node_id){0});
         return true;
     }
-    switch ((uint32_t)message.kind) {
-    case WIRE_OFFSETS_COMMIT:
-        return handle_offsets_commit(groups, request, &message.as.offsets);
-    case WIRE_OFFSETS_FETCH:
-        handle_offsets_fetch(groups, request, &message.as.offsets);
+    switch ((uint32_t)op->op.kind) {
+    case OP_OFFSETS_COMMIT:
+        return handle_offsets_commit(groups, op);
+    case OP_OFFSETS_FETCH:
+        handle_offsets_fetch(groups, op);
         return true;
-    case WIRE_GROUP_DESCRIBE:
-        group_describe(groups, request, name);
+    case OP_GROUP_DESCRIBE:
+        group_describe(groups, op);
         return true;
-    case WIRE_GROUP_DELETE:
-        return group_delete(groups, request, name);
+    case OP_GROUP_DELETE:
+        return group_delete(groups, op);
     default:
-        return handle_member_request(groups, request, &message);
+        return handle_member_op(groups, op);
     }
 }

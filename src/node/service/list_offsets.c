@@ -1,77 +1,164 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Handles FIND_OFFSET: looks up the log start offset, the high watermark, or an offset by
- * timestamp.
+ * Runs OP_FIND_OFFSET.
  *
- * Any replica reports its own start offset and high watermark. Only the leader looks up a
- * timestamp, because a follower may not have the record yet.
+ * Any replica reports its own start offset and high watermark. Only the leader looks up a timestamp
+ * or the end of an epoch, because a follower may not have the records yet.
  *
  * The search for a timestamp reads and decompresses batches on the job pool, and can take far more
  * time and memory than the request's size suggests. A shard therefore runs one search at a time.
+ *
+ * The largest timestamp is found by bisection, with one such search for each guess. The maximum
+ * that a segment's index stores would not do, because its record may have been deleted.
  */
 #include "node/service/backlog.h"
 
-enum { FIND_START = 0, FIND_END = 1, FIND_TIME = 2 };
+/* Until a guess at the largest timestamp is too high, each guess goes this much further. */
+enum { GUESS_GROWTH = 16 };
 
-static void respond_with_offset(struct hosted_partition *hosted,
-                                struct request *request,
-                                int64_t offset,
-                                int64_t timestamp_ms)
+struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch)
 {
-    struct wire_message response = {
-        .kind = WIRE_FIND_OFFSET_RESPONSE,
-        .as.find_offset_response = {.offset = offset, .timestamp_ms = timestamp_ms}};
-    request_respond(hosted->broker, request, &response);
+    struct quorum_position end = epochs_end_of(&replica_consensus(hosted->replica)->epochs, epoch);
+
+    return (struct epoch_end){end.epoch, partition_record_offset(hosted->partition, end.end)};
 }
 
-/* Return PYR_OK if @hosted, which is NULL if the replica was closed, can look up a timestamp. */
-static enum pyr_err check_can_search(struct hosted_partition *hosted, struct pyr_error *reterr)
+/* Return the epoch that wrote the record at @offset or will write it, or -1. */
+static int32_t epoch_at(const struct hosted_partition *hosted, int64_t offset)
+{
+    const struct epoch_table *epochs = &replica_consensus(hosted->replica)->epochs;
+    const struct partition *partition = hosted->partition;
+
+    for (uint32_t index = epochs->count; index > 0; index--) {
+        const struct epoch_row *row = &epochs->rows[index - 1];
+        if (row->offset_start <= partition->offset_start ||
+            partition_record_offset(partition, row->offset_start) <= offset) {
+            return row->epoch;
+        }
+    }
+    return -1;
+}
+
+static void complete_with_offset(struct hosted_partition *hosted,
+                                 struct find_offset_op *find,
+                                 int64_t offset,
+                                 int64_t timestamp_ms)
+{
+    find->offset = offset;
+    find->timestamp_ms = timestamp_ms;
+    find->epoch = epoch_at(hosted, offset);
+    op_complete(hosted->broker, &find->op, STATUS_OK);
+}
+
+/* Answer as Kafka's OffsetForLeaderEpoch does: an epoch that is newer than the log has no end, and
+ * one that is older than the log ends where the log starts. */
+static void complete_with_epoch_end(struct hosted_partition *hosted, struct find_offset_op *find)
+{
+    struct epoch_end end = hosted_epoch_end(hosted, find->epoch);
+    int32_t newest = epochs_position(&replica_consensus(hosted->replica)->epochs).epoch;
+    int64_t start = hosted->partition->record_start;
+
+    if (find->epoch < 0 || find->epoch > newest) {
+        find->epoch = -1;
+        find->offset = -1;
+    } else {
+        find->epoch = end.epoch != EPOCH_NONE ? end.epoch : find->epoch;
+        find->offset = end.offset > start ? end.offset : start;
+    }
+    find->timestamp_ms = -1;
+    op_complete(hosted->broker, &find->op, STATUS_OK);
+}
+
+/* Fail @find and return true unless @hosted, which is NULL if the replica was closed, is a leader
+ * that can answer it. */
+static bool reject_unless_leader(struct broker_shard *broker,
+                                 struct hosted_partition *hosted,
+                                 struct find_offset_op *find)
 {
     int32_t epoch = 0;
 
     if (!hosted || !replica_leads(hosted->replica, &epoch) || hosted_is_unconfirmed(hosted)) {
-        return err_set(reterr, PYR_ERR_NOT_LEADER,
-                       "only the leader of a log can look up a timestamp");
+        find->op.leader = hosted ? hosted_leader(hosted) : (struct node_id){0};
+        op_fail_as(broker, &find->op, STATUS_NOT_LEADER,
+                   "only the leader of a log can look up this offset");
+        return true;
     }
     /* A new leader's high watermark may be below records that its predecessor committed. */
-    if (hosted->partition->offset_committed <=
-        replica_consensus(hosted->replica)->epoch_start_offset) {
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "log '%s': the new leader has not committed its first batch yet; retry",
-                       hosted->partition->name);
+    if (find->query != OFFSET_START && find->query != OFFSET_EPOCH_END &&
+        hosted->partition->offset_committed <=
+            replica_consensus(hosted->replica)->epoch_start_offset) {
+        find->op.leader = hosted_leader(hosted);
+        op_complete(broker, &find->op, STATUS_OFFSET_NOT_AVAILABLE);
+        return true;
     }
-    return PYR_OK;
+    return false;
 }
 
-/* Begin the search for @request, or fail the request. */
-static void lookup_begin(struct broker_shard *broker, struct request *request)
-{
-    struct time_lookups *lookups = &broker->lookups;
-    struct hosted_partition *hosted = hosted_find(broker, &request->as.find.log);
-    struct pyr_error error;
+/* -- Searching by timestamp -- */
 
-    if (broker->now_ns - request->since_ns > BACKLOG_WAIT_NS_MAX) {
-        backlog_refuse(broker, request);
-    } else if (check_can_search(hosted, &error) != PYR_OK) {
-        request_fail(broker, request, &error, hosted ? hosted_leader(hosted) : (struct node_id){0});
-    } else {
-        lookups->hosted = hosted;
-        lookups->request = request;
-        hosted->pending_reads++;
-        time_search_begin(&lookups->search, broker->io, hosted->partition,
-                          request->as.find.timestamp_ms);
-    }
-}
-
-static void lookup_finish(struct time_lookups *lookups)
+static void search_begin(struct time_lookups *lookups, int64_t timestamp_ms)
 {
     struct hosted_partition *hosted = lookups->hosted;
+
+    lookups->guess_ms = timestamp_ms;
+    time_search_begin(&lookups->search, hosted->broker->io, hosted->partition, timestamp_ms);
+}
+
+/* Begin the search for @find, or fail the operation. */
+static void lookup_begin(struct broker_shard *broker, struct find_offset_op *find)
+{
+    struct time_lookups *lookups = &broker->lookups;
+    struct hosted_partition *hosted = hosted_find(broker, &find->op.log);
+
+    if (broker->now_ns - find->op.since_ns > BACKLOG_WAIT_NS_MAX) {
+        backlog_refuse(broker, &find->op);
+    } else if (!reject_unless_leader(broker, hosted, find)) {
+        lookups->hosted = hosted;
+        lookups->find = find;
+        lookups->upper_ms = INT64_MAX;
+        lookups->stride_ms = 1;
+        hosted->pending_reads++;
+        search_begin(lookups, find->query == OFFSET_AT_TIME ? find->timestamp_ms : 0);
+        find->timestamp_ms = -1;
+    }
+}
+
+/* Narrow the range of the largest timestamp by the result of the last search, and begin the next
+ * one. Return false if the record that was found last has the largest timestamp. */
+static bool lookup_guess_again(struct time_lookups *lookups)
+{
+    int64_t found_ms = lookups->find->timestamp_ms;
+
+    if (!lookups->search.is_found) {
+        lookups->upper_ms = lookups->guess_ms - 1;
+    } else if (lookups->stride_ms < INT64_MAX / GUESS_GROWTH) {
+        lookups->stride_ms *= GUESS_GROWTH;
+    }
+    if (found_ms >= lookups->upper_ms) {
+        return false;
+    }
+    int64_t half_ms = (lookups->upper_ms - found_ms - 1) / 2;
+    search_begin(lookups,
+                 found_ms + 1 + (half_ms < lookups->stride_ms ? half_ms : lookups->stride_ms));
+    return true;
+}
+
+static void lookup_finish_search(struct time_lookups *lookups)
+{
+    struct hosted_partition *hosted = lookups->hosted;
+    struct find_offset_op *find = lookups->find;
     const struct time_search *search = &lookups->search;
 
-    if (search->error.code == PYR_OK) {
-        respond_with_offset(hosted, lookups->request, search->offset, search->found_ms);
+    if (search->is_found || find->timestamp_ms < 0) {
+        find->offset = search->offset;
+        find->timestamp_ms = search->found_ms;
+    }
+    if (search->error.code != PYR_OK) {
+        op_fail(hosted->broker, &find->op, &search->error, hosted_leader(hosted));
+    } else if (find->query == OFFSET_MAX_TIMESTAMP && lookup_guess_again(lookups)) {
+        return;
     } else {
-        request_fail(hosted->broker, lookups->request, &search->error, hosted_leader(hosted));
+        complete_with_offset(hosted, find, find->offset, find->timestamp_ms);
     }
     if (search->error.code == PYR_ERR_CORRUPT &&
         search->offset < hosted->partition->offset_committed) {
@@ -97,52 +184,38 @@ static void lookups_continue(struct io_job *job)
 
     while (lookups->hosted || lookups->waiting.first) {
         if (!lookups->hosted) {
-            lookup_begin(broker, queue_pop(&lookups->waiting));
+            lookup_begin(broker, (struct find_offset_op *)queue_pop(&lookups->waiting));
         } else if (time_search_next(&lookups->search)) {
             *job = (struct io_job){.run = lookup_scan, .done = lookups_continue, .ctx = broker};
             io_job_start(broker->loop, job);
             return;
         } else {
-            lookup_finish(lookups);
+            lookup_finish_search(lookups);
         }
     }
 }
 
-static void lookup_enqueue(struct broker_shard *broker, struct request *request)
+void list_offsets_start(struct hosted_partition *hosted, struct op *op)
 {
+    struct broker_shard *broker = hosted->broker;
     struct time_lookups *lookups = &broker->lookups;
+    struct find_offset_op *find = (struct find_offset_op *)op;
+    bool is_bound = find->query == OFFSET_START || find->query == OFFSET_END;
 
-    if (lookups->hosted && broker_is_overloaded(broker)) {
-        backlog_refuse(broker, request);
+    if ((find->needs_leader || !is_bound) && reject_unless_leader(broker, hosted, find)) {
         return;
     }
-    queue_push(&lookups->waiting, request);
-    if (!lookups->hosted) {
-        lookups->job.ctx = broker;
-        lookups_continue(&lookups->job);
-    }
-}
-
-void list_offsets_start(struct hosted_partition *hosted, struct request *request)
-{
-    ASSERT(request->kind == WIRE_FIND_OFFSET);
-
-    struct pyr_error error;
-    switch (request->as.find.at) {
-    case FIND_START:
-        respond_with_offset(hosted, request, hosted->partition->record_start, -1);
-        return;
-    case FIND_END:
-        respond_with_offset(hosted, request, partition_record_bounds(hosted->partition).committed,
-                            -1);
-        return;
-    case FIND_TIME:
-        lookup_enqueue(hosted->broker, request);
-        return;
-    default:
-        (void)err_set(&error, PYR_ERR_INVALID,
-                      "invalid offset selector %u: expected 0 (start), 1 (end) or 2 (time)",
-                      request->as.find.at);
-        request_fail(hosted->broker, request, &error, (struct node_id){0});
+    if (is_bound) {
+        struct record_bounds bounds = partition_record_bounds(hosted->partition);
+        complete_with_offset(hosted, find,
+                             find->query == OFFSET_START ? bounds.start : bounds.committed, -1);
+    } else if (find->query == OFFSET_EPOCH_END) {
+        complete_with_epoch_end(hosted, find);
+    } else {
+        queue_push(&lookups->waiting, op);
+        if (!lookups->hosted) {
+            lookups->job.ctx = broker;
+            lookups_continue(&lookups->job);
+        }
     }
 }

@@ -10,6 +10,10 @@
 
 #include "node/service/service.h"
 #include "partition/log/offsets.h"
+#include "partition/replica/replica.h"
+#include "record/validate.h"
+
+struct fetch_result;
 
 enum acks {
     ACKS_NONE,   /* The client gets no response, but the operation completes as with ACKS_LEADER. */
@@ -24,7 +28,7 @@ struct produce_op {
     /* Arguments. */
     struct bytes batch; /* One record batch, as the client sent it. */
     enum acks acks;
-    uint64_t token;          /* The fencing token, or 0. */
+    int64_t token;           /* The fencing token, or -1 for none. */
     int64_t expected_end;    /* Append only if the log ends at this offset; -1 for any offset. */
     bool is_strict;          /* See replication/producers.h. */
     int64_t resume_position; /* Likewise. Also a result, with STATUS_UNKNOWN_PRODUCER. */
@@ -40,6 +44,11 @@ struct produce_op {
     uint32_t replicas_in_memory;
     uint32_t replicas_durable;
     struct record_bounds bounds; /* The log's offsets at completion. */
+
+    /* Private to the service. */
+    struct batch_validation validation;
+    bool is_validated; /* The batch's records are valid. */
+    struct replica_response response;
 };
 
 enum read_level {
@@ -51,7 +60,7 @@ enum read_level {
 /* A limit on the total size of several fetches, which may run on different shards. */
 struct fetch_budget {
     _Atomic int64_t bytes_left;
-    /* Whether any of the fetches has returned a batch. The first batch may exceed all limits, so
+    /* Whether any of the fetches has found a batch. The first batch may exceed all limits, so
      * that the client always makes progress. */
     atomic_bool has_records;
 };
@@ -62,7 +71,8 @@ struct epoch_end {
     int64_t offset;
 };
 
-/* OP_FETCH. Waits up to op.timeout_ms for `bytes_min` bytes, but at least for one batch. */
+/* OP_FETCH. Waits up to op.timeout_ms for `bytes_min` bytes, but at least for one batch. It returns
+ * less than there is, or nothing, if the budget or the shard's memory for results is used up. */
 struct fetch_op {
     struct op op;
 
@@ -86,6 +96,15 @@ struct fetch_op {
     /* With STATUS_OFFSET_OUT_OF_RANGE: the client has read records that this log does not have. */
     bool has_diverged;
     struct epoch_end divergence;
+
+    /* Private to the service. */
+    struct fetch_result *result;
+    struct replica_read *read;   /* The pending quorum read, if any. */
+    uint64_t repair_deadline_ns; /* When to stop waiting for the repair of corrupt data, or 0. */
+    int64_t relaxed_ack_end;     /* The end of what was acknowledged before the fetch arrived. */
+    size_t bytes_granted;        /* The size limit after the budget and the fetch memory. */
+    bool may_exceed;             /* The first batch may be larger than that. */
+    bool is_allowed;             /* The consistency level is satisfied. */
 };
 
 enum offset_query {
@@ -109,7 +128,7 @@ struct find_offset_op {
     int32_t epoch;        /* In the result, the leader epoch at `offset`, or -1. */
 
     /* Results. */
-    int64_t offset;
+    int64_t offset; /* The high watermark if no record has the timestamp; -1 for a future epoch. */
 };
 
 /* OP_PRODUCER_ID: returns a new producer id, or the next epoch of an existing one. */

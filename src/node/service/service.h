@@ -31,6 +31,7 @@
 #include "io/region.h"
 
 struct broker_shard;
+struct op_queue;
 
 enum status {
 
@@ -42,7 +43,7 @@ enum status {
 
 /* The comment names the struct that embeds the operation as its first member. */
 enum op_kind {
-    /* partition_ops.h */
+    /* Declared in partition_ops.h. */
     OP_PRODUCE,        /* struct produce_op */
     OP_RAISE_TOKEN,    /* struct produce_op */
     OP_DELETE_RECORDS, /* struct produce_op */
@@ -50,9 +51,28 @@ enum op_kind {
     OP_FIND_OFFSET,    /* struct find_offset_op */
     OP_PRODUCER_ID,    /* struct producer_id_op */
 
-    /* group_ops.h */
+    /* Declared in group_ops.h. All use struct group_op. */
+    OP_OFFSETS_COMMIT,
+    OP_OFFSETS_FETCH,
+    OP_GROUP_JOIN,
+    OP_GROUP_SYNC,
+    OP_GROUP_HEARTBEAT,
+    OP_GROUP_LEAVE,
+    OP_GROUP_LIST,
+    OP_GROUP_DESCRIBE,
+    OP_GROUP_DELETE,
 
-    /* admin_ops.h */
+    /* Declared in admin_ops.h. */
+    OP_TOPIC_CREATE,      /* struct topic_op */
+    OP_TOPIC_ALTER,       /* struct topic_op */
+    OP_TOPIC_DELETE,      /* struct topic_op */
+    OP_TOPIC_RESTORE,     /* struct topic_op */
+    OP_REASSIGN,          /* struct replicas_op */
+    OP_FORCE_RECONFIGURE, /* struct replicas_op */
+    OP_LEADER_MOVE,       /* struct node_op */
+    OP_DECOMMISSION,      /* struct node_op */
+    OP_NODE_STATUS,       /* struct node_status_op */
+    OP_METADATA,          /* struct metadata_op */
 
     OP_KIND_COUNT
 };
@@ -66,15 +86,23 @@ struct session {
     struct list ops;       /* Private: the submitted operations that have not completed. */
 };
 
-/* The part that all operations share. Zero the whole embedding struct, then set the arguments. */
+/* Private: something that travels between two shards; see routing.c. */
+struct op_mail {
+    struct op_mail *next;
+
+    enum op_mail_kind { MAIL_OP, MAIL_RESULT, MAIL_CANCEL, MAIL_CANCELED, MAIL_RELEASE } kind;
+};
+
+/* The part that all operations share. Zero the whole embedding struct, then set the arguments. To
+ * submit an operation again, release it and start over. */
 struct op {
     /* Arguments. */
     enum op_kind kind;
     void (*done)(struct op *op);
     void *ctx;         /* For the front end. */
     struct log_id log; /* The partition, if the operation addresses one. */
-    uint32_t
-        shard_key; /* Selects the shard; see dir_shard_key. Ignored if only shard 0 can serve. */
+    /* Selects the shard; see dir_shard_key. It is ignored if only shard 0 can serve. */
+    uint32_t shard_key;
     uint32_t timeout_ms; /* How long the operation may wait. */
     /* The leader epoch that the client expects. It is checked only if `has_leader_epoch` is set. */
     int32_t leader_epoch;
@@ -86,10 +114,22 @@ struct op {
     struct node_id leader; /* After a failure, the node to try instead, or 0. */
     struct region results; /* Holds the message and all results of variable size. */
 
-    /* Private to the service. */
+    /* Private to the session's shard. */
     struct session *session;
+    struct broker_shard *origin;
     struct list_node session_link;
+    struct op_mail mail;
+    struct op_mail cancellation;
+    uint32_t shard;     /* The shard that runs the operation. */
+    uint8_t away_count; /* How many of the operation and its cancellation have not come back. */
+    bool is_long_poll;
+    bool was_cancel_called;
+
+    /* Private to the shard that runs the operation. */
+    bool is_canceled;
+    struct op_queue *queue; /* The queue in which the operation waits, or NULL. */
     struct op *next;
+    struct op *previous;
     uint64_t since_ns;
     uint64_t deadline_ns;
 };
@@ -107,19 +147,30 @@ void session_init(struct session *session, struct broker_shard *broker, const ch
  * until they have completed. */
 void session_cancel(struct session *session);
 
-/** Start @op. This is the only entry to the service, and the place where @session is authorized. */
+/** Start @op. This is the only entry to the service. If more than LONG_POLLS_MAX fetches, joins and
+ * syncs of this shard would be waiting, @op does not wait. */
 void service_submit(struct session *session, struct op *op);
 
-/** Make @op complete soon if it is only waiting. A fetch then completes as if its time were up, and
- * other waits complete with STATUS_CANCELED. A write that was accepted is not undone. Does nothing
- * if @op has completed. */
+/** Make @op complete soon if it is only waiting. A fetch then completes as if its time were up. A
+ * join, a sync or a write that waits for its commit completes with STATUS_CANCELED. A write is
+ * never dropped or undone. Does nothing if @op has completed. */
 void service_cancel(struct op *op);
 
 /** Free the results of @op, which has completed or was never submitted. */
 void service_release(struct op *op);
 
 /** Return whether so many operations from the connections of @broker are pending that the host
- * must stop reading requests. */
+ * must stop reading requests. Long polls do not count, so that they cannot hold up producers. */
 bool service_is_overloaded(const struct broker_shard *broker);
+
+/* The size of the memory that service_op_create returns. */
+#define OP_BLOCK_BYTES 1024
+
+/** Return zeroed memory that starts with an operation, from a pool of @broker, or NULL. The front
+ * end may allocate the arguments from the operation's `results`. Using this pool is optional. */
+struct op *service_op_create(struct broker_shard *broker);
+
+/** Release @op and return it to its pool. */
+void service_op_destroy(struct op *op);
 
 #endif /* SERVICE_SERVICE_H */

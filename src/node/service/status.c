@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Handles NODE_STATUS, which returns a shard's status as JSON.
+ * Runs OP_NODE_STATUS, which returns a shard's status as JSON.
  *
  * Each shard responds for itself, so a hung shard is visible. Partitions are paginated by hash
  * bucket, with the cursor in "next", so every replica that exists throughout is listed exactly
@@ -75,7 +75,8 @@ static void put_wal(const struct broker_shard *broker, struct strbuf *text)
 
 static void put_requests(const struct broker_shard *broker, struct strbuf *text)
 {
-    strbuf_format(text, ",\"requests_waiting\":%" PRIu32 ",\"requests\":{", broker->request_count);
+    strbuf_format(text, ",\"requests_waiting\":%" PRIu32 ",\"requests\":{",
+                  broker->service.running_count);
     for (int kind = 0; kind < STATS_REQUEST_COUNT; kind++) {
         const struct stats_requests *requests = &broker->counters->requests[kind];
         strbuf_format(text,
@@ -192,16 +193,17 @@ static void put_partitions(struct broker_shard *broker, int64_t bucket, struct s
     }
 }
 
-void handle_node_status(struct broker_shard *broker, struct request *request, struct bytes subject)
+void node_status_start(struct broker_shard *broker, struct op *op)
 {
+    struct node_status_op *status = (struct node_status_op *)op;
     static const struct parse_range buckets = {0, HOSTED_BUCKETS - 1};
     char word[WIRE_NAME_BYTES_MAX + 1];
     struct strbuf text = strbuf_of((char *)broker->rows, WIRE_STATUS_BYTES_MAX);
     struct pyr_error error;
     int64_t bucket = 0;
-    string_copy(subject, word, sizeof word);
-    if (subject.count > 0 && parse_number(word, buckets, &bucket, &error) != PYR_OK) {
-        request_fail(broker, request, &error, (struct node_id){0});
+    string_copy(status->cursor, word, sizeof word);
+    if (status->cursor.count > 0 && parse_number(word, buckets, &bucket, &error) != PYR_OK) {
+        op_fail(broker, op, &error, (struct node_id){0});
         return;
     }
     strbuf_format(&text,
@@ -226,11 +228,9 @@ void handle_node_status(struct broker_shard *broker, struct request *request, st
     strbuf_put(&text, "}");
     if (text.is_truncated) {
         (void)err_set(&error, PYR_ERR_TOO_LARGE, "the node status does not fit into one response");
-        request_fail(broker, request, &error, (struct node_id){0});
+        op_fail(broker, op, &error, (struct node_id){0});
         return;
     }
-    struct wire_message response = {
-        .kind = WIRE_NODE_STATUS_RESPONSE,
-        .as.node_status_response = {.json = {(const uint8_t *)text.data, text.count}}};
-    request_respond(broker, request, &response);
+    status->json = region_copy(&op->results, (struct bytes){(uint8_t *)text.data, text.count});
+    op_complete(broker, op, STATUS_OK);
 }

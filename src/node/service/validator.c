@@ -19,14 +19,23 @@ static enum pyr_err validate_compressed(struct io *io,
     return err;
 }
 
+enum status validator_status(enum pyr_err err)
+{
+    return err == PYR_ERR_CORRUPT       ? STATUS_CORRUPT_BATCH
+           : err == PYR_ERR_INVALID     ? STATUS_INVALID_RECORD
+           : err == PYR_ERR_TOO_LARGE   ? STATUS_BATCH_TOO_LARGE
+           : err == PYR_ERR_UNSUPPORTED ? STATUS_UNSUPPORTED_CODEC
+                                        : status_of(err);
+}
+
 enum pyr_err validator_check(struct broker_shard *broker,
-                             struct request *request,
+                             struct produce_op *produce,
                              struct pyr_error *reterr)
 {
     struct validator *validator = &broker->validator;
-    const struct batch_validation *validation = &request->as.produce.validation;
+    const struct batch_validation *validation = &produce->validation;
 
-    if (request->as.produce.is_validated) {
+    if (produce->is_validated) {
         return PYR_OK;
     }
     if (validation->cost > VALIDATE_STEP_BYTES_MAX - validator->step_cost) {
@@ -38,7 +47,7 @@ enum pyr_err validator_check(struct broker_shard *broker,
     validator->step_cost += validation->cost;
     enum pyr_err err = validation->cost > 0 ? validate_compressed(broker->io, validation, reterr)
                                             : batch_validate_records(validation, NULL, reterr);
-    request->as.produce.is_validated = err == PYR_OK;
+    produce->is_validated = err == PYR_OK;
     return err;
 }
 
@@ -46,26 +55,26 @@ static void job_run(struct io_job *job)
 {
     struct validator *validator = job->ctx;
 
-    validator->err =
-        validate_compressed(validator->hosted->broker->io,
-                            &validator->request->as.produce.validation, &validator->error);
+    validator->err = validate_compressed(validator->hosted->broker->io,
+                                         &validator->produce->validation, &validator->error);
 }
 
 static void job_done(struct io_job *job)
 {
     struct validator *validator = job->ctx;
     struct hosted_partition *hosted = validator->hosted;
-    struct request *request = validator->request;
+    struct produce_op *produce = validator->produce;
 
     validator->hosted = NULL;
     hosted->pending_reads--;
     hosted_wake(hosted);
     if (validator->err != PYR_OK) {
-        request_fail(hosted->broker, request, &validator->error, (struct node_id){0});
+        op_fail_as(hosted->broker, &produce->op, validator_status(validator->err),
+                   validator->error.message);
         return;
     }
-    request->as.produce.is_validated = true;
-    queue_prepend(&hosted->awaiting_space, (struct request_queue){request, request});
+    produce->is_validated = true;
+    queue_push_front(&hosted->awaiting_space, &produce->op);
 }
 
 /* Return the partition whose first request has waited longest for validation, or NULL. Only the
@@ -76,11 +85,11 @@ static struct hosted_partition *find_oldest_waiting(const struct broker_shard *b
     uint64_t oldest_ns = UINT64_MAX;
 
     for (struct hosted_partition *hosted = broker->active; hosted; hosted = hosted->active_next) {
-        const struct request *request = hosted->awaiting_space.first;
-        if (request && request->kind == WIRE_PRODUCE && !request->as.produce.is_validated &&
-            request->as.produce.validation.cost > 0 && request->since_ns < oldest_ns) {
+        const struct produce_op *produce = (struct produce_op *)hosted->awaiting_space.first;
+        if (produce && !produce->is_validated && produce->validation.cost > 0 &&
+            produce->op.since_ns < oldest_ns) {
             oldest = hosted;
-            oldest_ns = request->since_ns;
+            oldest_ns = produce->op.since_ns;
         }
     }
     return oldest;
@@ -95,10 +104,10 @@ void validator_step(struct broker_shard *broker)
     validator->step_cost = 0;
     validator->has_waiting = false;
     if (hosted) {
-        /* The job reads the request's frame. The request leaves its queue for that time, so that
-         * neither a timeout nor the closing of the partition can release the frame. */
+        /* The job reads the client's batch. The operation leaves its queue for that time, so that
+         * neither a timeout nor the closing of the partition can release the batch. */
         validator->hosted = hosted;
-        validator->request = queue_pop(&hosted->awaiting_space);
+        validator->produce = (struct produce_op *)queue_pop(&hosted->awaiting_space);
         validator->job = (struct io_job){.run = job_run, .done = job_done, .ctx = validator};
         hosted->pending_reads++;
         io_job_start(broker->loop, &validator->job);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Decides when, and on which thread, the records of a PRODUCE request are validated.
+ * Decides when, and on which thread, the records of a produced batch are validated.
  *
  * An uncompressed batch is validated at once, in less time than it took to receive it. A compressed
  * batch can be a thousand times more work than its size suggests, so a shard decompresses at most
@@ -14,11 +14,14 @@
 
 #include "node/internal.h"
 
-/** Validate the records of @request, the first in its partition's queue, unless that is already
+/** Validate the records of @produce, the first in its partition's queue, unless that is already
  * done. On PYR_ERR_BUSY, call again in the next step. */
 MUST_CHECK enum pyr_err validator_check(struct broker_shard *broker,
-                                        struct request *request,
+                                        struct produce_op *produce,
                                         struct pyr_error *reterr);
+
+/** Return the status for the error @err of a batch's validation. */
+enum status validator_status(enum pyr_err err);
 
 /** Reset the decompression budget for the next event loop step, and start a validation job if a
  * batch is waiting for one. */

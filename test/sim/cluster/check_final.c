@@ -31,7 +31,7 @@ static const char *shard_pending(const struct broker_shard *broker)
     if (broker->replica_ops) {
         return "a shard has pending replica operations";
     }
-    if (broker->request_count > 0) {
+    if (broker->service.running_count > 0) {
         return "a shard has pending requests";
     }
     if (broker->reassignment_count > 0) {

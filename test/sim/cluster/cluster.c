@@ -19,9 +19,8 @@ enum { LOOP_OPS = 64 };
 
 /* -- Broker callbacks -- */
 
-static bool buffer_acquire(void *ctx, size_t bytes, bool is_response, struct send_buffer *ret_space)
+static bool buffer_acquire(void *ctx, size_t bytes, struct send_buffer *ret_space)
 {
-    (void)is_response;
     (void)ctx;
     uint8_t *data = malloc(bytes);
     *ret_space = (struct send_buffer){.bytes = {data, bytes}, .handle = data};
@@ -44,14 +43,6 @@ static void peer_send(void *ctx,
     (void)priority;
     ASSERT(to.value > 0 && to.value <= cluster->options.nodes);
     links_send(cluster, from->node->number, to.value - 1, space->handle, space->bytes.count);
-}
-
-static void client_send(void *ctx, uint64_t connection, const struct send_buffer *space)
-{
-    const struct cluster_sim_broker *from = ctx;
-    ASSERT(connection == CLUSTER_SIM_CONNECTION);
-    links_send(from->node->cluster, from->node->number, CLUSTER_SIM_CLIENT, space->handle,
-               space->bytes.count);
 }
 
 static void frame_release(void *ctx, void *handle)
@@ -81,7 +72,7 @@ static bool shard_msg_post(void *ctx, uint32_t index, struct shard_msg *note)
     return true;
 }
 
-static void log_event(void *ctx, const char *event, const char *text)
+void cluster_sim_log(void *ctx, const char *event, const char *text)
 {
     const struct cluster_sim_broker *from = ctx;
     const struct cluster_sim *cluster = from->node->cluster;
@@ -172,10 +163,9 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
                                                    .buffer_acquire = buffer_acquire,
                                                    .buffer_release = buffer_release,
                                                    .peer_send = peer_send,
-                                                   .client_send = client_send,
                                                    .frame_release = frame_release,
                                                    .post_shard_msg = shard_msg_post,
-                                                   .log_event = log_event},
+                                                   .log_event = cluster_sim_log},
                                            .shard = {.dir = &node->dir,
                                                      .index = broker->index,
                                                      .cache_bytes_max = cache_bytes,
@@ -185,12 +175,48 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
                                                      .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
                                                      .scrub_interval_ns = scrub_ns,
                                                      .delete_grace_ns = node->node.delete_grace_ns},
-                                           .seed = prng_next(&node->cluster->prng)};
+                                           .seed = prng_next(&node->cluster->prng),
+                                           .fetch_bytes_max =
+                                               node->cluster->options.fetch_bytes_max};
     return broker_open(broker->loop, &options, &broker->broker, &report, reterr);
+}
+
+static void notes_deliver(struct cluster_sim_broker *broker)
+{
+    while (broker->notes) {
+        struct shard_msg *note = broker->notes;
+        broker->notes = note->next;
+        broker->note_count--;
+        broker_on_shard_msg(broker->broker, note);
+    }
+}
+
+/* Run the halted shards of @node until none has anything left to pass on. */
+static void node_drain(struct cluster_sim_node *node)
+{
+    for (bool is_busy = true; is_busy;) {
+        is_busy = false;
+        for (uint32_t index = 0; index < node->broker_count; index++) {
+            notes_deliver(&node->brokers[index]);
+            broker_step(node->brokers[index].broker);
+        }
+        for (uint32_t index = 0; index < node->broker_count; index++) {
+            const struct cluster_sim_broker *broker = &node->brokers[index];
+            is_busy |= broker->notes || broker_deadline_ns(broker->broker) != UINT64_MAX;
+        }
+    }
 }
 
 static void node_close(struct cluster_sim_node *node)
 {
+    if (node->is_up) {
+        for (uint32_t index = 0; index < node->broker_count; index++) {
+            broker_halt(node->brokers[index].broker);
+        }
+        node_drain(node);
+        connections_close(node);
+        node_drain(node);
+    }
     for (uint32_t index = 0; index < node->broker_count; index++) {
         struct cluster_sim_broker *broker = &node->brokers[index];
         while (broker->notes) {
@@ -377,6 +403,7 @@ void cluster_sim_destroy(struct cluster_sim *cluster)
         sim_disk_destroy(cluster->nodes[number].disk);
     }
     links_deinit(cluster);
+    connections_free(cluster);
     free(cluster);
 }
 
@@ -500,6 +527,12 @@ static void node_end(struct cluster_sim_node *node)
     }
 }
 
+void cluster_sim_step_broker(struct cluster_sim_broker *broker)
+{
+    broker_step(broker->broker);
+    connections_read(broker);
+}
+
 /* Run one event loop iteration on the next shard of @node. */
 static void node_step(struct cluster_sim_node *node)
 {
@@ -507,13 +540,8 @@ static void node_step(struct cluster_sim_node *node)
     struct pyr_error error;
     sim_set_now(node->sim, node->cluster->now_ns);
     (void)io_loop_dispatch(broker->loop);
-    while (broker->notes) {
-        struct shard_msg *note = broker->notes;
-        broker->notes = note->next;
-        broker->note_count--;
-        broker_on_shard_msg(broker->broker, note);
-    }
-    broker_step(broker->broker);
+    notes_deliver(broker);
+    cluster_sim_step_broker(broker);
     if (broker_health(broker->broker, &error) != PYR_OK) {
         /* Only the process ends, so the page cache keeps its contents. */
         const struct cluster_sim_options *options = &node->cluster->options;

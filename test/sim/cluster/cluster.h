@@ -9,7 +9,8 @@
  *
  * cluster_sim_run() repeatedly runs the earliest event: an iteration of a node's event loop, or the
  * arrival of a frame. Tests act as a client with cluster_sim_request(), or as many concurrent
- * clients with cluster_sim_post().
+ * clients with cluster_sim_post(). These share one native connection to each node, which lands on a
+ * random shard. cluster_sim_connect() opens further connections, with any protocol.
  *
  * Single-threaded.
  */
@@ -18,12 +19,14 @@
 
 #include "base/prng.h"
 #include "node/broker_shard.h"
+#include "protocol/protocol.h"
 #include "sim/io/io.h"
 #include "wire/messages.h"
 
 enum { CLUSTER_SIM_NODES_MAX = 7, CLUSTER_SIM_SHARDS_MAX = 4 };
 
 struct cluster_sim;
+struct cluster_sim_connection;
 struct cluster_sim_frame;
 
 /* Correlation IDs above this belong to cluster_sim_post(); the lower ones belong to
@@ -40,6 +43,7 @@ struct cluster_sim_options {
     uint32_t shards[CLUSTER_SIM_NODES_MAX]; /* Shards per node; 0: one. */
     uint32_t mailbox_max;                   /* Mailbox capacity per shard; 0: ample. */
     uint64_t cache_bytes;                   /* Per shard; 0: 4 MiB. */
+    uint64_t fetch_bytes_max;               /* See struct broker_options. */
     uint64_t metadata_segment_bytes;        /* This and the next: see struct broker_node. */
     uint32_t requests_max;
     uint64_t scrub_interval_ns; /* Time between two scrub passes; 0: no scrub. */
@@ -155,6 +159,39 @@ bool cluster_sim_request(struct cluster_sim *cluster,
 /** Send @request to node @number without waiting. Its correlation ID must be above
  * CLUSTER_SIM_POSTED. The response, if any, goes to the `on_response` callback. */
 void cluster_sim_post(struct cluster_sim *cluster, int32_t number, struct wire_message *request);
+
+/* The client's end of a connection. The callbacks must not run the simulation. */
+struct cluster_sim_client {
+    const struct protocol *protocol;
+    uint32_t shard; /* The shard that accepts the connection, modulo the node's shard count. */
+    /** Receives each response, which is valid only during the call. */
+    void (*on_frame)(void *ctx, struct bytes frame);
+    /** Reports that the node has closed the connection, or has gone down. May be NULL. */
+    void (*on_close)(void *ctx);
+    void *ctx;
+};
+
+/** Connect @client to node @number. Returns NULL if the node is down. The connection stays valid
+ * until the cluster is destroyed. */
+struct cluster_sim_connection *cluster_sim_connect(struct cluster_sim *cluster,
+                                                   int32_t number,
+                                                   const struct cluster_sim_client *client);
+
+/** Send a copy of @frame, which is one whole request with its prefix. */
+void cluster_sim_send(struct cluster_sim_connection *connection, struct bytes frame);
+
+/** Encode and send the native @request. */
+void cluster_sim_send_native(struct cluster_sim_connection *connection,
+                             const struct wire_message *request);
+
+/** Make the client stop or resume reading. Meanwhile, the node keeps the responses. */
+void cluster_sim_stall(struct cluster_sim_connection *connection, bool is_stalled);
+
+/** Close @connection after the requests that were sent. No callback runs afterward. */
+void cluster_sim_disconnect(struct cluster_sim_connection *connection);
+
+/** Return whether the node has released everything that belonged to @connection. */
+bool cluster_sim_has_ended(const struct cluster_sim_connection *connection);
 
 /** Return how the metadata view of a running node is wrong, or NULL. Expects a settled cluster, in
  * which every replica on a running node is in sync (LTB-1). */

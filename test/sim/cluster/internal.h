@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Structs and functions shared by cluster.c (nodes and scheduling) and network.c (frames and
- * clients). Single-threaded.
+ * Structs and functions shared by cluster.c (nodes and scheduling), network.c (frames) and
+ * connection.c (clients). Single-threaded.
  */
 #ifndef SIM_CLUSTER_INTERNAL_H
 #define SIM_CLUSTER_INTERNAL_H
@@ -10,7 +10,7 @@
 #include "node/shard_msg.h"
 #include "sim/cluster/cluster.h"
 
-enum { CLUSTER_SIM_CLIENT = -1, CLUSTER_SIM_CONNECTION = 1, CLUSTER_SIM_FRAMES_MAX = 65536 };
+enum { CLUSTER_SIM_CLIENT = -1, CLUSTER_SIM_FRAMES_MAX = 65536 };
 
 /* A frame in transit. */
 struct cluster_sim_frame {
@@ -20,6 +20,8 @@ struct cluster_sim_frame {
     int32_t to;
     size_t count;
     uint8_t *data;
+    struct cluster_sim_connection *connection; /* NULL between nodes. */
+    struct cluster_sim_frame *next;            /* In the connection's unread frames. */
 };
 
 struct cluster_sim_node;
@@ -33,6 +35,23 @@ struct cluster_sim_broker {
     struct shard_msg *notes; /* Queued messages, oldest first. */
     struct shard_msg *notes_last;
     uint32_t note_count;
+    bool has_input; /* A connection has unread frames, or is to be closed. */
+};
+
+struct cluster_sim_connection {
+    struct cluster_sim_client client;
+    struct cluster_sim_connection *next;
+    struct cluster_sim_broker *broker;
+    struct protocol_session *session; /* NULL once the node has closed its end. */
+    struct cluster_sim_frame *unread; /* Requests that wait because the shard is overloaded. */
+    struct cluster_sim_frame *unread_last;
+    struct response *unsent;
+    struct response *unsent_last;
+    uint32_t frame_count; /* Frames that the front end has not released. */
+    bool is_stalled;
+    bool is_rejected; /* The node's end is about to close. */
+    bool is_closed;   /* The client's end has closed. */
+    bool has_ended;
 };
 
 struct cluster_sim_node {
@@ -52,6 +71,7 @@ struct cluster_sim_node {
     struct view_publisher views;
     struct broker_node node;
     struct cluster_sim_broker brokers[CLUSTER_SIM_SHARDS_MAX];
+    struct cluster_sim_connection *connection; /* For cluster_sim_request() and its like. */
     char address[32];
     char kafka_address[32];
     uint64_t slow_ns; /* Extra network latency. */
@@ -81,6 +101,7 @@ struct cluster_sim {
     uint64_t last_ns[CLUSTER_SIM_NODES_MAX + 1]
                     [CLUSTER_SIM_NODES_MAX + 1]; /* Last arrival time per link. */
 
+    struct cluster_sim_connection *connections;
     uint64_t request_count;
     struct cluster_sim_frame *response; /* Response to the last cluster_sim_request(). */
     uint64_t correlation;               /* Its correlation ID. */
@@ -91,6 +112,24 @@ struct cluster_sim {
 /** Run the next event if it is due by @end_ns; otherwise advance the clock to @end_ns. */
 bool cluster_sim_step(struct cluster_sim *cluster, uint64_t end_ns);
 
+/** Run a step of @broker, and let it read what that makes possible. */
+void cluster_sim_step_broker(struct cluster_sim_broker *broker);
+
+/** Log a message of the shard @ctx. */
+void cluster_sim_log(void *ctx, const char *event, const char *text);
+
+/** Handle @frame, which has arrived at either end of its connection, and take ownership of it. */
+void connection_deliver(struct cluster_sim_frame *frame);
+
+/** Pass the unread frames of @broker to their sessions, unless the shard is overloaded. */
+void connections_read(struct cluster_sim_broker *broker);
+
+/** Close all connections to @node. */
+void connections_close(struct cluster_sim_node *node);
+
+/** Free all connections, which must have ended. */
+void connections_free(struct cluster_sim *cluster);
+
 /** Allocate the response buffers. */
 void links_init(struct cluster_sim *cluster);
 
@@ -99,6 +138,13 @@ void links_deinit(struct cluster_sim *cluster);
 
 /** Send @data from @from to @to, taking ownership of it. Each link delivers in order. */
 void links_send(struct cluster_sim *cluster, int32_t from, int32_t to, uint8_t *data, size_t count);
+
+/** Like links_send(), for a frame of the client @connection. */
+void links_send_on(struct cluster_sim *cluster,
+                   struct cluster_sim_connection *connection,
+                   int32_t from,
+                   int32_t to,
+                   struct bytes_mut data);
 
 /** Send a handshake from @from to @to, as on a new connection, if both are up. */
 void links_handshake(struct cluster_sim *cluster, int32_t from, int32_t to);

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # The cluster simulator (complete nodes in one process) and its fuzzer.
-cluster_sim_lib = static_library('cluster_sim', 'check_views.c', 'cluster.c', 'network.c',
-  implicit_include_directories: false, dependencies: [node_dep, sim_dep])
-cluster_sim_dep = declare_dependency(link_with: cluster_sim_lib, dependencies: [node_dep, sim_dep])
+cluster_sim_lib = static_library('cluster_sim', 'check_views.c', 'cluster.c', 'connection.c', 'network.c',
+  implicit_include_directories: false, dependencies: [native_dep, sim_dep])
+cluster_sim_dep = declare_dependency(link_with: cluster_sim_lib, dependencies: [native_dep, sim_dep])
 cluster_fuzz_lib = static_library('cluster_fuzz',
   'fuzz.c',
   'workload_admin.c',

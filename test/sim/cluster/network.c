@@ -108,14 +108,17 @@ void links_resume(struct cluster_sim *cluster, int32_t number)
 
 /* -- Sending -- */
 
-/* NOLINTNEXTLINE(readability-non-const-parameter): ownership of data is transferred. */
-void links_send(struct cluster_sim *cluster, int32_t from, int32_t to, uint8_t *data, size_t count)
+void links_send_on(struct cluster_sim *cluster,
+                   struct cluster_sim_connection *connection,
+                   int32_t from,
+                   int32_t to,
+                   struct bytes_mut data)
 {
     bool is_lost =
         from != CLUSTER_SIM_CLIENT && to != CLUSTER_SIM_CLIENT && cluster->is_cut[from][to];
-    is_lost |= from != CLUSTER_SIM_CLIENT && cluster->nodes[from].is_crashed;
+    is_lost |= from != CLUSTER_SIM_CLIENT && cluster->nodes[from].is_crashed && data.count > 0;
     if (is_lost || cluster->frame_count == CLUSTER_SIM_FRAMES_MAX) {
-        free(data);
+        free(data.data);
         return;
     }
     struct cluster_sim_frame *frame = calloc(1, sizeof *frame);
@@ -131,9 +134,16 @@ void links_send(struct cluster_sim *cluster, int32_t from, int32_t to, uint8_t *
                                         .order = cluster->frame_order++,
                                         .from = from,
                                         .to = to,
-                                        .count = count,
-                                        .data = data};
+                                        .count = data.count,
+                                        .data = data.data,
+                                        .connection = connection};
     frames_push(cluster, frame);
+}
+
+/* NOLINTNEXTLINE(readability-non-const-parameter): ownership of data is transferred. */
+void links_send(struct cluster_sim *cluster, int32_t from, int32_t to, uint8_t *data, size_t count)
+{
+    links_send_on(cluster, NULL, from, to, (struct bytes_mut){data, count});
 }
 
 void cluster_sim_set_version(struct cluster_sim *cluster, int32_t number, uint8_t version)
@@ -188,10 +198,8 @@ void cluster_sim_cut(struct cluster_sim *cluster, int32_t left, int32_t right, b
     }
 }
 
-/* Send @request to node @number as a client. */
-static void request_send(struct cluster_sim *cluster,
-                         int32_t number,
-                         const struct wire_message *request)
+void cluster_sim_send_native(struct cluster_sim_connection *connection,
+                             const struct wire_message *request)
 {
     size_t bytes = wire_head_bytes(request);
     uint8_t *data = malloc(bytes + request->payload.count);
@@ -201,7 +209,28 @@ static void request_send(struct cluster_sim *cluster,
     if (request->payload.count > 0) {
         memcpy(data + bytes, request->payload.data, request->payload.count);
     }
-    links_send(cluster, CLUSTER_SIM_CLIENT, number, data, bytes + request->payload.count);
+    cluster_sim_send(connection, (struct bytes){data, bytes + request->payload.count});
+    free(data);
+}
+
+static void on_response(void *ctx, struct bytes frame);
+
+/* Send @request to node @number on the shared connection, which is opened if needed. */
+static void request_send(struct cluster_sim *cluster,
+                         int32_t number,
+                         const struct wire_message *request)
+{
+    struct cluster_sim_node *node = &cluster->nodes[number];
+    if (!node->connection || !node->connection->session) {
+        const struct cluster_sim_client client = {.protocol = &protocol_native,
+                                                  .shard = (uint32_t)node->node.boot_id,
+                                                  .on_frame = on_response,
+                                                  .ctx = cluster};
+        node->connection = cluster_sim_connect(cluster, number, &client);
+    }
+    if (node->connection) {
+        cluster_sim_send_native(node->connection, request);
+    }
 }
 
 void cluster_sim_post(struct cluster_sim *cluster, int32_t number, struct wire_message *request)
@@ -218,52 +247,43 @@ uint64_t links_next_ns(const struct cluster_sim *cluster)
     return cluster->frame_count > 0 ? cluster->frames[0]->time_ns : UINT64_MAX;
 }
 
-/* Deliver the response @frame to the waiting client. */
-static void deliver_response(struct cluster_sim *cluster,
-                             struct cluster_sim_frame *frame,
-                             uint64_t correlation)
-{
-    if (correlation == cluster->correlation) {
-        links_frame_free(cluster->response);
-        cluster->response = frame;
-        return;
-    }
-    if (correlation >= CLUSTER_SIM_POSTED && cluster->options.on_response) {
-        struct wire_arena space = {.data = cluster->posted_buffer, .bytes = DECODE_BUFFER_BYTES};
-        struct wire_message response;
-        enum pyr_err err =
-            wire_decode((struct bytes){frame->data, frame->count}, &space, &response, NULL);
-        ASSERT(err == PYR_OK);
-        cluster->options.on_response(cluster->options.ctx, &response);
-    }
-    links_frame_free(frame);
-}
-
 /* Deliver @frame to shard @index of @node. */
 static void deliver_to_shard(struct cluster_sim_node *node,
                              uint32_t index,
                              struct cluster_sim_frame *frame)
 {
-    struct broker_shard *broker = node->brokers[index].broker;
     const struct broker_frame taken = {.bytes = {frame->data, frame->count}, .handle = frame};
     ASSERT(index < node->broker_count);
-    if (frame->from == CLUSTER_SIM_CLIENT) {
-        broker_on_client_frame(broker, CLUSTER_SIM_CONNECTION, &taken);
-    } else {
-        broker_on_peer_frame(broker, &taken);
-    }
-    broker_step(broker);
+    broker_on_peer_frame(node->brokers[index].broker, &taken);
+    cluster_sim_step_broker(&node->brokers[index]);
 }
 
-static struct cluster_sim_frame *frame_copy(const struct cluster_sim_frame *frame)
+/* Return a frame that holds a copy of @data. */
+static struct cluster_sim_frame *frame_of(struct bytes data)
 {
-    struct cluster_sim_frame *copy = malloc(sizeof *copy);
+    struct cluster_sim_frame *copy = calloc(1, sizeof *copy);
     ASSERT(copy);
-    *copy = *frame;
-    copy->data = malloc(frame->count);
+    copy->count = data.count;
+    copy->data = malloc(data.count);
     ASSERT(copy->data);
-    memcpy(copy->data, frame->data, frame->count);
+    memcpy(copy->data, data.data, data.count);
     return copy;
+}
+
+/* Pass a response on a shared connection to the waiting test. */
+static void on_response(void *ctx, struct bytes frame)
+{
+    struct cluster_sim *cluster = ctx;
+    struct wire_arena space = {.data = cluster->posted_buffer, .bytes = DECODE_BUFFER_BYTES};
+    struct wire_message response;
+    enum pyr_err err = wire_decode(frame, &space, &response, NULL);
+    ASSERT(err == PYR_OK);
+    if (response.correlation == cluster->correlation) {
+        links_frame_free(cluster->response);
+        cluster->response = frame_of(frame);
+    } else if (response.correlation >= CLUSTER_SIM_POSTED && cluster->options.on_response) {
+        cluster->options.on_response(cluster->options.ctx, &response);
+    }
 }
 
 void links_deliver(struct cluster_sim *cluster)
@@ -275,9 +295,6 @@ void links_deliver(struct cluster_sim *cluster)
         return;
     }
     struct bytes data = {frame->data, frame->count};
-    struct frame_header header;
-    enum pyr_err err = frame_peek(data, FRAME_BYTES_MAX, &header, NULL);
-    ASSERT(err == PYR_OK);
     if (cluster->burst_ns + BURST_NS < cluster->now_ns) {
         cluster->burst_ns = cluster->now_ns;
         cluster->burst = 0;
@@ -286,7 +303,7 @@ void links_deliver(struct cluster_sim *cluster)
     ASSERT(cluster->burst < BURST_FRAMES_MAX); /* Detects an endless message loop. */
     cluster->hash = checksum_hash64(cluster->hash ^ frame->time_ns, data);
     if (frame->to == CLUSTER_SIM_CLIENT) {
-        deliver_response(cluster, frame, header.correlation);
+        connection_deliver(frame);
         return;
     }
     struct cluster_sim_node *node = &cluster->nodes[frame->to];
@@ -296,12 +313,19 @@ void links_deliver(struct cluster_sim *cluster)
     }
     sim_set_now(node->sim, cluster->now_ns);
     node->is_stale = true;
+    if (frame->connection) {
+        connection_deliver(frame);
+        return;
+    }
+    struct frame_header header;
+    enum pyr_err err = frame_peek(data, FRAME_BYTES_MAX, &header, NULL);
+    ASSERT(err == PYR_OK);
     if (header.kind != WIRE_HELLO) {
         deliver_to_shard(node, header.shard % node->broker_count, frame);
         return;
     }
     for (uint32_t index = 1; index < node->broker_count; index++) {
-        deliver_to_shard(node, index, frame_copy(frame));
+        deliver_to_shard(node, index, frame_of(data));
     }
     deliver_to_shard(node, 0, frame);
 }

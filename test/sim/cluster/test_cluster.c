@@ -3,11 +3,11 @@
  * Tests of complete simulated nodes: bootstrap, topics, and keeping records through failures.
  *
  * Covers node/broker_shard.c, node/hosted_partition.c, node/peer/rpc.c, node/peer/heartbeat.c,
- * node/service/request.c, node/service/produce.c, node/service/fetch.c,
+ * node/service/service.c, node/service/produce.c, node/service/fetch.c,
  * node/service/list_offsets.c, node/replica_manager.c, node/controller/bootstrap.c,
  * node/leadership.c, node/reassignment.c, node/controller/metadata_manager.c,
- * node/controller/controller.c, node/service/metadata.c and node/service/status.c, as seen by peers
- * and clients.
+ * node/controller/controller.c, protocol/native/metadata.c and node/service/status.c, as seen by
+ * peers and clients.
  */
 #include <stdio.h>
 #include <string.h>

@@ -2,7 +2,7 @@
 /*
  * Tests of long-polling requests, including ones that ask for the longest possible wait.
  *
- * Covers node/service/request.c, and the waiting in node/service/fetch.c and node/service/groups.c.
+ * Covers node/service/service.c, and the waiting in node/service/fetch.c and node/service/groups.c.
  * node/service/backlog.c needs a real clock, and is tested by test/cluster/test_requests.py.
  */
 #include "lib/case.h"
@@ -103,11 +103,11 @@ TEST(waits, end_when_the_leader_is_cut_off)
     }
 }
 
-/* A node has a limited number of request slots. A client that floods it with very long polls must
- * leave slots for others, and all its polls must time out soon. */
+/* A shard parks a limited number of polls, and answers further ones at once. A client that floods
+ * it with very long polls must not keep it from reading, and all its polls must time out soon. */
 TEST(waits, leave_slots_free_and_time_out)
 {
-    enum { REQUEST_COUNT = REQUESTS_MAX + 1000 };
+    enum { REQUEST_COUNT = LONG_POLLS_MAX + 1000 };
     static struct readers readers;
     static struct counters counters;
     struct cluster_sim *cluster =
@@ -127,11 +127,12 @@ TEST(waits, leave_slots_free_and_time_out)
         cluster_sim_run(cluster, number % 500 == 0 ? MS : 0);
     }
     cluster_sim_run(cluster, S);
-    CHECK(counters.refused >= REQUEST_COUNT / 2 && counters.refused == counters.answered);
+    CHECK_INT(counters.answered, REQUEST_COUNT - LONG_POLLS_MAX);
     CHECK_INT(readers_offset(&readers, 0), -1); /* Other requests are still served. */
 
     cluster_sim_run(cluster, 70 * S);
     CHECK_INT(counters.answered, REQUEST_COUNT);
+    CHECK_INT(counters.refused, 0);
     cluster_sim_destroy(cluster);
 }
 

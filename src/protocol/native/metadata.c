@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "node/controller/metadata_manager.h"
+#include "protocol/native/request.h"
 
 /* The arrays of one response, all in a single allocation. */
 struct rows {
@@ -217,22 +218,27 @@ static struct node_id controller_of(const struct metadata_manager *manager, cons
     return hosted_leader(manager->log);
 }
 
-void handle_metadata(struct metadata_manager *manager,
-                     struct request *request,
-                     const struct wire_message *message)
+static void refuse(struct metadata_op *op, const struct pyr_error *error)
 {
-    struct broker_shard *broker = manager->broker;
+    op->op.status = status_of(error->code);
+    op_set_message(&op->op, error->message);
+}
+
+void native_read_metadata(struct metadata_op *op, struct broker_shard *broker)
+{
+    struct native_request *request = op->op.ctx;
+    const struct metadata_manager *manager = broker->manager;
     /* NOD-6: this node's metadata replica has halted and will never be updated. */
     if (broker->node->identity->is_metadata_stale) {
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                         .message =
                                             "this node's disk has lost metadata; ask another node"};
-        request_fail(broker, request, &error, (struct node_id){0});
+        refuse(op, &error);
         return;
     }
     if (bootstrap_is_pending(broker->node)) {
         const struct pyr_error error = bootstrap_pending_error(broker);
-        request_fail(broker, request, &error, (struct node_id){0});
+        refuse(op, &error);
         return;
     }
     struct rows rows = {.node_count = metadata_image_counts(manager->meta).nodes};
@@ -242,15 +248,15 @@ void handle_metadata(struct metadata_manager *manager,
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                         .message = "the node has not loaded the cluster metadata "
                                                    "yet; check that a majority of the nodes is up"};
-        request_fail(broker, request, &error, (struct node_id){0});
+        refuse(op, &error);
         return;
     }
-    topics_add(manager, &message->as.metadata, &rows);
+    topics_add(manager, &request->as.metadata.args, &rows);
     if (rows.partition_count > CLUSTER_PARTITIONS_MAX) {
         const struct pyr_error error = {.code = PYR_ERR_TOO_LARGE,
                                         .message = "the response would list more partitions than "
                                                    "a cluster can have: name each topic only once"};
-        request_fail(broker, request, &error, (struct node_id){0});
+        refuse(op, &error);
         return;
     }
     size_t bytes = rows_layout(&rows, NULL);
@@ -258,13 +264,13 @@ void handle_metadata(struct metadata_manager *manager,
     if (!memory) {
         const struct pyr_error error = {.code = PYR_ERR_NO_MEMORY,
                                         .message = "out of memory building the metadata response"};
-        request_fail(broker, request, &error, (struct node_id){0});
+        refuse(op, &error);
         return;
     }
     (void)rows_layout(&rows, memory);
     rows.node_count = rows.topic_count = rows.partition_count = rows.replica_count = 0;
     nodes_add(manager, &rows);
-    topics_add(manager, &message->as.metadata, &rows);
+    topics_add(manager, &request->as.metadata.args, &rows);
     struct wire_message response = {
         .kind = WIRE_METADATA_RESPONSE,
         .as.metadata_response = {.controller = controller_of(manager, &rows),
@@ -274,6 +280,6 @@ void handle_metadata(struct metadata_manager *manager,
                                  .topic_count = rows.topic_count}};
     memcpy(response.as.metadata_response.cluster.value, broker->node->identity->cluster.value,
            CLUSTER_ID_BYTES);
-    request_respond(broker, request, &response);
+    native_encode(request, &response);
     io_free(broker->io, memory);
 }

@@ -1,0 +1,307 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/service/fetch_result.h"
+
+#include <stdalign.h>
+#include <string.h>
+
+#include "base/endian.h"
+
+enum {
+    SLICE_BYTES_MIN = 8 << 10, /* Smaller batches are copied. */
+    CACHE_SHARES = 4,          /* Results may reference one of these shares of the write cache. */
+};
+
+/* -- Fetch memory -- */
+
+static uint32_t account_of(const struct fetch_op *fetch)
+{
+    return (uint32_t)(fetch->op.session->id % FETCH_ACCOUNTS);
+}
+
+size_t fetch_memory_available(const struct broker_shard *broker, const struct fetch_op *fetch)
+{
+    const struct fetch_memory *memory = &broker->fetch_memory;
+    uint64_t taken = memory->bytes + memory->accounts[account_of(fetch)];
+
+    return taken < memory->bytes_max ? (size_t)(memory->bytes_max - taken) : 0;
+}
+
+static void account_charge(struct broker_shard *broker, uint32_t account, int64_t bytes)
+{
+    struct fetch_memory *memory = &broker->fetch_memory;
+
+    memory->bytes += (uint64_t)bytes;
+    memory->accounts[account] += (uint64_t)bytes;
+    if (bytes < 0 && memory->has_waiting) {
+        memory->has_waiting = false;
+        broker->service.needs_step = true;
+    }
+}
+
+void fetch_memory_charge(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes)
+{
+    account_charge(broker, account_of(fetch), bytes);
+}
+
+void fetch_result_free(struct broker_shard *broker, struct fetch_result *result)
+{
+    for (uint32_t index = 0; index < result->chunk_count; index++) {
+        broker->fetch_memory.cache_bytes -= result->chunks[index]->bytes_max;
+        cache_chunk_release(result->chunks[index]);
+    }
+    account_charge(broker, result->account, -(int64_t)result->bytes);
+    io_free(broker->io, result->buffer);
+    io_free(broker->io, result);
+}
+
+/* -- Pieces -- */
+
+/* Stored batches that are consecutive in memory. */
+struct source {
+    struct bytes batches;
+    struct cache_chunk *chunk; /* The chunk that holds them; NULL if they were read. */
+    int64_t committed;         /* The raw offset up to which later chunks may be returned. */
+    uint8_t *writable;         /* Equal to batches.data if they are to be changed in place. */
+};
+
+/* Turns batches into pieces. The batches are packed twice: first without a result, which only
+ * counts what the result needs. */
+struct packer {
+    struct fetch_result *result;
+    struct bytes *pieces;
+    uint8_t *copies;
+    size_t bytes_max;
+    bool may_exceed;      /* The first batch may be larger than bytes_max. */
+    uint64_t cache_space; /* The total size of the chunks that may still be referenced. */
+    int64_t internal_count;
+
+    uint32_t piece_count;
+    uint32_t chunk_count;
+    size_t copied_bytes;
+    size_t bytes;
+    int64_t offset_next;
+    const struct cache_chunk *referenced; /* The last chunk that was referenced. */
+    bool is_copying;                      /* The last piece consists of copies. */
+    const uint8_t *slice_end;             /* Otherwise, where it ends. */
+};
+
+/* Move @source to the committed batches of the next cache chunk. Return false if there are none. */
+static bool source_next(struct source *source)
+{
+    struct cache_chunk *chunk = source->chunk ? source->chunk->next : NULL;
+    struct cache_cursor cursor = {0};
+
+    if (!chunk || chunk->bytes_used == 0 || chunk->offset_first >= source->committed) {
+        return false;
+    }
+    source->chunk = chunk;
+    source->batches = cache_chunk_slice(chunk, chunk->offset_first, source->committed, &cursor);
+    return true;
+}
+
+static struct source source_of(const struct partition_view *view)
+{
+    return (
+        struct source){.batches = view->data, .chunk = view->chunk, .committed = view->offset_end};
+}
+
+size_t fetch_cached_bytes(const struct partition_view *view, size_t enough)
+{
+    struct source source = source_of(view);
+    size_t bytes = source.batches.count;
+
+    while (bytes < enough && source_next(&source)) {
+        bytes += source.batches.count;
+    }
+    return bytes;
+}
+
+/* Add @data as a new piece, or to the last piece if it @continues that one. */
+static void pack_piece(struct packer *packer, struct bytes data, bool continues)
+{
+    packer->piece_count += !continues;
+    if (packer->result) {
+        struct bytes *last = &packer->pieces[packer->piece_count - 1];
+        *last = continues ? (struct bytes){last->data, last->count + data.count} : data;
+    }
+}
+
+/* Add a copy of @start, the start of a batch, with @offset as its base offset. */
+static void pack_copy(struct packer *packer, struct bytes start, int64_t offset)
+{
+    uint8_t *copy = packer->result ? packer->copies + packer->copied_bytes : NULL;
+
+    if (copy) {
+        memcpy(copy, start.data, start.count);
+        put_be64(copy, (uint64_t)offset);
+    }
+    pack_piece(packer, (struct bytes){copy, start.count}, packer->is_copying);
+    packer->copied_bytes += start.count;
+    packer->is_copying = true;
+}
+
+static void pack_slice(struct packer *packer, struct bytes slice)
+{
+    pack_piece(packer, slice, !packer->is_copying && packer->slice_end == slice.data);
+    packer->slice_end = slice.data + slice.count;
+    packer->is_copying = false;
+}
+
+/* Make the result hold a reference to @chunk. Return false if results hold too much cache. */
+static bool pack_reference(struct packer *packer, struct cache_chunk *chunk)
+{
+    if (packer->referenced == chunk) {
+        return true;
+    }
+    if (chunk->bytes_max > packer->cache_space) {
+        return false;
+    }
+    if (packer->result) {
+        cache_chunk_acquire(chunk);
+        packer->result->chunks[packer->chunk_count] = chunk;
+    }
+    packer->referenced = chunk;
+    packer->chunk_count++;
+    packer->cache_space -= chunk->bytes_max;
+    return true;
+}
+
+static void pack_batch(struct packer *packer, const struct source *source, struct bytes batch)
+{
+    int64_t offset = (int64_t)get_be64(batch.data) - packer->internal_count;
+    const size_t head = sizeof offset;
+
+    if (source->writable) {
+        if (packer->result) {
+            put_be64(source->writable + (batch.data - source->batches.data), (uint64_t)offset);
+        }
+        pack_slice(packer, batch);
+    } else if (source->chunk && batch.count >= SLICE_BYTES_MIN &&
+               pack_reference(packer, source->chunk)) {
+        pack_copy(packer, (struct bytes){batch.data, head}, offset);
+        pack_slice(packer, (struct bytes){batch.data + head, batch.count - head});
+    } else {
+        pack_copy(packer, batch, offset);
+    }
+    packer->bytes += batch.count;
+    packer->offset_next = offset + get_be32(batch.data + BATCH_LAST_OFFSET_DELTA_POSITION) + 1;
+}
+
+/* Pack the batches of @source. Return false if some of them did not fit. */
+static bool pack_source(struct packer *packer, const struct source *source)
+{
+    for (size_t position = 0; position < source->batches.count;) {
+        const uint8_t *batch = source->batches.data + position;
+        size_t bytes = BATCH_LENGTH_END + (size_t)get_be32(batch + BATCH_LENGTH_POSITION);
+        int64_t internal_count = batch_internal_count(batch);
+        if (internal_count == 0) { /* OFS-2 */
+            if (packer->bytes + bytes > packer->bytes_max &&
+                !(packer->may_exceed && packer->bytes == 0)) {
+                return false;
+            }
+            pack_batch(packer, source, (struct bytes){batch, bytes});
+        }
+        packer->internal_count += MUTANT(export_forgets_internal) ? 0 : internal_count;
+        position += bytes;
+    }
+    return true;
+}
+
+static bool pack_all(struct packer *packer, struct source source)
+{
+    bool is_complete = pack_source(packer, &source);
+
+    while (is_complete && source_next(&source)) {
+        is_complete = pack_source(packer, &source);
+    }
+    return is_complete;
+}
+
+static struct packer packer_of(const struct fetch_op *fetch, int64_t internal_count)
+{
+    return (struct packer){.bytes_max = fetch->bytes_granted,
+                           .may_exceed = fetch->may_exceed,
+                           .internal_count = internal_count,
+                           .offset_next = fetch->offset};
+}
+
+/* Allocate the result that @counted has measured, and fill it by packing @source with @packer. */
+static bool result_create(struct broker_shard *broker,
+                          struct fetch_op *fetch,
+                          const struct source *source,
+                          const struct packer *counted,
+                          struct packer packer)
+{
+    size_t pieces_at =
+        sizeof(struct fetch_result) + (counted->chunk_count * sizeof(struct cache_chunk *));
+    size_t copies_at = pieces_at + (counted->piece_count * sizeof(struct bytes));
+    size_t bytes = copies_at + counted->copied_bytes;
+    uint8_t *memory = io_alloc_raw(broker->io, bytes, alignof(max_align_t));
+    if (!memory) {
+        return false;
+    }
+    packer.result = (struct fetch_result *)(void *)memory;
+    packer.pieces = (struct bytes *)(void *)(memory + pieces_at);
+    packer.copies = memory + copies_at;
+    *packer.result = (struct fetch_result){.account = account_of(fetch),
+                                           .bytes = bytes,
+                                           .chunk_count = counted->chunk_count};
+    broker->fetch_memory.cache_bytes += packer.cache_space - counted->cache_space;
+    fetch_memory_charge(broker, fetch, (int64_t)bytes);
+    (void)pack_all(&packer, *source);
+    ASSERT(packer.piece_count == counted->piece_count);
+    fetch->result = packer.result;
+    fetch->pieces = packer.pieces;
+    fetch->piece_count = packer.piece_count;
+    fetch->bytes = packer.bytes;
+    return true;
+}
+
+bool fetch_result_from_cache(struct broker_shard *broker,
+                             struct fetch_op *fetch,
+                             const struct partition_view *view,
+                             int64_t internal_count)
+{
+    const struct source source = source_of(view);
+    uint64_t share = view->chunk->cache->bytes_max / CACHE_SHARES;
+    uint64_t held = broker->fetch_memory.cache_bytes;
+    struct packer packer = packer_of(fetch, internal_count);
+    packer.cache_space = held < share ? share - held : 0;
+    struct packer counted = packer;
+
+    (void)pack_all(&counted, source);
+    fetch->offset_next = counted.offset_next;
+    return counted.bytes == 0 || result_create(broker, fetch, &source, &counted, packer);
+}
+
+bool fetch_result_from_segment(struct broker_shard *broker,
+                               struct fetch_op *fetch,
+                               struct log_reader *reader)
+{
+    const struct segment_run *run = &reader->run;
+    struct source source = {.batches = run->data};
+    struct packer packer = packer_of(fetch, run->internal_count);
+    struct packer counted = packer;
+    /* Batches in a mapping must be copied, and so are those that would keep a mostly empty buffer
+     * allocated. */
+    bool takes_buffer = !run->handle && run->data.count > reader->buffer.count / 2;
+
+    if (takes_buffer) {
+        source.writable = reader->buffer.data + (run->data.data - reader->buffer.data);
+    }
+    bool is_complete = pack_all(&counted, source);
+    fetch->offset_next = is_complete ? run->record_next : counted.offset_next;
+    if (counted.bytes == 0) {
+        return true;
+    }
+    if (!result_create(broker, fetch, &source, &counted, packer)) {
+        return false;
+    }
+    if (takes_buffer) {
+        fetch->result->buffer = reader->buffer.data;
+        fetch->result->bytes += reader->buffer.count;
+        fetch_memory_charge(broker, fetch, (int64_t)reader->buffer.count);
+        reader->buffer = (struct bytes_mut){0};
+    }
+    return true;
+}

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Builds the pieces that a fetch returns, and limits the memory that they hold until they are sent.
+ *
+ * A consumer must see record offsets and no internal entries (partition/log/offsets.h), so the
+ * first 8 bytes of every batch differ from the stored ones. There are three ways to return a batch:
+ *
+ *     from a segment read     the offset is changed in the read buffer, which the result takes over
+ *     large, from the cache   a copy of the offset, then a slice of a referenced cache chunk
+ *     anything else           a copy, which for a small batch costs less than two more iovecs
+ *
+ * Slow clients hold results for a long time. Results may therefore reference only a quarter of the
+ * write cache; beyond that, batches are copied. Copies and read buffers count against the shard's
+ * fetch memory. A session may hold only as much of that as is still free, so that a few slow
+ * clients always leave some to the others.
+ *
+ * Threads: the partition's shard. Any thread may read the pieces.
+ */
+#ifndef SERVICE_FETCH_RESULT_H
+#define SERVICE_FETCH_RESULT_H
+
+#include "node/internal.h"
+
+/* The memory behind the pieces of one fetch. The pieces and the copied bytes follow `chunks`. */
+struct fetch_result {
+    struct op_mail mail; /* Carries the result back to its shard when it is released. */
+    uint32_t account;
+    size_t bytes;    /* Charged to the fetch memory. */
+    uint8_t *buffer; /* The buffer of the segment read, or NULL. */
+    uint32_t chunk_count;
+    struct cache_chunk *chunks[];
+};
+
+/** Return how many more bytes of fetch memory the session of @fetch may use. */
+size_t fetch_memory_available(const struct broker_shard *broker, const struct fetch_op *fetch);
+
+/** Add @bytes, which may be negative, to the fetch memory that the session of @fetch uses. */
+void fetch_memory_charge(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes);
+
+/** Return the size of the committed batches from the start of the cache view @view on, or any size
+ * of at least @enough. */
+size_t fetch_cached_bytes(const struct partition_view *view, size_t enough);
+
+/** Give @fetch up to fetch->bytes_granted of the cached batches from the start of @view on, which
+ * follow @internal_count internal entries. Return false if memory runs out. */
+bool fetch_result_from_cache(struct broker_shard *broker,
+                             struct fetch_op *fetch,
+                             const struct partition_view *view,
+                             int64_t internal_count);
+
+/** Likewise for the batches that @reader has read. This may take the buffer of @reader. */
+bool fetch_result_from_segment(struct broker_shard *broker,
+                               struct fetch_op *fetch,
+                               struct log_reader *reader);
+
+/** Free @result. Its partition may have been closed. */
+void fetch_result_free(struct broker_shard *broker, struct fetch_result *result);
+
+#endif /* SERVICE_FETCH_RESULT_H */

@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The service operations on consumer groups and their committed offsets. `op.log` and
+ * `op.shard_key` name the partition of `__offsets` that stores the group, and only the leader of
+ * that partition serves them. See service.h for the life cycle of an operation.
+ */
+#ifndef SERVICE_GROUP_OPS_H
+#define SERVICE_GROUP_OPS_H
+
+#include "group/coordinator.h"
+#include "group/offsets.h"
+#include "node/service/service.h"
+#include "partition/replica/replica.h"
+
+/* One group in the result of OP_GROUP_LIST. */
+struct group_summary {
+    struct bytes group;
+    struct bytes type;
+    enum group_state state;
+    uint32_t member_count;
+};
+
+/* All group operations. A join or sync waits up to op.timeout_ms for the other members, and then
+ * completes with STATUS_GROUP_PENDING. */
+struct group_op {
+    struct op op;
+
+    /* Arguments. */
+    struct bytes group; /* For OP_GROUP_LIST: list the groups that sort after this name. */
+    struct bytes member;
+    struct bytes instance;
+    int32_t generation;
+
+    /* Arguments of OP_GROUP_JOIN; see struct group_join_request. */
+    bool is_new;
+    struct bytes client;
+    uint32_t session_ms;
+    uint32_t rebalance_ms;
+    struct bytes type;
+    const struct group_protocol *protocols;
+    uint32_t protocol_count;
+
+    /* Arguments of OP_GROUP_SYNC. */
+    const struct group_assignment *assignments;
+    uint32_t assignment_count;
+
+    /* Arguments of OP_OFFSETS_COMMIT and OP_OFFSETS_FETCH. A fetch without rows returns all. */
+    const struct group_offset *offsets;
+    uint32_t offset_count;
+
+    /* The result of OP_OFFSETS_FETCH. The offset of a row is -1 if none is committed. */
+    const struct group_offset *committed;
+    uint32_t committed_count;
+
+    /* Results of OP_GROUP_JOIN and OP_GROUP_DESCRIBE. After a join, only the group leader is given
+     * the members. */
+    struct group_view view;
+    const struct group_member_view *members;
+    uint32_t member_count;
+
+    /* The result of OP_GROUP_SYNC. */
+    struct bytes assignment;
+
+    /* Results of OP_GROUP_LIST. */
+    const struct group_summary *groups;
+    uint32_t group_count;
+    bool has_more;
+
+    /* Private to the service. */
+    struct group_wait wait;
+    struct replica_response response; /* The append of an offset commit or a deletion. */
+};
+
+#endif /* SERVICE_GROUP_OPS_H */

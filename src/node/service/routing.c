@@ -1,0 +1,322 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Moves operations from the shard of their session to the shard that runs them, and back.
+ *
+ * Everything that one shard has for another is linked into an outbox, and the whole outbox travels
+ * as one message at the end of the step. The links are part of the things that are sent, so sending
+ * cannot fail. If the mailbox is full, the outbox grows until the next attempt.
+ *
+ * A cancellation can cross the result of its operation. It is therefore sent back as well, and the
+ * operation completes only when both have returned. No shard can thus see a freed operation.
+ */
+#include <stdalign.h>
+#include <string.h>
+
+#include "node/service/backlog.h"
+#include "node/service/fetch_result.h"
+#include "node/shard_msg.h"
+
+enum {
+    /* A `done` callback may complete further operations. This many generations of them finish in
+     * one step, and the rest in the next. */
+    COMPLETION_ROUNDS_MAX = 4,
+    SPARE_OPS_MAX = 4096,
+};
+
+/* -- Mail -- */
+
+static void mail_push(struct mail_queue *queue, struct op_mail *mail)
+{
+    mail->next = NULL;
+    *(queue->first ? &queue->last->next : &queue->first) = mail;
+    queue->last = mail;
+}
+
+static void mail_send(struct broker_shard *broker,
+                      uint32_t shard,
+                      struct op_mail *mail,
+                      enum op_mail_kind kind)
+{
+    ASSERT(shard != broker->index);
+
+    mail->kind = kind;
+    mail_push(&broker->service.outboxes[shard], mail); /* SVC-2 */
+    broker->service.has_mail = true;
+}
+
+/* Post the outbox for @shard. Return false if that must be tried again. */
+static bool outbox_post(struct broker_shard *broker, uint32_t shard)
+{
+    struct mail_queue *outbox = &broker->service.outboxes[shard];
+    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, alignof(struct shard_msg));
+    if (!msg) {
+        return false;
+    }
+    msg->kind = SHARD_MSG_OPS;
+    msg->mail = outbox->first;
+    if (!broker->env.post_shard_msg(broker->env.ctx, shard, msg)) {
+        shard_msg_free(broker, msg);
+        return false;
+    }
+    *outbox = (struct mail_queue){0};
+    return true;
+}
+
+static void outboxes_post(struct broker_shard *broker)
+{
+    struct service *service = &broker->service;
+    bool is_blocked = false;
+
+    for (uint32_t shard = 0; service->has_mail && shard < broker->node->dir->shards; shard++) {
+        is_blocked |= service->outboxes[shard].first && !outbox_post(broker, shard);
+    }
+    service->has_mail = is_blocked;
+    service->is_mail_blocked = is_blocked;
+}
+
+/* -- On the shard that runs the operation -- */
+
+static void op_arrive(struct broker_shard *broker, struct op *op)
+{
+    op->since_ns = broker->now_ns;
+    op->deadline_ns = UINT64_MAX;
+    broker->service.running_count++;
+    backlog_admit(broker, op);
+}
+
+/* Note that the operation or its cancellation is back on the session's shard. */
+static void op_come_back(struct broker_shard *broker, struct op *op)
+{
+    ASSERT(op->away_count > 0); /* SVC-1 */
+
+    if (--op->away_count == 0) {
+        mail_push(&broker->service.completed, &op->mail);
+    }
+}
+
+void routing_return(struct broker_shard *broker, struct op *op)
+{
+    broker->service.running_count--;
+    if (op->origin == broker) {
+        op_come_back(broker, op);
+    } else {
+        mail_send(broker, op->origin->index, &op->mail, MAIL_RESULT);
+    }
+}
+
+static void mail_receive(struct broker_shard *broker, struct op_mail *mail)
+{
+    switch (mail->kind) {
+    case MAIL_OP:
+        op_arrive(broker, container_of(mail, struct op, mail));
+        break;
+    case MAIL_RESULT:
+        op_come_back(broker, container_of(mail, struct op, mail));
+        break;
+    case MAIL_CANCEL: {
+        struct op *op = container_of(mail, struct op, cancellation);
+        op_cancel(broker, op);
+        mail_send(broker, op->origin->index, mail, MAIL_CANCELED);
+        break;
+    }
+    case MAIL_CANCELED:
+        op_come_back(broker, container_of(mail, struct op, cancellation));
+        break;
+    case MAIL_RELEASE:
+        fetch_result_free(broker, container_of(mail, struct fetch_result, mail));
+        break;
+    }
+}
+
+void routing_receive(struct broker_shard *broker, struct op_mail *mail)
+{
+    broker->now_ns = io_now_mono_ns(broker->io);
+    while (mail) {
+        struct op_mail *next = mail->next;
+        mail_receive(broker, mail);
+        mail = next;
+    }
+}
+
+/* -- On the session's shard -- */
+
+void session_init(struct session *session, struct broker_shard *broker, const char *address)
+{
+    uint64_t number = ++broker->service.session_count;
+
+    *session = (struct session){.broker = broker,
+                                .id = (number * broker->node->dir->shards) + broker->index,
+                                .address = address};
+    list_init(&session->ops);
+}
+
+void session_cancel(struct session *session)
+{
+    LIST_FOREACH (link, &session->ops) {
+        service_cancel(container_of(link, struct op, session_link));
+    }
+}
+
+static void op_attach(struct broker_shard *broker, struct op *op)
+{
+    op->origin = broker;
+    op->results.io = broker->io;
+    op->results.bytes_max = OP_RESULTS_BYTES_MAX;
+}
+
+void service_submit(struct session *session, struct op *op)
+{
+    struct broker_shard *broker = session->broker;
+    struct service *service = &broker->service;
+    const struct op_rules *rule = op_rules_of(op);
+    bool would_wait = rule->is_long_poll && op->timeout_ms > 0;
+    ASSERT(!op->session); /* An operation is submitted only once. */
+
+    op_attach(broker, op);
+    op->session = session;
+    op->shard = rule->needs_shard_0 ? 0 : op->shard_key % broker->node->dir->shards;
+    op->away_count = 1;
+    op->is_long_poll = would_wait && service->long_poll_count < LONG_POLLS_MAX;
+    op->is_canceled = would_wait && !op->is_long_poll;
+    service->long_poll_count += op->is_long_poll;
+    service->pending_count++;
+    list_push_back(&session->ops, &op->session_link);
+    if (op->shard != broker->index) {
+        mail_send(broker, op->shard, &op->mail, MAIL_OP);
+        return;
+    }
+    broker->now_ns = io_now_mono_ns(broker->io);
+    service->needs_step = true;
+    op_arrive(broker, op);
+}
+
+void service_cancel(struct op *op)
+{
+    struct broker_shard *broker = op->origin;
+
+    if (op->away_count == 0 || op->was_cancel_called || !op_rules_of(op)->cancel) {
+        return;
+    }
+    op->was_cancel_called = true;
+    if (op->shard == broker->index) {
+        broker->service.needs_step = true;
+        op_cancel(broker, op);
+    } else {
+        op->away_count++;
+        mail_send(broker, op->shard, &op->cancellation, MAIL_CANCEL);
+    }
+}
+
+void service_release(struct op *op)
+{
+    struct fetch_op *fetch = op->kind == OP_FETCH ? (struct fetch_op *)op : NULL;
+    ASSERT(!list_is_linked(&op->session_link));
+
+    if (fetch && fetch->result) {
+        if (op->shard == op->origin->index) {
+            fetch_result_free(op->origin, fetch->result);
+        } else {
+            mail_send(op->origin, op->shard, &fetch->result->mail, MAIL_RELEASE);
+        }
+        fetch->result = NULL;
+    }
+    region_clear(&op->results);
+}
+
+bool service_is_overloaded(const struct broker_shard *broker)
+{
+    return broker->service.pending_count - broker->service.long_poll_count >= REQUESTS_MAX;
+}
+
+struct op *service_op_create(struct broker_shard *broker)
+{
+    struct service *service = &broker->service;
+    struct op *op = service->spare_ops;
+
+    if (op) {
+        service->spare_ops = op->next;
+        service->spare_count--;
+    } else {
+        op = io_alloc_raw(broker->io, OP_BLOCK_BYTES, alignof(max_align_t));
+    }
+    if (op) {
+        memset(op, 0, OP_BLOCK_BYTES);
+        op_attach(broker, op);
+    }
+    return op;
+}
+
+void service_op_destroy(struct op *op)
+{
+    struct service *service = &op->origin->service;
+
+    service_release(op);
+    if (service->spare_count == SPARE_OPS_MAX) {
+        io_free(op->origin->io, op);
+        return;
+    }
+    op->next = service->spare_ops;
+    service->spare_ops = op;
+    service->spare_count++;
+}
+
+/* -- The shard -- */
+
+void routing_step(struct broker_shard *broker)
+{
+    struct service *service = &broker->service;
+
+    for (int round = 0; round < COMPLETION_ROUNDS_MAX && service->completed.first; round++) {
+        struct op_mail *mail = service->completed.first;
+        service->completed = (struct mail_queue){0};
+        while (mail) {
+            struct op *op = container_of(mail, struct op, mail);
+            mail = mail->next;
+            list_remove(&op->session_link);
+            service->long_poll_count -= op->is_long_poll;
+            service->pending_count--;
+            op->done(op); /* SVC-1 */
+        }
+    }
+    outboxes_post(broker);
+}
+
+uint64_t routing_deadline_ns(const struct broker_shard *broker)
+{
+    const struct service *service = &broker->service;
+
+    if (service->needs_step || service->completed.first ||
+        (service->has_mail && !service->is_mail_blocked)) {
+        return broker->now_ns;
+    }
+    return service->has_mail ? broker->now_ns + MAIL_RETRY_NS : UINT64_MAX;
+}
+
+bool broker_is_drained(const struct broker_shard *broker)
+{
+    const struct service *service = &broker->service;
+
+    return service->pending_count == 0 && service->running_count == 0 && !service->has_mail &&
+           broker->fetch_memory.bytes == 0;
+}
+
+bool routing_open(struct broker_shard *broker)
+{
+    size_t bytes = broker->node->dir->shards * sizeof(struct mail_queue);
+
+    broker->service.outboxes = io_alloc(broker->io, bytes, alignof(struct mail_queue));
+    return broker->service.outboxes != NULL;
+}
+
+void routing_close(struct broker_shard *broker)
+{
+    struct service *service = &broker->service;
+    ASSERT(broker_is_drained(broker));
+
+    while (service->spare_ops) {
+        struct op *next = service->spare_ops->next;
+        io_free(broker->io, service->spare_ops);
+        service->spare_ops = next;
+    }
+    io_free(broker->io, service->outboxes);
+}

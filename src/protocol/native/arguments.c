@@ -1,0 +1,345 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Turns a decoded request into the arguments of its operation. Strings keep pointing into the
+ * frame.
+ */
+#include <string.h>
+
+#include "protocol/native/request.h"
+
+ASSERT_STATIC((int)READ_LEADER == WIRE_LEVEL_LEADER && (int)READ_QUORUM == WIRE_LEVEL_QUORUM,
+              "read levels have their numbers on the wire");
+ASSERT_STATIC(ACKS_ALL == 2 && OFFSET_AT_TIME == 2, "so do acks and offset queries");
+
+static void address(struct op *op, enum op_kind kind, const struct log_id *log, uint32_t timeout_ms)
+{
+    op->kind = kind;
+    op->log = log ? *log : (struct log_id){0};
+    op->timeout_ms = timeout_ms;
+}
+
+/* -- Partitions -- */
+
+static enum pyr_err produce_in(struct produce_op *produce,
+                               const struct wire_message *message,
+                               struct pyr_error *reterr)
+{
+    const struct wire_produce *args = &message->as.produce;
+
+    if (args->acks > ACKS_ALL) {
+        return err_set(reterr, PYR_ERR_INVALID, "invalid acks %u: expected 0, 1 or 2 (all)",
+                       args->acks);
+    }
+    address(&produce->op, OP_PRODUCE, &args->log, args->timeout_ms);
+    produce->batch = message->payload;
+    produce->acks = (enum acks)args->acks;
+    produce->token = args->token;
+    produce->expected_end = args->expected_end;
+    produce->is_strict = args->is_strict;
+    produce->resume_position = args->resume_position;
+    return PYR_OK;
+}
+
+static enum pyr_err fetch_in(struct fetch_op *fetch,
+                             const struct wire_fetch *args,
+                             struct pyr_error *reterr)
+{
+    fetch->bounds.start = -1; /* Unless the fetch reaches its log. */
+    if (args->level > READ_QUORUM) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid read level %u: expected 0 (local), 1 (leader) or 2 (quorum)",
+                       args->level);
+    }
+    address(&fetch->op, OP_FETCH, &args->log, args->wait_ms);
+    fetch->offset = args->offset;
+    fetch->level = (enum read_level)args->level;
+    fetch->bytes_min = args->bytes_min;
+    fetch->bytes_max = args->bytes_max;
+    fetch->last_epoch = args->epoch;
+    fetch->cleaned_to = args->cleaned_to;
+    return PYR_OK;
+}
+
+static enum pyr_err find_offset_in(struct find_offset_op *find,
+                                   const struct wire_find_offset *args,
+                                   struct pyr_error *reterr)
+{
+    if (args->at > OFFSET_AT_TIME) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid offset selector %u: expected 0 (start), 1 (end) or 2 (time)",
+                       args->at);
+    }
+    address(&find->op, OP_FIND_OFFSET, &args->log, 0);
+    find->query = (enum offset_query)args->at;
+    find->timestamp_ms = args->timestamp_ms;
+    return PYR_OK;
+}
+
+static enum pyr_err log_trim_in(struct produce_op *produce,
+                                const struct wire_log_trim *args,
+                                struct pyr_error *reterr)
+{
+    if (args->offset < 0) { /* The service would take -1 for the high watermark. */
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "cannot trim a log to a negative offset");
+    }
+    address(&produce->op, OP_DELETE_RECORDS, &args->log, args->timeout_ms);
+    produce->delete_before = args->offset;
+    return PYR_OK;
+}
+
+/* -- Groups -- */
+
+static void offsets_in(struct group_op *group, enum op_kind kind, const struct wire_offsets *args)
+{
+    struct group_offset *rows = region_alloc(&group->op.results, args->offset_count, sizeof *rows);
+
+    address(&group->op, kind, &args->log, 0);
+    group->group = args->group;
+    group->member = args->member;
+    group->instance = args->instance;
+    group->generation = args->generation;
+    group->offsets = rows;
+    group->offset_count = args->offset_count;
+    for (uint32_t index = 0; rows && index < args->offset_count; index++) {
+        const struct wire_group_offset *row = &args->offsets[index];
+        rows[index] = (struct group_offset){.partition = (int32_t)row->partition,
+                                            .offset = row->offset,
+                                            .epoch = row->epoch,
+                                            .metadata = row->metadata};
+        memcpy(rows[index].topic.value, row->topic.value, TOPIC_ID_BYTES);
+    }
+}
+
+static void join_in(struct group_op *group, const struct wire_group_join *args)
+{
+    struct group_protocol *rows =
+        region_alloc(&group->op.results, args->protocol_count, sizeof *rows);
+
+    address(&group->op, OP_GROUP_JOIN, &args->log, args->wait_ms);
+    group->group = args->group;
+    group->member = args->member;
+    group->instance = args->instance;
+    group->is_new = args->is_new;
+    group->client = args->client;
+    group->session_ms = args->session_ms;
+    group->rebalance_ms = args->rebalance_ms;
+    group->type = args->type;
+    group->protocols = rows;
+    group->protocol_count = args->protocol_count;
+    for (uint32_t index = 0; rows && index < args->protocol_count; index++) {
+        rows[index] =
+            (struct group_protocol){args->protocols[index].name, args->protocols[index].metadata};
+    }
+}
+
+static void sync_in(struct group_op *group, const struct wire_group_sync *args)
+{
+    struct group_assignment *rows =
+        region_alloc(&group->op.results, args->share_count, sizeof *rows);
+
+    address(&group->op, OP_GROUP_SYNC, &args->log, args->wait_ms);
+    group->group = args->group;
+    group->member = args->member;
+    group->instance = args->instance;
+    group->generation = args->generation;
+    group->assignments = rows;
+    group->assignment_count = args->share_count;
+    for (uint32_t index = 0; rows && index < args->share_count; index++) {
+        rows[index] =
+            (struct group_assignment){args->shares[index].member, args->shares[index].assignment};
+    }
+}
+
+static void group_in(struct group_op *group, const struct wire_message *message)
+{
+    const struct wire_group_request *args = &message->as.group_request;
+    enum op_kind kind = message->kind == WIRE_GROUP_HEARTBEAT  ? OP_GROUP_HEARTBEAT
+                        : message->kind == WIRE_GROUP_LEAVE    ? OP_GROUP_LEAVE
+                        : message->kind == WIRE_GROUP_DESCRIBE ? OP_GROUP_DESCRIBE
+                                                               : OP_GROUP_DELETE;
+
+    address(&group->op, kind, &args->log, 0);
+    group->group = args->group;
+    group->member = args->member;
+    group->instance = args->instance;
+    group->generation = args->generation;
+}
+
+static void group_request_in(struct group_op *group, const struct wire_message *message)
+{
+    switch ((uint32_t)message->kind) {
+    case WIRE_OFFSETS_COMMIT:
+        offsets_in(group, OP_OFFSETS_COMMIT, &message->as.offsets);
+        break;
+    case WIRE_OFFSETS_FETCH:
+        offsets_in(group, OP_OFFSETS_FETCH, &message->as.offsets);
+        break;
+    case WIRE_GROUP_JOIN:
+        join_in(group, &message->as.group_join);
+        break;
+    case WIRE_GROUP_SYNC:
+        sync_in(group, &message->as.group_sync);
+        break;
+    case WIRE_GROUP_LIST:
+        address(&group->op, OP_GROUP_LIST, &message->as.group_list.log, 0);
+        group->group = message->as.group_list.after;
+        break;
+    default:
+        group_in(group, message);
+        break;
+    }
+}
+
+/* -- Administration -- */
+
+static void settings_in(struct topic_op *topic, const struct wire_settings *settings)
+{
+    topic->rules = (struct quorum_rules){.voter_count = (int32_t)settings->replication_factor,
+                                         .write_quorum = (int32_t)settings->write_quorum,
+                                         .read_quorum = (int32_t)settings->read_quorum,
+                                         .unclean_election = settings->unclean_election};
+    topic->has_policy = settings->sync != PYR_SYNC_DEFAULT;
+    topic->has_compression = settings->compression > 0;
+    topic->settings = (struct cluster_settings){
+        .policy = (enum partition_policy)settings->sync,
+        .interval_ms = settings->sync_interval_ms,
+        .compression = (enum batch_codec)(topic->has_compression ? settings->compression - 1 : 0),
+        .cleanup = (enum pyr_cleanup)settings->cleanup_policy,
+        .compaction = {settings->min_compaction_lag_ms, settings->max_compaction_lag_ms,
+                       settings->tombstone_retention_ms, settings->dirty_percent},
+        .segment_bytes = settings->segment_bytes,
+        .retention_ms = settings->retention_ms,
+        .retention_bytes = settings->retention_bytes};
+}
+
+static void topic_in(struct topic_op *topic, const struct wire_message *message)
+{
+    const struct wire_topic_create *create = &message->as.topic_create;
+    const struct wire_topic_alter *alter = &message->as.topic_alter;
+    const struct wire_topic_selector *selector = &message->as.topic_selector;
+
+    if (message->kind == WIRE_TOPIC_CREATE) {
+        address(&topic->op, OP_TOPIC_CREATE, NULL, create->timeout_ms);
+        memcpy(topic->request.value, create->request.value, REQUEST_ID_BYTES);
+        topic->name = create->name;
+        topic->partition_count = (int32_t)create->partition_count;
+        settings_in(topic, &create->settings);
+    } else if (message->kind == WIRE_TOPIC_ALTER) {
+        address(&topic->op, OP_TOPIC_ALTER, NULL, alter->timeout_ms);
+        memcpy(topic->request.value, alter->request.value, REQUEST_ID_BYTES);
+        memcpy(topic->topic.value, alter->topic.value, TOPIC_ID_BYTES);
+        topic->version = alter->version;
+        topic->partition_count = (int32_t)alter->partition_count;
+        settings_in(topic, &alter->settings);
+    } else {
+        address(&topic->op, message->kind == WIRE_TOPIC_DELETE ? OP_TOPIC_DELETE : OP_TOPIC_RESTORE,
+                NULL, selector->timeout_ms);
+        memcpy(topic->request.value, selector->request.value, REQUEST_ID_BYTES);
+        memcpy(topic->topic.value, selector->topic.value, TOPIC_ID_BYTES);
+        topic->name = selector->name;
+    }
+}
+
+static void nodes_in(struct replicas_op *replicas,
+                     const struct wire_replica_node *rows,
+                     uint32_t count)
+{
+    struct node_id *nodes = region_alloc(&replicas->op.results, count, sizeof *nodes);
+
+    replicas->nodes = nodes;
+    replicas->node_count = count;
+    for (uint32_t index = 0; nodes && index < count; index++) {
+        nodes[index] = rows[index].node;
+    }
+}
+
+static void metadata_in(struct native_metadata *metadata, const struct wire_metadata *args)
+{
+    struct op *op = &metadata->op.op;
+    struct wire_topic_name *names = region_alloc(&op->results, args->topic_count, sizeof *names);
+
+    op->kind = OP_METADATA;
+    op->shard_key = 0;
+    metadata->op.read = native_read_metadata;
+    metadata->args = (struct wire_metadata){names, args->topic_count};
+    for (uint32_t index = 0; names && index < args->topic_count; index++) {
+        names[index] = args->topics[index];
+    }
+}
+
+/* Handle the requests whose arguments only the service checks. */
+static void other_request_in(struct native_request *request, const struct wire_message *message)
+{
+    struct op *op = &request->as.op;
+    const struct wire_partition_move *move = &message->as.partition_move;
+    const struct wire_force_reconfigure *force = &message->as.force_reconfigure;
+
+    switch ((uint32_t)message->kind) {
+    case WIRE_METADATA:
+        metadata_in(&request->as.metadata, &message->as.metadata);
+        break;
+    case WIRE_RAISE_TOKEN:
+        address(op, OP_RAISE_TOKEN, &message->as.raise_token.log,
+                message->as.raise_token.timeout_ms);
+        request->as.produce.token = message->as.raise_token.token;
+        break;
+    case WIRE_PRODUCER_ID:
+        op->kind = OP_PRODUCER_ID;
+        request->as.producer_id.producer = message->as.producer_id.producer;
+        request->as.producer_id.epoch = message->as.producer_id.epoch;
+        break;
+    case WIRE_TOPIC_CREATE:
+    case WIRE_TOPIC_ALTER:
+    case WIRE_TOPIC_DELETE:
+    case WIRE_TOPIC_RESTORE:
+        topic_in(&request->as.topic, message);
+        break;
+    case WIRE_PARTITION_MOVE:
+        address(op, OP_REASSIGN, &move->log, move->timeout_ms);
+        nodes_in(&request->as.replicas, move->nodes, move->node_count);
+        request->as.replicas.reassignments = move->moves;
+        break;
+    case WIRE_FORCE_RECONFIGURE:
+        address(op, OP_FORCE_RECONFIGURE, &force->log, 0);
+        nodes_in(&request->as.replicas, force->nodes, force->node_count);
+        break;
+    case WIRE_LEADER_MOVE:
+        address(op, OP_LEADER_MOVE, &message->as.leader_move.log, 0);
+        request->as.node.node = message->as.leader_move.node;
+        break;
+    case WIRE_NODE_LEAVE:
+        address(op, OP_DECOMMISSION, NULL, message->as.node_leave.timeout_ms);
+        request->as.node.node = message->as.node_leave.node;
+        request->as.node.is_undo = message->as.node_leave.is_back;
+        break;
+    case WIRE_NODE_STATUS:
+        op->kind = OP_NODE_STATUS;
+        request->as.status.cursor = message->as.node_status.subject;
+        break;
+    default:
+        group_request_in(&request->as.group, message);
+        break;
+    }
+}
+
+enum pyr_err native_to_op(struct native_request *request,
+                          const struct wire_message *message,
+                          struct pyr_error *reterr)
+{
+    request->as.op.shard_key = message->shard;
+    switch ((uint32_t)message->kind) {
+    case WIRE_PRODUCE:
+        return produce_in(&request->as.produce, message, reterr);
+    case WIRE_FETCH:
+        return fetch_in(&request->as.fetch, &message->as.fetch, reterr);
+    case WIRE_FIND_OFFSET:
+        return find_offset_in(&request->as.find, &message->as.find_offset, reterr);
+    case WIRE_LOG_TRIM:
+        return log_trim_in(&request->as.produce, &message->as.log_trim, reterr);
+    default:
+        other_request_in(request, message);
+        return request->as.op.results.has_failed
+                   ? err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory decoding the request; retry")
+                   : PYR_OK;
+    }
+}

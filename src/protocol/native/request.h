@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The native protocol's front end. Each request becomes one service operation. Responses carry the
+ * request's correlation id, and are sent as soon as their operations complete, in any order.
+ *
+ * A request holds its frame until it is answered, because the operation points into the frame. A
+ * client that sends too fast is therefore no longer read.
+ *
+ * Threads: the thread of the shard that owns the connection.
+ */
+#ifndef NATIVE_REQUEST_H
+#define NATIVE_REQUEST_H
+
+#include "node/internal.h"
+#include "node/service/group_ops.h"
+#include "protocol/protocol.h"
+
+enum {
+    /* Most responses fit these sizes, and need no allocation. */
+    NATIVE_HEAD_BYTES = 112,
+    NATIVE_PIECES = 4,
+};
+
+/* OP_METADATA and its arguments. */
+struct native_metadata {
+    struct metadata_op op;
+    struct wire_metadata args;
+};
+
+/* A request, from its frame until the host has sent its response. */
+struct native_request {
+    union {
+        struct op op;
+        struct produce_op produce;
+        struct fetch_op fetch;
+        struct find_offset_op find;
+        struct producer_id_op producer_id;
+        struct group_op group;
+        struct topic_op topic;
+        struct replicas_op replicas;
+        struct node_op node;
+        struct node_status_op status;
+        struct native_metadata metadata;
+    } as;
+
+    struct protocol_session *session;
+    struct native_request *next; /* In the session's queue of requests that wait to start. */
+    struct broker_frame frame;
+    uint64_t correlation;
+    enum wire_kind kind;
+    uint8_t version;
+    bool is_large; /* It counts against the session's limit on large responses. */
+
+    struct response response;
+    struct bytes_mut head; /* The encoded response without its batches; empty until then. */
+    struct bytes pieces[NATIVE_PIECES];
+    uint8_t head_space[NATIVE_HEAD_BYTES];
+};
+
+/** Set the operation of @request from @message, whose arrays it copies. Fails with PYR_ERR_INVALID
+ * or PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err native_to_op(struct native_request *request,
+                                     const struct wire_message *message,
+                                     struct pyr_error *reterr);
+
+/** Return whether the client expects a response to @request, whose operation has completed. */
+bool native_has_response(const struct native_request *request);
+
+/** Encode the response to @request, whose operation has completed, into request->head. The head
+ * stays empty if memory runs out. */
+void native_encode_result(struct native_request *request);
+
+/** Encode the body of @response into request->head. If that is not possible, set the status and the
+ * message of the operation instead. */
+void native_encode(struct native_request *request, struct wire_message *response);
+
+/** Encode the response to a METADATA request. Implements metadata_op.read. */
+void native_read_metadata(struct metadata_op *op, struct broker_shard *broker);
+
+#endif /* NATIVE_REQUEST_H */

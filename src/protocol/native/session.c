@@ -1,0 +1,323 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A native client's connection: framing, the handshake, and the life cycle of its requests.
+ */
+#include <stdalign.h>
+#include <string.h>
+
+#include "base/endian.h"
+#include "protocol/native/request.h"
+
+ASSERT_STATIC(sizeof(struct native_request) <= OP_BLOCK_BYTES, "a request fits the service's pool");
+
+enum {
+    LENGTH_BYTES = 4,
+    /* A request of a few bytes can ask for megabytes of metadata or offsets. A session starts no
+     * further request of that sort while this many are running or have an unsent response. */
+    LARGE_RESPONSES_MAX = 4,
+};
+
+struct protocol_session {
+    struct session session;
+    const struct protocol_host *host;
+    void *connection;
+    uint32_t references; /* One for each request, and one until the connection closes. */
+    uint32_t large_count;
+    struct native_request *waiting_first; /* Requests that wait because of LARGE_RESPONSES_MAX. */
+    struct native_request *waiting_last;
+    bool is_closed;
+};
+
+/* -- Framing -- */
+
+static enum pyr_err frame_bytes(const uint8_t *prefix, size_t *ret_bytes, struct pyr_error *reterr)
+{
+    uint32_t rest = get_le32(prefix);
+
+    if (rest > FRAME_BYTES_MAX - LENGTH_BYTES) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "frame of %u bytes exceeds the limit of %u", rest,
+                       FRAME_BYTES_MAX);
+    }
+    if (rest < FRAME_HEADER_BYTES - LENGTH_BYTES) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "invalid frame: %u bytes are too few for a header",
+                       rest + LENGTH_BYTES);
+    }
+    *ret_bytes = (size_t)rest + LENGTH_BYTES;
+    return PYR_OK;
+}
+
+/* Every client can decode a handshake response of the oldest protocol version. */
+static struct wire_message rejection_of(const struct broker_node *node,
+                                        const struct pyr_error *error)
+{
+    return (struct wire_message){
+        .kind = WIRE_CLIENT_HELLO_RESPONSE,
+        .version = WIRE_VERSION_MIN,
+        .as.client_hello_response = {.error = error->code,
+                                     .message = bytes_of_text(error->message),
+                                     .node = node->self.node}};
+}
+
+static size_t encode_error(const struct broker_node *node,
+                           const struct pyr_error *error,
+                           struct bytes_mut out)
+{
+    const struct wire_message response = rejection_of(node, error);
+    size_t bytes = 0;
+
+    return wire_encode(&response, out, &bytes, NULL) == PYR_OK ? bytes : 0;
+}
+
+/* -- Responses -- */
+
+static void session_unreference(struct protocol_session *session)
+{
+    if (--session->references == 0) {
+        const struct protocol_host *host = session->host;
+        void *connection = session->connection;
+        io_free(session->session.broker->io, session);
+        host->closed(connection); /* FRO-1 */
+    }
+}
+
+static void request_start(struct native_request *request)
+{
+    struct protocol_session *session = request->session;
+
+    session->large_count += request->is_large;
+    service_submit(&session->session, &request->as.op);
+}
+
+static struct native_request *waiting_pop(struct protocol_session *session)
+{
+    struct native_request *request = session->waiting_first;
+
+    session->waiting_first = request->next;
+    return request;
+}
+
+static void request_free(struct native_request *request)
+{
+    struct protocol_session *session = request->session;
+
+    session->large_count -= request->is_large;
+    if (request->is_large && session->waiting_first) {
+        request_start(waiting_pop(session));
+    }
+    if (request->head.data != request->head_space) {
+        io_free(session->session.broker->io, request->head.data);
+    }
+    service_op_destroy(&request->as.op);
+    session_unreference(session);
+}
+
+static void response_release(struct response *response)
+{
+    request_free(container_of(response, struct native_request, response));
+}
+
+/* Point request->response at the head and the batches. Return false if memory runs out. */
+static bool response_assemble(struct native_request *request)
+{
+    const struct fetch_op *fetch = request->kind == WIRE_FETCH ? &request->as.fetch : NULL;
+    uint32_t count = 1 + (fetch ? fetch->piece_count : 0);
+    struct bytes *pieces = count <= NATIVE_PIECES
+                               ? request->pieces
+                               : region_alloc(&request->as.op.results, count, sizeof *pieces);
+    if (!pieces || request->head.count == 0) {
+        return false;
+    }
+    pieces[0] = (struct bytes){request->head.data, request->head.count};
+    if (fetch && count > 1) {
+        memcpy(&pieces[1], fetch->pieces, fetch->piece_count * sizeof *pieces);
+    }
+    request->response = (struct response){.pieces = pieces,
+                                          .piece_count = count,
+                                          .bytes = request->head.count + (fetch ? fetch->bytes : 0),
+                                          .release = response_release};
+    return true;
+}
+
+static void disconnect_for_memory(struct protocol_session *session)
+{
+    session->host->disconnect(session->connection, "the node has no memory for the response");
+}
+
+/* Release the frame of @request, and send its encoded response if it @has_response. This may end
+ * the session. */
+static void request_finish(struct native_request *request, bool has_response)
+{
+    struct protocol_session *session = request->session;
+
+    session->host->frame_release(session->connection, &request->frame); /* FRO-1 */
+    if (has_response && response_assemble(request)) {
+        session->host->send(session->connection, &request->response);
+        return;
+    }
+    if (has_response) {
+        disconnect_for_memory(session); /* The client must not be left to time out. */
+    }
+    request_free(request);
+}
+
+static void on_op_done(struct op *op)
+{
+    struct native_request *request = op->ctx;
+    bool has_response = !request->session->is_closed && native_has_response(request);
+
+    if (has_response && request->head.count == 0) {
+        native_encode_result(request);
+    }
+    request_finish(request, has_response);
+}
+
+/* -- Requests -- */
+
+/* Respond to a CLIENT_HELLO or a PING, which need no operation. */
+static void respond_at_once(struct native_request *request, const struct wire_message *message)
+{
+    const struct broker_node *node = request->session->session.broker->node;
+    struct wire_message response = {0};
+    struct wire_client_hello_response *body = &response.as.client_hello_response;
+
+    if (message->kind == WIRE_PING) {
+        response.as.ping = message->as.ping;
+    } else {
+        body->node = node->self.node;
+        body->version = wire_version_common(message->as.client_hello.version_min,
+                                            message->as.client_hello.version_max);
+        if (body->version == 0) {
+            body->error = PYR_ERR_VERSION;
+            body->message =
+                bytes_of_text("the client and this node have no protocol version in common");
+        }
+        if (node->identity->state == IDENTITY_FORMED) {
+            memcpy(body->cluster.value, node->identity->cluster.value, CLUSTER_ID_BYTES);
+        }
+    }
+    native_encode(request, &response);
+    request_finish(request, true);
+}
+
+/* Tell the client that its frame is invalid, and close the connection. */
+static void reject_frame(struct native_request *request, const struct pyr_error *error)
+{
+    struct protocol_session *session = request->session;
+    struct wire_message response = rejection_of(session->session.broker->node, error);
+
+    request->kind = WIRE_CLIENT_HELLO;
+    request->version = response.version;
+    native_encode(request, &response);
+    request_finish(request, true);
+    session->host->disconnect(session->connection, error->message);
+}
+
+static enum pyr_err decode_request(struct broker_shard *broker,
+                                   struct bytes frame,
+                                   struct wire_message *ret_message,
+                                   struct pyr_error *reterr)
+{
+    struct wire_arena space = {.data = broker->scratch, .bytes = BROKER_SCRATCH_BYTES};
+    enum pyr_err err = wire_decode(frame, &space, ret_message, reterr);
+
+    /* Requests have even kind numbers, and responses odd ones. */
+    if (err == PYR_OK && (wire_is_peer(ret_message->kind) || (int)ret_message->kind % 2 != 0)) {
+        return err_set(reterr, PYR_ERR_INVALID, "received %s, which is not a client request",
+                       wire_kind_name(ret_message->kind));
+    }
+    return err;
+}
+
+static void request_admit(struct native_request *request)
+{
+    struct protocol_session *session = request->session;
+    enum op_kind kind = request->as.op.kind;
+
+    request->as.op.done = on_op_done;
+    request->as.op.ctx = request;
+    request->is_large = kind == OP_METADATA || kind == OP_NODE_STATUS || kind == OP_OFFSETS_FETCH ||
+                        kind == OP_GROUP_LIST || kind == OP_GROUP_DESCRIBE;
+    if (!request->is_large || session->large_count < LARGE_RESPONSES_MAX) {
+        request_start(request);
+        return;
+    }
+    *(session->waiting_first ? &session->waiting_last->next : &session->waiting_first) = request;
+    session->waiting_last = request;
+}
+
+static void session_receive(struct protocol_session *session, const struct broker_frame *frame)
+{
+    struct broker_shard *broker = session->session.broker;
+    struct native_request *request = (struct native_request *)service_op_create(broker);
+    struct wire_message message;
+    struct pyr_error error;
+
+    if (!request) {
+        session->host->frame_release(session->connection, frame);
+        disconnect_for_memory(session);
+        return;
+    }
+    session->references++;
+    request->session = session;
+    request->frame = *frame;
+    if (decode_request(broker, frame->bytes, &message, &error) != PYR_OK) {
+        reject_frame(request, &error);
+        return;
+    }
+    request->kind = message.kind;
+    request->version = message.version;
+    request->correlation = message.correlation;
+    if (message.kind == WIRE_CLIENT_HELLO || message.kind == WIRE_PING) {
+        respond_at_once(request, &message);
+    } else if (native_to_op(request, &message, &error) == PYR_OK) {
+        request_admit(request);
+    } else {
+        request->as.op.status = status_of(error.code);
+        request->as.op.message = error.message;
+        native_encode_result(request);
+        request_finish(request, true);
+    }
+}
+
+/* -- Sessions -- */
+
+static struct protocol_session *session_open(struct broker_shard *broker,
+                                             const struct protocol_host *host,
+                                             void *connection,
+                                             const char *address)
+{
+    struct protocol_session *session =
+        io_alloc(broker->io, sizeof *session, alignof(struct protocol_session));
+
+    if (session) {
+        session_init(&session->session, broker, address);
+        session->host = host;
+        session->connection = connection;
+        session->references = 1;
+    }
+    return session;
+}
+
+static void session_close(struct protocol_session *session)
+{
+    session->is_closed = true;
+    while (session->waiting_first) {
+        struct native_request *request = waiting_pop(session);
+        request->is_large = false; /* It never started. */
+        request_finish(request, false);
+    }
+    session_cancel(&session->session);
+    session_unreference(session);
+}
+
+static const uint8_t keepalive[LENGTH_BYTES] = {0};
+
+const struct protocol protocol_native = {.name = "native",
+                                         .prefix_bytes = LENGTH_BYTES,
+                                         .frame_bytes = frame_bytes,
+                                         .keepalive = {keepalive, sizeof keepalive},
+                                         .idle_ms = TRANSPORT_IDLE_MS_DEFAULT,
+                                         .encode_error = encode_error,
+                                         .open = session_open,
+                                         .receive = session_receive,
+                                         .close = session_close};

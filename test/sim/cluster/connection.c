@@ -1,0 +1,246 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Client connections: makes the simulator a host of the front ends in src/protocol.
+ *
+ * Requests and responses travel as frames over the simulated links. An empty frame closes its
+ * connection, so the close arrives after everything that was sent before it.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/service/service.h"
+#include "sim/cluster/internal.h"
+
+/* -- The node's end -- */
+
+static void send_to_client(struct cluster_sim_connection *connection, struct bytes_mut data)
+{
+    struct cluster_sim_node *node = connection->broker->node;
+    links_send_on(node->cluster, connection, node->number, CLUSTER_SIM_CLIENT, data);
+}
+
+/* Copy the pieces only now, so that a piece that has changed or was freed since it was queued shows
+ * up at the client. */
+static void responses_flush(struct cluster_sim_connection *connection)
+{
+    while (connection->unsent && (!connection->is_stalled || !connection->session)) {
+        struct response *response = connection->unsent;
+        connection->unsent = response->next;
+        if (connection->session) {
+            struct bytes_mut data = {malloc(response->bytes), 0};
+            ASSERT(data.data);
+            for (uint32_t index = 0; index < response->piece_count; index++) {
+                struct bytes piece = response->pieces[index];
+                ASSERT(piece.count <= response->bytes - data.count);
+                memcpy(data.data + data.count, piece.data, piece.count);
+                data.count += piece.count;
+            }
+            ASSERT(data.count == response->bytes);
+            send_to_client(connection, data); /* FRO-2 */
+        }
+        response->release(response);
+    }
+}
+
+static void host_send(void *ctx, struct response *response)
+{
+    struct cluster_sim_connection *connection = ctx;
+    ASSERT(!connection->has_ended);
+    response->next = NULL;
+    *(connection->unsent ? &connection->unsent_last->next : &connection->unsent) = response;
+    connection->unsent_last = response;
+    responses_flush(connection);
+}
+
+static void host_frame_release(void *ctx, const struct broker_frame *frame)
+{
+    struct cluster_sim_connection *connection = ctx;
+    ASSERT(connection->frame_count > 0); /* FRO-1 */
+    connection->frame_count--;
+    links_frame_free(frame->handle);
+}
+
+static void host_disconnect(void *ctx, const char *reason)
+{
+    struct cluster_sim_connection *connection = ctx;
+    connection->is_rejected = true;
+    connection->broker->has_input = true;
+    cluster_sim_log(connection->broker, "client_rejected", reason);
+}
+
+static void host_closed(void *ctx)
+{
+    struct cluster_sim_connection *connection = ctx;
+    ASSERT(!connection->session && !connection->has_ended);
+    ASSERT(connection->frame_count == 0 && !connection->unsent); /* FRO-1 */
+    connection->has_ended = true;
+}
+
+static const struct protocol_host host = {.send = host_send,
+                                          .frame_release = host_frame_release,
+                                          .disconnect = host_disconnect,
+                                          .closed = host_closed};
+
+static struct cluster_sim_frame *unread_pop(struct cluster_sim_connection *connection)
+{
+    struct cluster_sim_frame *frame = connection->unread;
+    connection->unread = frame->next;
+    return frame;
+}
+
+static void session_end(struct cluster_sim_connection *connection)
+{
+    struct protocol_session *session = connection->session;
+    connection->session = NULL;
+    while (connection->unread) {
+        links_frame_free(unread_pop(connection));
+    }
+    responses_flush(connection);
+    connection->client.protocol->close(session);
+    if (connection->client.on_close) {
+        send_to_client(connection, (struct bytes_mut){0});
+    }
+}
+
+static void frame_receive(struct cluster_sim_connection *connection,
+                          struct cluster_sim_frame *frame)
+{
+    const struct protocol *protocol = connection->client.protocol;
+    struct pyr_error error = {.message = "the client closed the connection"};
+    size_t bytes = 0;
+    if (frame->count == 0) {
+        connection->is_rejected = true;
+    } else if (frame->count < protocol->prefix_bytes ||
+               protocol->frame_bytes(frame->data, &bytes, &error) != PYR_OK) {
+        host_disconnect(connection, error.message);
+    } else {
+        ASSERT(bytes == frame->count);
+        connection->frame_count++;
+        protocol->receive(connection->session,
+                          &(struct broker_frame){{frame->data, frame->count}, frame});
+        return;
+    }
+    links_frame_free(frame);
+}
+
+static void connection_read(struct cluster_sim_connection *connection)
+{
+    while (connection->unread && !connection->is_rejected &&
+           !service_is_overloaded(connection->broker->broker)) {
+        frame_receive(connection, unread_pop(connection));
+    }
+    if (connection->is_rejected) {
+        session_end(connection);
+    }
+    connection->broker->has_input |= connection->unread != NULL;
+}
+
+void connections_read(struct cluster_sim_broker *broker)
+{
+    if (!broker->has_input) {
+        return;
+    }
+    broker->has_input = false;
+    for (struct cluster_sim_connection *one = broker->node->cluster->connections; one;
+         one = one->next) {
+        if (one->broker == broker && one->session) {
+            connection_read(one);
+        }
+    }
+}
+
+void connections_close(struct cluster_sim_node *node)
+{
+    for (struct cluster_sim_connection *one = node->cluster->connections; one; one = one->next) {
+        if (one->broker->node == node && one->session) {
+            session_end(one);
+        }
+    }
+}
+
+void connections_free(struct cluster_sim *cluster)
+{
+    while (cluster->connections) {
+        struct cluster_sim_connection *next = cluster->connections->next;
+        ASSERT(cluster->connections->has_ended);
+        free(cluster->connections);
+        cluster->connections = next;
+    }
+}
+
+void connection_deliver(struct cluster_sim_frame *frame)
+{
+    struct cluster_sim_connection *connection = frame->connection;
+    const struct cluster_sim_client *client = &connection->client;
+    if (frame->to != CLUSTER_SIM_CLIENT && connection->session) {
+        frame->next = NULL;
+        *(connection->unread ? &connection->unread_last->next : &connection->unread) = frame;
+        connection->unread_last = frame;
+        connection_read(connection);
+        cluster_sim_step_broker(connection->broker);
+        return;
+    }
+    if (frame->to == CLUSTER_SIM_CLIENT && !connection->is_closed) {
+        connection->is_closed = frame->count == 0;
+        if (connection->is_closed) {
+            client->on_close(client->ctx);
+        } else {
+            client->on_frame(client->ctx, (struct bytes){frame->data, frame->count});
+        }
+    }
+    links_frame_free(frame);
+}
+
+/* -- The client's end -- */
+
+struct cluster_sim_connection *cluster_sim_connect(struct cluster_sim *cluster,
+                                                   int32_t number,
+                                                   const struct cluster_sim_client *client)
+{
+    struct cluster_sim_node *node = &cluster->nodes[number];
+    if (!node->is_up) {
+        return NULL;
+    }
+    struct cluster_sim_connection *connection = calloc(1, sizeof *connection);
+    ASSERT(connection);
+    connection->client = *client;
+    connection->broker = &node->brokers[client->shard % node->broker_count];
+    connection->next = cluster->connections;
+    cluster->connections = connection;
+    connection->session =
+        client->protocol->open(connection->broker->broker, &host, connection, "client:1024");
+    ASSERT(connection->session);
+    return connection;
+}
+
+static void send_to_node(struct cluster_sim_connection *connection, struct bytes_mut data)
+{
+    struct cluster_sim_node *node = connection->broker->node;
+    links_send_on(node->cluster, connection, CLUSTER_SIM_CLIENT, node->number, data);
+}
+
+void cluster_sim_send(struct cluster_sim_connection *connection, struct bytes frame)
+{
+    uint8_t *copy = malloc(frame.count);
+    ASSERT(frame.count > 0 && copy);
+    send_to_node(connection,
+                 (struct bytes_mut){memcpy(copy, frame.data, frame.count), frame.count});
+}
+
+void cluster_sim_stall(struct cluster_sim_connection *connection, bool is_stalled)
+{
+    connection->is_stalled = is_stalled;
+    connection->broker->node->is_stale = true;
+    responses_flush(connection);
+}
+
+void cluster_sim_disconnect(struct cluster_sim_connection *connection)
+{
+    connection->is_closed = true;
+    send_to_node(connection, (struct bytes_mut){0});
+}
+
+bool cluster_sim_has_ended(const struct cluster_sim_connection *connection)
+{
+    return connection->has_ended;
+}
