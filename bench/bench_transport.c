@@ -23,7 +23,7 @@
 #include "base/limits.h"
 #include "bench.h"
 #include "io/io.h"
-#include "transport/transport.h"
+#include "transport/internal.h"
 
 /* The byte after a frame's length makes the server echo it, discard it, or acknowledge it. */
 enum { ECHO = 1, SINK = 2, ACK = 3 };
@@ -169,9 +169,9 @@ static _Noreturn void run_server(int port_fd, int until_fd)
     struct pyr_error error;
     uint16_t port = plain_listen(&listener);
     for (uint32_t i = 0; i < CARRIERS; i++) {
-        servers[i] = make(on_server_frame, &servers[i], TRANSPORT_BACKEND_NNG + i);
-        bench_must(transport_listen(servers[i], TRANSPORT_CLIENT, "127.0.0.1:0", &error), &error,
-                   "listen");
+        servers[i] = make(on_server_frame, &servers[i],
+                          i == 0 ? TRANSPORT_BACKEND_NNG : TRANSPORT_BACKEND_SOCKET);
+        bench_must(transport_listen(servers[i], "127.0.0.1:0", &error), &error, "listen");
     }
     server_ack = transport_buffer_acquire(servers[0], ACK_BYTES);
     memset(server_ack->data, ACK, ACK_BYTES);
@@ -179,9 +179,8 @@ static _Noreturn void run_server(int port_fd, int until_fd)
     if (pthread_create(&thread, NULL, run_plain_server, &listener) != 0) {
         bench_fail("cannot create a thread");
     }
-    int count = snprintf(text, sizeof text, "%u %s %s\n", port,
-                         transport_address(servers[0], TRANSPORT_CLIENT),
-                         transport_address(servers[1], TRANSPORT_CLIENT));
+    int count = snprintf(text, sizeof text, "%u %s %s\n", port, transport_address(servers[0]),
+                         transport_address(servers[1]));
     (void)socket_write(port_fd, (const uint8_t *)text, (size_t)count);
     (void)close(port_fd);
     while (read(until_fd, text, 1) > 0) {
@@ -208,9 +207,9 @@ struct client {
 static void send_frame(struct client *client, struct transport_buffer *frame)
 {
     enum pyr_err err =
-        client->coalesces
-            ? transport_send_on_deferred(client->transport, client->id, TRANSPORT_BULK, frame)
-            : transport_send_on(client->transport, client->id, TRANSPORT_BULK, frame);
+        client->coalesces ? connection_send(transport_find(client->transport, client->id.value),
+                                            client->id.value, TRANSPORT_BULK, frame, true)
+                          : transport_send_on(client->transport, client->id, TRANSPORT_BULK, frame);
     if (err != PYR_OK) {
         bench_fail("the connection is closed or its send queue is full");
     }

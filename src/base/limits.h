@@ -556,14 +556,11 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* -- Connections -- */
 
 /* Total memory for a transport's send and receive buffers. Frames received from other nodes may use
- * three quarters, which leaves space for sending. Client requests and responses may each use three
- * eighths, which leaves a quarter that only other nodes can use. */
+ * three quarters, which leaves space for sending. */
 #define TRANSPORT_BUFFER_BYTES_DEFAULT ((uint64_t)(256 * MIB))
 #define TRANSPORT_RECEIVED_QUARTERS    3
-#define TRANSPORT_CLIENT_EIGHTHS       3
 
-/* Frames above this size may fill only three quarters of the buffer memory that is set aside for
- * clients. */
+/* After a frame of this size, a connection reads only a little ahead. */
 #define TRANSPORT_LARGE_BYTES ((uint32_t)(16 * KIB))
 
 /* Free buffers kept for reuse; small, so that an idle node releases its memory. */
@@ -581,27 +578,15 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Queued outgoing frames per connection and priority. At the limit the queue takes 512 KiB. */
 #define TRANSPORT_PENDING_FRAMES_MAX 65536
 
-/* Limits on inbound connections (for peers and clients separately) and outbound connections. A
- * connection id has 16 bits for its slot. */
+/* Limits on inbound and outbound connections. A connection id has 16 bits for its slot. */
 #define TRANSPORT_CONNECTIONS_DEFAULT 1024
 #define TRANSPORT_CONNECTIONS_MAX     16384
 #define TRANSPORT_OUTBOUND_MAX        4096
-
-/* Maximum excess connections that are kept open briefly, to tell their clients that the connection
- * limit is reached. */
-#define TRANSPORT_REFUSED_MAX 256
 
 /* Idle timeout of a connection, and the number of heartbeats that an idle sender sends within that
  * timeout. */
 #define TRANSPORT_IDLE_MS_DEFAULT 5000
 #define TRANSPORT_HEARTBEATS      4
-
-/* A client may take TRANSPORT_FRAME_IDLES times the idle timeout to send or read one frame. While
- * memory is short, the client must also transfer TRANSPORT_PROGRESS_BYTES in every fifth of an idle
- * timeout. */
-#define TRANSPORT_FRAME_IDLES       6
-#define TRANSPORT_PROGRESS_BYTES    ((uint64_t)(64 * KIB))
-#define TRANSPORT_PROGRESS_PER_IDLE 5
 
 /* The reconnect delay grows exponentially from the minimum to the maximum, and ends early if the
  * peer connects to this node. TRANSPORT_DIAL_MS_MAX is the timeout of one connection attempt. */
@@ -715,8 +700,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * CONNECTIONS_* is the limit on concurrent client connections. */
 #define NETWORK_BYTES_DEFAULT ((uint64_t)(256 * MIB))
 #define NETWORK_BYTES_MIN     ((uint64_t)(96 * MIB))
-#define CONNECTIONS_DEFAULT   1024
-#define CONNECTIONS_MAX       16384
+#define CONNECTIONS_DEFAULT   16384
+#define CONNECTIONS_MAX       1000000
 
 /* Limits on configuration errors: how many are stored (all are counted), the length of each
  * message, and how many bytes of the invalid value a message quotes. */

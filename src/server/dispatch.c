@@ -16,9 +16,6 @@ enum { HANDSHAKE_BYTES = 2048, DECODE_BYTES = 256 };
  * keeps rejecting this node, reconnection attempts come at much shorter intervals. */
 #define REJECTION_GAP_NS (NS_PER_MS * 3 * TRANSPORT_RETRY_MS_MAX_DEFAULT)
 
-ASSERT_STATIC(NETWORK_BYTES_MIN / 8 * TRANSPORT_CLIENT_EIGHTHS / 4 * 3 > FRAME_BYTES_MAX,
-              "the largest frame fits into a client share");
-
 /* Ignore a send error: the protocol tolerates lost frames, and the transport counts them. */
 static void ignore_send_error(enum pyr_err err)
 {
@@ -81,24 +78,16 @@ static enum pyr_err validate_handshake(struct network *network,
     return claim_node_id(network, &hello->sender, reterr);
 }
 
-/* Return a handshake response of @kind that carries @error, or NULL if out of memory. It has the
- * oldest protocol version, which every peer and client can decode. */
+/* Return a handshake response that carries @error, or NULL if out of memory. It has the oldest
+ * protocol version, which every peer can decode. */
 static struct transport_buffer *encode_rejection(const struct network *network,
-                                                 enum wire_kind kind,
                                                  const struct pyr_error *error)
 {
-    struct node_id self = network->node->self.node;
-    struct bytes text = bytes_of_text(error->message);
-    struct wire_message response = {.kind = kind, .version = WIRE_VERSION_MIN};
-    if (kind == WIRE_HELLO) {
-        response.sender.node = self;
-        response.as.hello = (struct wire_hello){.error = error->code, .message = text};
-    } else {
-        response.as.client_hello_response =
-            (struct wire_client_hello_response){.error = error->code,
-                                                .message = text,
-                                                .node = self};
-    }
+    struct wire_message response = {
+        .kind = WIRE_HELLO,
+        .version = WIRE_VERSION_MIN,
+        .sender.node = network->node->self.node,
+        .as.hello = {.error = error->code, .message = bytes_of_text(error->message)}};
     struct transport_buffer *frame =
         transport_buffer_acquire(network->transport, wire_head_bytes(&response));
     size_t bytes = 0;
@@ -108,11 +97,6 @@ static struct transport_buffer *encode_rejection(const struct network *network,
         return NULL;
     }
     return frame;
-}
-
-static struct transport_buffer *encode_error(void *ctx, const struct pyr_error *error)
-{
-    return encode_rejection(ctx, WIRE_CLIENT_HELLO_RESPONSE, error);
 }
 
 /* Give each shard thread a copy of the handshake @frame. */
@@ -149,7 +133,7 @@ static enum pyr_err on_handshake(void *ctx,
         err = validate_handshake(network, &hello, &error);
     }
     if (err != PYR_OK) {
-        struct transport_buffer *rejection = encode_rejection(network, WIRE_HELLO, &error);
+        struct transport_buffer *rejection = encode_rejection(network, &error);
         if (rejection) {
             ignore_send_error(
                 transport_send_on(network->transport, from->connection, TRANSPORT_ACK, rejection));
@@ -213,14 +197,13 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     struct network *network = ctx;
     struct frame_header header;
     struct pyr_error error;
-    bool is_client = from->kind == TRANSPORT_CLIENT;
     if (frame_peek((struct bytes){frame->data, frame->count}, frame->count, &header, &error) !=
         PYR_OK) {
-        transport_reject(network->transport, from->connection, &error);
+        transport_close(network->transport, from->connection, error.message);
         transport_buffer_release(frame);
         return;
     }
-    if (header.kind == WIRE_HELLO && !is_client) {
+    if (header.kind == WIRE_HELLO) {
         /* Only outgoing connections get a handshake response. */
         if (from->kind == TRANSPORT_PEER_OUT) {
             on_rejection(network, from, frame);
@@ -228,13 +211,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
         transport_buffer_release(frame);
         return;
     }
-    struct worker *worker = &network->workers[header.shard % network->worker_count];
-    frame->tag = from->connection.value;
-    if (!is_client) {
-        worker_post_peer(worker, frame);
-    } else if (!worker_post_client(worker, frame)) {
-        transport_postpone(frame);
-    }
+    worker_post_peer(&network->workers[header.shard % network->worker_count], frame);
 }
 
 /* -- Connection events -- */
@@ -244,9 +221,6 @@ static void on_open(void *ctx, const struct transport_from *from)
     const struct network *network = ctx;
     if (from->kind == TRANSPORT_PEER_OUT) {
         LOG(network->logger, LOGGER_INFO, "peer_connected", LOGGER_NUMBER("peer", from->node.value),
-            LOGGER_STRING("address", from->address));
-    } else if (from->kind == TRANSPORT_CLIENT) {
-        LOG(network->logger, LOGGER_DEBUG, "client_connected",
             LOGGER_STRING("address", from->address));
     }
 }
@@ -260,9 +234,6 @@ static void on_closed(void *ctx, const struct transport_from *from, const char *
         (void)pthread_mutex_unlock(&network->lock);
     } else if (from->kind == TRANSPORT_PEER_OUT) {
         LOG(network->logger, LOGGER_WARNING, "peer_lost", LOGGER_NUMBER("peer", from->node.value),
-            LOGGER_STRING("address", from->address), LOGGER_STRING("reason", reason));
-    } else if (from->kind == TRANSPORT_CLIENT) {
-        LOG(network->logger, LOGGER_DEBUG, "client_disconnected",
             LOGGER_STRING("address", from->address), LOGGER_STRING("reason", reason));
     }
 }
@@ -372,24 +343,21 @@ struct broker_env network_broker_env(struct network *network)
 /* -- Opening and closing -- */
 
 /* The enum values must match the order of the choices for the network backend setting. */
-ASSERT_STATIC(TRANSPORT_BACKEND_AUTO == 0, "auto|nng|socket");
-ASSERT_STATIC(TRANSPORT_BACKEND_NNG == 1, "auto|nng|socket");
-ASSERT_STATIC(TRANSPORT_BACKEND_SOCKET == 2, "auto|nng|socket");
+ASSERT_STATIC(TRANSPORT_BACKEND_SOCKET == 0, "socket|nng");
+ASSERT_STATIC(TRANSPORT_BACKEND_NNG == 1, "socket|nng");
 
 enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
 {
     const struct transport_options options = {
         .io = network->io,
         .backend = (enum transport_backend)network->config->network_backend,
-        .limits = {.buffer_bytes_max = (uint64_t)network->config->network_bytes_max,
-                   .connections_max = (uint32_t)network->config->connections_max},
+        .limits = {.buffer_bytes_max = (uint64_t)network->config->network_bytes_max},
         .callbacks = {.ctx = network,
                       .on_handshake = on_handshake,
                       .on_open = on_open,
                       .on_frame = on_frame,
                       .on_closed = on_closed,
-                      .on_connect_failed = on_trouble,
-                      .encode_error = encode_error}};
+                      .on_connect_failed = on_trouble}};
     network->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
     return transport_create(&options, &network->transport, reterr);
 }
@@ -422,15 +390,9 @@ static enum pyr_err peers_add(struct network *network, struct pyr_error *reterr)
 
 enum pyr_err network_start(struct network *network, struct pyr_error *reterr)
 {
-    enum pyr_err err = transport_listen(network->transport, TRANSPORT_PEER_IN,
-                                        network->config->peer_address, reterr);
+    enum pyr_err err = transport_listen(network->transport, network->config->peer_address, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "network.peer_address");
-        return err;
-    }
-    err = transport_listen(network->transport, TRANSPORT_CLIENT, network->client_address, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "network.client_address");
         return err;
     }
     return peers_add(network, reterr);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Routes frames between the transport and the shard threads.
+ * Routes the frames of other nodes between the transport and the shard threads.
  *
  * Only a frame's header is read here, to find its shard. Peer handshakes are validated here too: a
  * node from another cluster, an unknown node, or one with this node's id is rejected with a reason.
@@ -10,9 +10,7 @@
  * timed out yet. If it is still rejected after that timeout and has never joined the cluster, it
  * exits.
  *
- * A client frame counts against the client's flow-control window until its response is sent, so
- * mailboxes are rarely full. If one is, the client's connection is not read until there is space,
- * and a peer frame is dropped like a lost packet.
+ * If a shard's mailbox is full, the frame is dropped like a lost packet.
  *
  * Threads: transport callbacks run on transport threads, and the broker_env callbacks on shard
  * threads.
@@ -38,7 +36,6 @@ struct network {
     struct io *io;
     struct logger *logger;
     const struct config_node *config;
-    const char *client_address; /* Where to listen for clients. */
     const struct broker_node *node;
     struct transport *transport;
     struct worker *workers; /* One per shard. */

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "server/channel_limits.h"
 #include "stats/snapshot.h"
 
 /* Copies of the statistics in memory: three snapshots plus the live counters. */
@@ -38,6 +39,11 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
              each * COMPACTIONS_MAX * (COMPACT_MAP_BYTES + (uint64_t)SEGMENT_READ_BYTES));
     /* Memory for the incoming and outgoing frames of all connections. */
     pool_add(&plan, "network", (uint64_t)config->node.network_bytes_max);
+    /* Idle client connections, and each shard's buffers for reading and writing them. */
+    pool_add(&plan, "connections",
+             (uint64_t)config->node.connections_max * CHANNEL_IDLE_BYTES +
+                 each * (2 * CHANNEL_READ_BYTES + CHANNEL_LEFTOVER_BYTES_MAX +
+                         CHANNEL_CACHED_BYTES_MAX + CHANNEL_GATHER_BYTES));
     /* Logger buffers. */
     pool_add(&plan, "log", (uint64_t)LOGGER_LINES_MAX * LOGGER_LINE_BYTES_MAX);
     /* Statistics snapshots. */

@@ -12,8 +12,10 @@
 #include "config/nodes.h"
 #include "config/validate.h"
 #include "io/system.h"
+#include "node/service/service.h"
 #include "node/service/view_publisher.h"
 #include "partition/reshard.h"
+#include "server/channel_limits.h"
 #include "server/dispatch.h"
 #include "server/free_port.h"
 #include "server/http.h"
@@ -24,10 +26,10 @@
 /* Time allowed for an opened shard to start running. */
 #define START_NS (60 * NS_PER_S)
 
-/* Timeouts of the shutdown phases; they add up to less than 10 s. */
+/* Timeouts for transferring leaderships at shutdown, and for the rest of it. They add up to less
+ * than 10 s. */
 #define QUIET_NS (6 * NS_PER_S)
-#define HALT_NS  (1 * NS_PER_S)
-#define END_NS   (2 * NS_PER_S)
+#define END_NS   (3500 * NS_PER_MS)
 
 /* A shard whose event loop has not run for this long is considered stalled. */
 #define STALL_NS (30 * NS_PER_S)
@@ -54,6 +56,7 @@ struct server {
     struct port client_port;
     struct port kafka_port;
     struct network network;
+    struct socket_server *clients;
     struct worker *workers;
     uint32_t worker_count;
     struct http *http;
@@ -85,7 +88,8 @@ static const char *get_health(void *ctx)
 {
     const struct server *server = ctx;
     const char *problem = server_health(server);
-    if (!problem && transport_read_counters(server->network.transport).is_stalled) {
+    if (!problem && (transport_read_counters(server->network.transport).is_stalled ||
+                     socket_server_read_counters(server->clients).is_stalled)) {
         return "requests are stalled: the network memory (limits.network_bytes) or a shard's "
                "request queue is full";
     }
@@ -137,6 +141,7 @@ static void get_info(void *ctx, struct server_info *ret_info)
     const struct server *server = ctx;
     const struct config_node *config = &server->options.config->node;
     struct transport_counters counters = transport_read_counters(server->network.transport);
+    struct socket_server_counters clients = socket_server_read_counters(server->clients);
     ret_info->node = (uint32_t)config->node_id;
     ret_info->cluster = config->cluster_name;
     ret_info->version = PYR_VERSION;
@@ -145,9 +150,9 @@ static void get_info(void *ctx, struct server_info *ret_info)
     ret_info->time_ms = io_now_wall_ms(server->io);
     ret_info->is_stopping = atomic_load(&server->is_stopping);
     ret_info->memory_bytes = rss_bytes();
-    ret_info->clients = counters.clients_open;
-    ret_info->bytes_received = counters.bytes_received;
-    ret_info->bytes_sent = counters.bytes_sent;
+    ret_info->clients = clients.connections;
+    ret_info->bytes_received = counters.bytes_received + clients.bytes_received;
+    ret_info->bytes_sent = counters.bytes_sent + clients.bytes_sent;
     peers_fill(server, ret_info);
 }
 
@@ -325,6 +330,26 @@ static void node_fill(struct server *server)
     }
 }
 
+/* Return the limit on client connections. It is lowered, with a warning, if clients could otherwise
+ * take the file descriptors that the logs need. */
+static uint32_t connections_max(const struct server *server)
+{
+    uint64_t wanted = (uint64_t)server->options.config->node.connections_max;
+    uint64_t files = server->options.host.files_max;
+    uint64_t reserved = SERVER_FILES_RESERVED + (uint64_t)server->dir.shards * SHARD_FILES_RESERVED;
+    uint64_t allowed = files > 2 * reserved ? files - reserved : files / 2;
+    if (files == 0 || allowed >= wanted) {
+        return (uint32_t)wanted;
+    }
+    LOG(server->options.logger, LOGGER_WARNING, "file_limit_is_low",
+        LOGGER_NUMBER("files_max", files), LOGGER_NUMBER("connections_max", allowed),
+        LOGGER_NUMBER("files_needed", wanted + reserved),
+        LOGGER_STRING("text",
+                      "the limit on open files allows fewer clients than limits.connections; "
+                      "raise it with ulimit -Hn, or with LimitNOFILE in systemd"));
+    return (uint32_t)allowed;
+}
+
 static enum pyr_err start_network(struct server *server, struct pyr_error *reterr)
 {
     uint32_t shards = server->dir.shards;
@@ -354,16 +379,41 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
     server->network = (struct network){.io = server->io,
                                        .logger = server->options.logger,
                                        .config = &server->options.config->node,
-                                       .client_address = server->client_port.address,
                                        .node = &server->node,
                                        .failed = server->options.failed,
                                        .failed_ctx = server->options.ctx,
                                        .workers = server->workers,
                                        .worker_count = shards};
     err = network_open(&server->network, reterr);
-    if (err == PYR_OK) {
-        server->progress = PROGRESS_NETWORK;
+    if (err != PYR_OK) {
+        return err;
     }
+    server->progress = PROGRESS_NETWORK;
+    const struct socket_server_options options = {
+        .io = server->io,
+        .logger = server->options.logger,
+        .transport = server->network.transport,
+        .node = &server->node,
+        .network_bytes = (uint64_t)server->options.config->node.network_bytes_max,
+        .connections_max = connections_max(server),
+        .shard_count = shards,
+        .is_overloaded = service_is_overloaded,
+        .lacks_fetch_memory = service_lacks_fetch_memory};
+    return socket_server_create(&options, &server->clients, reterr);
+}
+
+/* Accept clients of @protocol at the reserved @port, which the configuration @key has chosen. */
+static enum pyr_err start_listener(struct server *server,
+                                   const struct protocol *protocol,
+                                   struct port *port,
+                                   const char *key,
+                                   struct pyr_error *reterr)
+{
+    enum pyr_err err = socket_server_listen(server->clients, protocol, port->address, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "%s", key);
+    }
+    port_release(port);
     return err;
 }
 
@@ -380,10 +430,9 @@ static void log_recovery(const struct server *server, uint64_t start_ns)
         LOGGER_STRING("backend", io_describe(server->io)));
 }
 
-/* Move all shard threads to @state. Return false if that takes longer than @span_ns. */
-static bool workers_set_state(struct server *server, enum worker_state state, uint64_t span_ns)
+/* Move all shard threads to @state. Return false if that is not done by @deadline_ns. */
+static bool workers_set_state(struct server *server, enum worker_state state, uint64_t deadline_ns)
 {
-    uint64_t deadline_ns = io_now_mono_ns(server->io) + span_ns;
     ASSERT(state > WORKER_OPEN);
     for (uint32_t index = 0; index < server->worker_count; index++) {
         worker_request_state(&server->workers[index], state);
@@ -401,18 +450,19 @@ static void on_loop_iteration(void *ctx)
     network_flush(&server->network);
 }
 
-/* On a single-shard node, the shard thread reads the sockets itself. */
+/* On a single-shard node, the shard thread reads the sockets of peers itself, which saves a
+ * thread switch per frame. */
 static int worker_receive_begin(void *ctx)
 {
     struct server *server = ctx;
     return server->worker_count == 1 ? transport_enable_inline_poll(server->network.transport) : -1;
 }
 
-static bool worker_receive(void *ctx)
+static void worker_receive(void *ctx)
 {
     struct server *server = ctx;
     ASSERT(server->worker_count == 1);
-    return transport_poll(server->network.transport);
+    (void)transport_poll(server->network.transport);
 }
 
 /* Start the shards one at a time, so that only one modifies the data directory. */
@@ -423,7 +473,8 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
         .io = server->io,
         .broker = {.node = &server->node,
                    .env = network_broker_env(&server->network),
-                   .shard = shard_options_of(server, server->dir.shards)},
+                   .shard = shard_options_of(server, server->dir.shards),
+                   .fetch_bytes_max = socket_server_fetch_bytes(server->clients)},
         .ctx = server,
         .after_iteration = on_loop_iteration,
         .receive_begin = worker_receive_begin,
@@ -434,6 +485,7 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
     for (uint32_t index = 0; index < server->dir.shards && err == PYR_OK; index++) {
         options.broker.shard.index = index;
         options.broker.seed = io_random_seed(server->io);
+        options.processor = socket_server_processor(server->clients, index);
         options.slot = stats_slot(server->stats, index);
         err = worker_start(&server->workers[index], &options, reterr);
         server->worker_count += err == PYR_OK ? 1 : 0;
@@ -447,7 +499,8 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
         return err;
     }
     ASSERT(server->worker_count == server->dir.shards);
-    bool is_running = workers_set_state(server, WORKER_RUNNING, START_NS);
+    bool is_running =
+        workers_set_state(server, WORKER_RUNNING, io_now_mono_ns(server->io) + START_NS);
     if (!is_running) {
         return err_set(reterr, PYR_ERR_FAILED, "a shard failed to start; see the log for details");
     }
@@ -478,15 +531,17 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
 /* Stop the shard threads and close the connections. */
 static bool workers_stop(struct server *server)
 {
-    bool is_quiet = workers_set_state(server, WORKER_QUIET, QUIET_NS);
+    bool is_quiet = workers_set_state(server, WORKER_QUIET, io_now_mono_ns(server->io) + QUIET_NS);
     if (!is_quiet) {
         LOG(server->options.logger, LOGGER_WARNING, "stop_is_slow",
             LOGGER_STRING("text", "timed out transferring leaderships"));
     }
     network_stop(&server->network);
-    if (!workers_set_state(server, WORKER_HALTED, HALT_NS) ||
-        !workers_set_state(server, WORKER_ENDED, END_NS)) {
-        return false;
+    uint64_t deadline_ns = io_now_mono_ns(server->io) + END_NS;
+    for (enum worker_state state = WORKER_DRAINED; state <= WORKER_ENDED; state++) {
+        if (!workers_set_state(server, state, deadline_ns)) {
+            return false;
+        }
     }
     for (uint32_t index = 0; index < server->worker_count; index++) {
         worker_join(&server->workers[index]);
@@ -503,6 +558,7 @@ static bool server_teardown(struct server *server)
     if (server->progress >= PROGRESS_WORKERS && !workers_stop(server)) {
         return false;
     }
+    socket_server_destroy(server->clients);
     network_close(&server->network);
     view_publisher_deinit(&server->views, server->io);
     stats_destroy(server->stats);
@@ -532,7 +588,14 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
     }
     if (err == PYR_OK) {
         err = network_start(&server->network, reterr);
-        port_release(&server->client_port);
+    }
+    if (err == PYR_OK) {
+        err = start_listener(server, &protocol_native, &server->client_port,
+                             "network.client_address", reterr);
+    }
+    if (err == PYR_OK && config_has_kafka(&server->options.config->node)) {
+        err = start_listener(server, &protocol_kafka, &server->kafka_port, "network.kafka_address",
+                             reterr);
     }
     if (err == PYR_OK) {
         err = start_http(server, reterr);
@@ -572,7 +635,7 @@ enum pyr_err server_start(const struct server_options *options,
     }
     LOG(options->logger, LOGGER_INFO, "node_started",
         LOGGER_STRING("clients", server_client_address(server)),
-        LOGGER_STRING("peers", transport_address(server->network.transport, TRANSPORT_PEER_IN)),
+        LOGGER_STRING("peers", transport_address(server->network.transport)),
         LOGGER_STRING("kafka", server_kafka_address(server)),
         LOGGER_STRING("http", server_http_address(server)));
     *ret_server = server;
@@ -594,7 +657,7 @@ bool server_stop(struct server *server)
 
 const char *server_client_address(const struct server *server)
 {
-    return transport_address(server->network.transport, TRANSPORT_CLIENT);
+    return server->client_port.address;
 }
 
 const char *server_kafka_address(const struct server *server)

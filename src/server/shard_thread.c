@@ -26,37 +26,17 @@ static bool is_healthy(const struct worker *worker)
     return atomic_load(&worker->state) < WORKER_HALTED && !atomic_load(&worker->has_failed);
 }
 
-static void release(struct worker *worker, void *handle)
-{
-    worker->options.broker.env.frame_release(worker->options.broker.env.ctx, handle);
-    worker->received++;
-}
-
-/* Convert a mailbox item to a frame. If the shard is not running, release it and return false. */
-static bool accept_frame(struct worker *worker, void *item, struct broker_frame *ret_frame)
-{
-    const struct transport_buffer *buffer = item;
-    if (!is_healthy(worker)) {
-        release(worker, item); /* WRK-1 */
-        return false;
-    }
-    worker->received++;
-    *ret_frame = (struct broker_frame){.bytes = {buffer->data, buffer->count}, .handle = item};
-    return true;
-}
-
 static void peers_receive(struct io_mailbox *mailbox, void *item)
 {
     struct worker *worker = mailbox->ctx;
-    struct broker_frame frame;
-    if (accept_frame(worker, item, &frame)) {
-        broker_on_peer_frame(worker->broker, &frame);
+    struct transport_buffer *buffer = item;
+    const struct broker_frame frame = {.bytes = {buffer->data, buffer->count}, .handle = item};
+    worker->received++;
+    if (!is_healthy(worker) || worker->is_draining) {
+        transport_buffer_release(buffer); /* WRK-1 */
+        return;
     }
-}
-
-static void clients_receive(struct io_mailbox *mailbox, void *item)
-{
-    release(mailbox->ctx, item);
+    broker_on_peer_frame(worker->broker, &frame);
 }
 
 static void shard_msgs_receive(struct io_mailbox *mailbox, void *item)
@@ -83,28 +63,16 @@ static bool post(struct worker *worker, struct io_mailbox *mailbox, void *item)
     return false;
 }
 
-/* Post @frame. On the shard's own thread, drain a full mailbox and retry. */
-static bool post_frame(struct worker *worker,
-                       struct io_mailbox *mailbox,
-                       struct transport_buffer *frame)
-{
-    if (post(worker, mailbox, frame)) {
-        return true;
-    }
-    bool is_own = pthread_equal(pthread_self(), worker->thread) != 0;
-    return is_own && mailbox_deliver(mailbox) > 0 && post(worker, mailbox, frame);
-}
-
 void worker_post_peer(struct worker *worker, struct transport_buffer *frame)
 {
-    if (!post_frame(worker, &worker->peers, frame)) {
+    if (post(worker, &worker->peers, frame)) {
+        return;
+    }
+    /* On the shard's own thread, drain the full mailbox and retry. */
+    bool is_own = pthread_equal(pthread_self(), worker->thread) != 0;
+    if (!is_own || mailbox_deliver(&worker->peers) == 0 || !post(worker, &worker->peers, frame)) {
         transport_buffer_release(frame);
     }
-}
-
-bool worker_post_client(struct worker *worker, struct transport_buffer *frame)
-{
-    return post_frame(worker, &worker->clients, frame);
 }
 
 bool worker_post_shard_msg(struct worker *worker, struct shard_msg *msg)
@@ -129,20 +97,20 @@ static void publish_stats(struct worker *worker, uint64_t now_ns)
     if (!stats_is_due(slot, now_ns)) {
         return;
     }
-    numbers->messages_received = worker->received;
+    numbers->messages_received =
+        worker->received + processor_request_count(worker->options.processor);
     numbers->messages_rejected = atomic_load(&worker->refused);
     stats_begin(slot, now_ns);
     broker_collect_stats(worker->broker, slot);
     stats_publish(slot);
 }
 
-static void stop_network_reads(struct worker *worker)
+/* Choose whether events on the sockets end a wait. */
+static void watch_sockets(struct worker *worker, bool is_watched)
 {
-    if (worker->network_fd >= 0) {
-        worker->network_fd = -1;
-        int error = io_loop_watch(worker->loop, -1);
-        ASSERT(error == 0);
-    }
+    int error =
+        io_loop_watch(worker->loop, is_watched ? processor_fd(worker->options.processor) : -1);
+    ASSERT(error == 0); /* Only the first call, in worker_open, can fail. */
 }
 
 /* Report the fatal @error, then discard all incoming messages. Never returns. */
@@ -152,54 +120,45 @@ static void fail(struct worker *worker, const struct pyr_error *error)
     atomic_store(&worker->has_failed, true);
     worker->options.failed(worker->options.ctx, worker->options.broker.shard.index, error);
     (void)sem_post(&worker->reached); /* Unblock worker_await. */
-    stop_network_reads(worker);
+    watch_sockets(worker, false);
     for (;;) {
         io_loop_wait(worker->loop, IO_TIME_NEVER);
         (void)io_loop_dispatch(worker->loop);
     }
 }
 
-/* On a single-shard node, make the shard's thread read the sockets itself, which saves a thread
- * handoff per request. */
-static void start_network_reads(struct worker *worker)
+/* Wait for work, then read the sockets. */
+static void wait_and_receive(struct worker *worker)
 {
-    ASSERT(worker->network_fd < 0);
-    /* Test whether the I/O backend can watch descriptors; if so, take over the socket reads. */
-    if (io_loop_watch(worker->loop, -1) == 0) {
-        worker->network_fd = worker->options.receive_begin(worker->options.ctx);
+    struct processor *processor = worker->options.processor;
+    /* While the WAL cannot start another write, waking up for each request gains nothing. Let
+     * requests accumulate in the sockets, but only briefly, so that fetches are not delayed. */
+    bool is_watched = worker->is_draining || shard_can_flush(broker_storage_shard(worker->broker));
+    uint64_t deadline_ns = io_now_mono_ns(worker->options.io) + (is_watched ? IDLE_NS : GATHER_NS);
+    uint64_t broker_ns = broker_deadline_ns(worker->broker);
+    uint64_t clients_ns = processor_deadline_ns(processor);
+    deadline_ns = broker_ns < deadline_ns ? broker_ns : deadline_ns;
+    watch_sockets(worker, is_watched);
+    io_loop_wait(worker->loop, clients_ns < deadline_ns ? clients_ns : deadline_ns);
+    if (processor_receive(processor, io_now_mono_ns(worker->options.io))) {
+        worker->options.receive(worker->options.ctx);
     }
 }
 
-/* Wait for work until @deadline_ns, then read the sockets. */
-static void wait_and_receive(struct worker *worker, uint64_t deadline_ns)
+static void run_shard(struct worker *worker)
 {
-    /* While the WAL cannot start another write, waking up for each request gains nothing. Let
-     * requests accumulate in the sockets, but only briefly, so that fetches are not delayed. */
-    bool is_watched = shard_can_flush(broker_storage_shard(worker->broker));
-    uint64_t gather_ns = io_now_mono_ns(worker->options.io) + GATHER_NS;
-    int error = io_loop_watch(worker->loop, is_watched ? worker->network_fd : -1);
-    ASSERT(error == 0);
-    io_loop_wait(worker->loop, is_watched || deadline_ns < gather_ns ? deadline_ns : gather_ns);
-    if (!worker->options.receive(worker->options.ctx)) {
-        stop_network_reads(worker);
-    }
+    wait_and_receive(worker);
+    (void)io_loop_dispatch(worker->loop);
+    broker_step(worker->broker);
+    worker->options.after_iteration(worker->options.ctx);
+    processor_flush(worker->options.processor);
 }
 
 static void run_iteration(struct worker *worker)
 {
     struct io *io = worker->options.io;
-    uint64_t idle_ns = io_now_mono_ns(io) + IDLE_NS;
-    uint64_t deadline_ns = broker_deadline_ns(worker->broker);
     struct pyr_error error;
-    deadline_ns = deadline_ns < idle_ns ? deadline_ns : idle_ns;
-    if (worker->network_fd >= 0) {
-        wait_and_receive(worker, deadline_ns);
-    } else {
-        io_loop_wait(worker->loop, deadline_ns);
-    }
-    (void)io_loop_dispatch(worker->loop);
-    broker_step(worker->broker);
-    worker->options.after_iteration(worker->options.ctx);
+    run_shard(worker);
     if (broker_health(worker->broker, &error) != PYR_OK) {
         fail(worker, &error);
     }
@@ -234,8 +193,7 @@ static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
             io_mailbox_init(&worker->peers, worker->loop, WORKER_MSGS_MAX, peers_receive, worker);
     }
     if (error == 0) {
-        error = io_mailbox_init(&worker->clients, worker->loop, WORKER_MSGS_MAX, clients_receive,
-                                worker);
+        error = io_loop_watch(worker->loop, processor_fd(options->processor));
     }
     if (error == 0) {
         error = io_mailbox_init(&worker->shard_msgs, worker->loop, WORKER_SHARD_MSGS_MAX,
@@ -250,6 +208,7 @@ static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
     options->broker.counters = numbers;
     options->broker.shard.append_ns = &numbers->wal.append_ns;
     options->broker.shard.flush_ns = &numbers->wal.flush_ns;
+    watch_sockets(worker, false);
     return broker_open(worker->loop, &options->broker, &worker->broker, &worker->report, reterr);
 }
 
@@ -263,23 +222,48 @@ static void worker_close(struct worker *worker)
     }
     broker_close(worker->broker);
     io_mailbox_deinit(&worker->shard_msgs);
-    io_mailbox_deinit(&worker->clients);
     io_mailbox_deinit(&worker->peers);
+}
+
+/* Close the replicas and the client connections. Operations and their results still travel between
+ * the shards, so this shard runs until all of them are drained. */
+static void drain(struct worker *worker)
+{
+    struct processor *processor = worker->options.processor;
+    processor_stop(processor);
+    processor_flush(processor);
+    worker->is_draining = true;
+    broker_halt(worker->broker);
+    while (!processor_is_empty(processor) || !broker_is_drained(worker->broker)) {
+        run_shard(worker);
+    }
+    set_state(worker, WORKER_DRAINED);
+    /* Shard 0 may have accepted one more connection before it stopped. */
+    while (atomic_load(&worker->wanted) < WORKER_HALTED || !processor_is_empty(processor)) {
+        run_shard(worker);
+    }
 }
 
 static void work(struct worker *worker)
 {
-    /* Network reads must start before the first connection is opened. */
-    start_network_reads(worker);
+    struct pyr_error error;
+    /* The shard must take over the reads from peers before the first one connects. */
+    int result = processor_start(worker->options.processor, worker->broker,
+                                 worker->options.receive_begin(worker->options.ctx));
+    if (result != 0) {
+        (void)err_set_errno(&error, result, "watch the sockets of other nodes");
+        fail(worker, &error);
+    }
     set_state(worker, WORKER_RUNNING);
     run_until(worker, WORKER_QUIET);
     broker_stop(worker->broker);
-    while (!broker_is_stopped(worker->broker) && atomic_load(&worker->wanted) < WORKER_HALTED) {
+    while (!broker_is_stopped(worker->broker) && atomic_load(&worker->wanted) < WORKER_DRAINED) {
         run_iteration(worker);
     }
     set_state(worker, WORKER_QUIET);
-    run_until(worker, WORKER_HALTED);
-    stop_network_reads(worker);
+    run_until(worker, WORKER_DRAINED);
+    drain(worker);
+    watch_sockets(worker, false);
 }
 
 static void *worker_run(void *ctx)
@@ -297,6 +281,9 @@ static void *worker_run(void *ctx)
         work(worker);
     } else { /* Startup was aborted. */
         set_state(worker, WORKER_QUIET);
+        wait_until(worker, WORKER_DRAINED);
+        broker_halt(worker->broker);
+        set_state(worker, WORKER_DRAINED);
         wait_until(worker, WORKER_HALTED);
     }
     set_state(worker, WORKER_HALTED);
@@ -313,7 +300,7 @@ enum pyr_err worker_start(struct worker *worker,
                           struct pyr_error *reterr)
 {
     char name[16];
-    *worker = (struct worker){.options = *options, .wanted = WORKER_OPEN, .network_fd = -1};
+    *worker = (struct worker){.options = *options, .wanted = WORKER_OPEN};
     ASSERT(options->failed);
     (void)snprintf(name, sizeof name, "pyr-shard-%u", options->broker.shard.index);
     int error = sem_init(&worker->reached, 0, 0);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The thread that runs one shard: its event loop and its mailboxes for peer frames, client frames
- * and inter-shard messages.
+ * The thread that runs one shard: its event loop, its client connections, and its mailboxes for
+ * peer frames and inter-shard messages.
  *
  * The server moves all threads through these states in lockstep, so that no message is posted to a
  * mailbox that is gone:
@@ -9,10 +9,11 @@
  *      OPEN      recovery has finished; nothing has been promised yet
  *      RUNNING   the shard is serving
  *      QUIET     leaderships are transferred and responses are sent
+ *      DRAINED   the replicas and the client connections are closed
  *      HALTED    the shard no longer runs or posts messages
  *      ENDED     the shard is closed and its mail is released
  *
- * On a single-shard node, this thread also reads the sockets.
+ * On a single-shard node with the socket backend, this thread also reads the peers' sockets.
  *
  * After an fsync failure the shard is neither run nor closed, because further writes could make
  * damaged data look valid. `failed` is called, and the process must exit.
@@ -31,6 +32,7 @@
 
 #include "io/mailbox.h"
 #include "node/broker_shard.h"
+#include "server/socket_server.h"
 #include "stats/snapshot.h"
 #include "transport/transport.h"
 
@@ -39,6 +41,7 @@ enum worker_state {
     WORKER_OPEN,
     WORKER_RUNNING,
     WORKER_QUIET,
+    WORKER_DRAINED,
     WORKER_HALTED,
     WORKER_ENDED,
 };
@@ -47,16 +50,16 @@ struct worker_options {
     struct io *io;
     struct broker_options broker;
     struct stats_slot *slot;
+    struct processor *processor;
     void *ctx; /* Passed to the callbacks, which run on the shard thread. */
     /** Called after each event loop iteration, to flush outgoing frames. */
     void (*after_iteration)(void *ctx);
-    /** Called to make the shard thread read the sockets itself. Returns a descriptor; the shard
-     * thread calls `receive` whenever that descriptor is readable. Returns -1 to leave the reads to
-     * the transport. */
+    /** Called to make the shard thread read the peers' sockets itself. Returns a descriptor; the
+     * shard thread calls `receive` whenever that descriptor is readable. Returns -1 to leave the
+     * reads to the transport. */
     int (*receive_begin)(void *ctx);
-    /** Read the sockets and post the frames to their shard. Return false if the transport's own
-     * thread has resumed reading them. */
-    bool (*receive)(void *ctx);
+    /** Read the peers' sockets and post the frames to their shard. */
+    void (*receive)(void *ctx);
     /** Called once after a fatal @error. */
     void (*failed)(void *ctx, uint32_t index, const struct pyr_error *error);
 };
@@ -74,11 +77,10 @@ struct worker {
     /* Owned by the shard thread; other threads only post to the mailboxes. */
     struct io_loop *loop;
     struct io_mailbox peers;
-    struct io_mailbox clients;
     struct io_mailbox shard_msgs;
     struct broker_shard *broker;
     uint64_t received;
-    int network_fd; /* Descriptor that becomes readable when network data arrives, or -1. */
+    bool is_draining; /* The replicas are closed. */
 
     /* Result of opening the shard; valid once OPEN is reached. */
     enum pyr_err err;
@@ -104,10 +106,6 @@ void worker_join(struct worker *worker);
 
 /** Post a peer @frame, or release it if the mailbox is full. Thread-safe. */
 void worker_post_peer(struct worker *worker, struct transport_buffer *frame);
-
-/** Post a client @frame, tagged with its connection. If the mailbox is full, return false; the
- * caller keeps the frame. Thread-safe. */
-MUST_CHECK bool worker_post_client(struct worker *worker, struct transport_buffer *frame);
 
 /** Post @msg. If the mailbox is full, return false; the caller keeps it. Thread-safe. */
 MUST_CHECK bool worker_post_shard_msg(struct worker *worker, struct shard_msg *msg);

@@ -41,13 +41,6 @@ void pool_init(struct pool *pool, struct io *io, uint64_t bytes_max)
     ASSERT(bytes_max > 0);
 
     *pool = (struct pool){.io = io, .bytes_max = bytes_max};
-    for (uint32_t i = POOL_RECEIVED; i < POOL_SHARES; i++) {
-        struct pool_share *share = &pool->shares[i];
-        bool is_client = i != POOL_RECEIVED;
-        share->bytes_max = is_client ? bytes_max / 8 * TRANSPORT_CLIENT_EIGHTHS /* POOL-3 */
-                                     : bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS;
-        share->large_bytes_max = is_client ? share->bytes_max / 4 * 3 : share->bytes_max;
-    }
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
         (void)pthread_mutex_init(&pool->classes[i].lock, NULL);
     }
@@ -116,13 +109,19 @@ static struct pool_buffer *class_pop(struct pool *pool, struct pool_class *class
     return buffer;
 }
 
+bool pool_reserve(struct pool *pool, uint64_t bytes)
+{
+    if (bytes_reserve(&pool->bytes, bytes, pool->bytes_max)) { /* POOL-1 */
+        return true;
+    }
+    pool_trim(pool);
+    return bytes_reserve(&pool->bytes, bytes, pool->bytes_max);
+}
+
 static struct pool_buffer *buffer_alloc(struct pool *pool, uint32_t class, uint32_t bytes)
 {
-    if (!bytes_reserve(&pool->bytes, bytes, pool->bytes_max)) { /* POOL-1 */
-        pool_trim(pool);
-        if (!bytes_reserve(&pool->bytes, bytes, pool->bytes_max)) {
-            return NULL;
-        }
+    if (!pool_reserve(pool, bytes)) {
+        return NULL;
     }
     struct pool_buffer *buffer = io_alloc_raw(pool->io, bytes, POOL_ALIGNMENT);
     if (!buffer) {
@@ -142,13 +141,12 @@ static struct pool_buffer *buffer_alloc(struct pool *pool, uint32_t class, uint3
 static void share_release(struct pool *pool, enum pool_share_kind share, uint32_t bytes)
 {
     if (share != POOL_SENT) {
-        (void)atomic_fetch_sub(&pool->shares[share].bytes, bytes);
+        (void)atomic_fetch_sub(&pool->received_bytes, bytes);
     }
 }
 
 struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool_share_kind share)
 {
-    struct pool_share *limit = &pool->shares[share];
     struct pool_buffer *buffer = NULL;
     ASSERT(count > 0);
 
@@ -157,8 +155,8 @@ struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool
     }
     uint32_t class = class_of(count);
     uint32_t bytes = buffer_bytes(class, count);
-    uint64_t bytes_max = count > TRANSPORT_LARGE_BYTES ? limit->large_bytes_max : limit->bytes_max;
-    if (share == POOL_SENT || bytes_reserve(&limit->bytes, bytes, bytes_max)) {
+    uint64_t bytes_max = pool->bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS;
+    if (share == POOL_SENT || bytes_reserve(&pool->received_bytes, bytes, bytes_max)) {
         buffer = class < POOL_CLASSES ? class_pop(pool, &pool->classes[class]) : NULL;
         buffer = buffer ? buffer : buffer_alloc(pool, class, bytes);
         if (!buffer) {
@@ -167,7 +165,6 @@ struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool
     }
     if (!buffer) {
         (void)atomic_fetch_add(&pool->refused, 1);
-        atomic_store(&limit->was_refused, true);
         return NULL;
     }
 
@@ -179,40 +176,6 @@ struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool
     atomic_store_explicit(&buffer->ref_count, 1, memory_order_relaxed);
     (void)atomic_fetch_add_explicit(&pool->in_use_count, 1, memory_order_relaxed);
     return &buffer->shared;
-}
-
-struct transport_buffer *pool_acquire_provisional(struct pool *pool,
-                                                  size_t count,
-                                                  uint64_t bytes_max)
-{
-    uint32_t bytes = buffer_bytes(class_of(count), count);
-
-    if (!bytes_reserve(&pool->provisional_bytes, bytes, bytes_max)) {
-        return NULL;
-    }
-    struct transport_buffer *buffer = pool_acquire(pool, count, POOL_REQUESTS);
-    if (!buffer) {
-        (void)atomic_fetch_sub(&pool->provisional_bytes, bytes);
-        return NULL;
-    }
-    pool_buffer_of(buffer)->is_provisional = true;
-    return buffer;
-}
-
-void pool_confirm(struct transport_buffer *buffer)
-{
-    struct pool_buffer *own = pool_buffer_of(buffer);
-
-    if (own->is_provisional) {
-        own->is_provisional = false;
-        (void)atomic_fetch_sub(&own->pool->provisional_bytes, own->bytes);
-    }
-}
-
-bool pool_is_nearly_full(const struct pool *pool, enum pool_share_kind share)
-{
-    return atomic_load_explicit(&pool->shares[share].bytes, memory_order_relaxed) >
-           pool->shares[share].bytes_max / 8 * 7;
 }
 
 struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_bytes)
@@ -227,7 +190,6 @@ struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_b
 
     struct connection *origin = own->origin;
     *ret_bytes = own->bytes;
-    pool_confirm(buffer);
     share_release(pool, own->share, own->bytes);
     if (own->class < POOL_CLASSES &&
         bytes_reserve(&pool->cached_bytes, own->bytes, TRANSPORT_KEPT_BYTES_MAX)) {

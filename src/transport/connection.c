@@ -53,17 +53,6 @@ static bool connection_can_finish(const struct connection *connection)
            !connection->is_writing && !connection->is_finishing;
 }
 
-/* Release everything that has been received but not delivered. The caller must be the thread that
- * reads or finishes @connection, and must not hold the lock. */
-static void connection_drop_input(struct connection *connection)
-{
-    struct transport_buffer *postponed = connection->postponed;
-
-    connection->postponed = NULL;
-    transport_buffer_release(postponed);
-    frame_reader_deinit(&connection->reader);
-}
-
 /* Report the close and release all resources. The caller has set is_finishing. */
 static void connection_finish(struct connection *connection)
 {
@@ -75,7 +64,7 @@ static void connection_finish(struct connection *connection)
 
     uint64_t lost = send_queue_drop(&connection->send_queue, &connection->batch);
     connection->bytes_in_flight = 0;
-    connection_drop_input(connection);
+    frame_reader_deinit(&connection->reader);
     if (connection->link) {
         (void)atomic_fetch_add(&connection->link->counters.frames_lost, lost);
     }
@@ -179,7 +168,6 @@ static bool connection_refill(struct connection *connection, bool may_call)
     connection->bytes_in_flight =
         is_closed ? 0 : send_queue_fill(&connection->send_queue, &connection->batch);
     if (connection->bytes_in_flight > 0) {
-        connection->batch_count++;
         connection_unlock(connection);
         return true;
     }
@@ -264,33 +252,6 @@ static void connection_on_write(void *ctx, int error, size_t count)
     connection_write(connection, true);
 }
 
-/* Queue @frame, under the lock. A client that exceeds the queue limit is disconnected. */
-static enum pyr_err connection_push(struct connection *connection,
-                                    enum transport_priority priority,
-                                    struct transport_buffer *frame)
-{
-    uint64_t bytes_max = connection->transport->limits.pending_bytes_max;
-    if (connection->kind == TRANSPORT_CLIENT && connection->is_writing &&
-        pool_is_nearly_full(&connection->transport->pool, POOL_RESPONSES)) {
-        /* Memory is short, so disconnect a client whose unread responses are piling up. */
-        bytes_max = connection->bytes_in_flight + TRANSPORT_LARGE_BYTES;
-    }
-    enum pyr_err err = send_queue_push(&connection->send_queue, connection->transport->io, priority,
-                                       frame, connection->bytes_in_flight, bytes_max);
-    ASSERT(connection->state == CONNECTION_OPEN);
-
-    connection->has_sent = true;
-    if (err == PYR_ERR_BUSY && connection->kind == TRANSPORT_CLIENT) {
-        char reason[CONNECTION_REASON_BYTES];
-        uint64_t bytes = connection->send_queue.bytes + connection->bytes_in_flight;
-        (void)snprintf(reason, sizeof reason,
-                       "client reads too slowly: %llu bytes of responses are queued",
-                       (unsigned long long)bytes);
-        connection_shut(connection, reason);
-    }
-    return err;
-}
-
 enum pyr_err connection_send(struct connection *connection,
                              uint64_t id,
                              enum transport_priority priority,
@@ -305,7 +266,10 @@ enum pyr_err connection_send(struct connection *connection,
         connection_unlock(connection);
         return PYR_ERR_CLOSED;
     }
-    enum pyr_err err = connection_push(connection, priority, frame);
+    enum pyr_err err = send_queue_push(&connection->send_queue, connection->transport->io, priority,
+                                       frame, connection->bytes_in_flight,
+                                       connection->transport->limits.pending_bytes_max);
+    connection->has_sent = true;
     bool is_deferred = may_defer && !send_queue_has_full_write(&connection->send_queue);
     bool must_write = err == PYR_OK && !connection->is_writing && !is_deferred;
     bool must_list = err == PYR_OK && !connection->is_writing && is_deferred;
@@ -376,44 +340,21 @@ static void connection_resume(struct connection *connection)
     }
 }
 
-void connection_reject(struct connection *connection,
-                       uint64_t id,
-                       const struct pyr_error *error,
-                       bool may_linger)
+/* Close @connection because its handshake failed with @error. The caller has set is_reading. */
+static void connection_reject(struct connection *connection, const struct pyr_error *error)
 {
-    const struct transport_callbacks *callbacks = &connection->transport->callbacks;
-
     connection_lock(connection);
-    bool is_open = connection->id == id && connection->state == CONNECTION_OPEN;
-    bool must_send = is_open && connection->kind == TRANSPORT_CLIENT && callbacks->encode_error;
-    if (is_open) {
+    if (connection->state == CONNECTION_OPEN) {
         (void)snprintf(connection->reason, sizeof connection->reason, "%.*s",
                        CONNECTION_REASON_BYTES - 1,
                        error->message[0] != 0 ? error->message : err_text(error->code));
-    }
-    connection_unlock(connection);
-
-    struct transport_buffer *frame =
-        must_send ? callbacks->encode_error(callbacks->ctx, error) : NULL;
-    if (frame) {
-        /* The lowest priority keeps the error behind the responses that are already queued. */
-        may_linger &= connection_send(connection, id, TRANSPORT_BULK, frame, false) == PYR_OK;
-        transport_buffer_release(frame);
-    }
-
-    connection_lock(connection);
-    is_open = connection->id == id && connection->state == CONNECTION_OPEN;
-    bool must_linger = is_open && may_linger && connection->has_sent;
-    if (must_linger) {
         connection->state = CONNECTION_ENDING;
         connection->is_lingering = true;
     }
-    connection_unlock(connection);
-    if (must_linger) {
-        connection_resume(connection);
-    } else if (is_open) {
-        connection_close(connection, id, "", true);
+    if (!connection->has_sent) {
+        connection_shut(connection, "");
     }
+    connection_unlock(connection);
 }
 
 /* Handle a peer's first frame, which identifies it, and accept or reject the peer. */
@@ -429,7 +370,7 @@ static void connection_on_handshake(struct connection *connection, struct transp
     if (err != PYR_OK) {
         (void)atomic_fetch_add(&connection->transport->counters.refused, 1);
         error.code = err;
-        connection_reject(connection, from.connection.value, &error, true);
+        connection_reject(connection, &error);
         return;
     }
     connection->node = node;
@@ -441,21 +382,11 @@ static void connection_on_handshake(struct connection *connection, struct transp
     }
 }
 
-static void connection_call_on_frame(struct connection *connection, struct transport_buffer *frame)
-{
-    const struct transport_callbacks *callbacks = &connection->transport->callbacks;
-    struct transport_from from = connection_from(connection);
-
-    connection->postponed = NULL;
-    callbacks->on_frame(callbacks->ctx, &from, frame); /* TRP-1 */
-}
-
 static void connection_deliver(struct connection *connection, struct transport_buffer *frame)
 {
     ASSERT(connection->is_reading); /* TRP-1 */
     ASSERT(!pool_buffer_of(frame)->origin);
 
-    connection->frame_count++;
     pool_buffer_of(frame)->origin = connection;
     (void)atomic_fetch_add_explicit(&connection->window_used, pool_buffer_of(frame)->bytes,
                                     memory_order_relaxed);
@@ -466,7 +397,9 @@ static void connection_deliver(struct connection *connection, struct transport_b
         transport_buffer_release(frame);
         return;
     }
-    connection_call_on_frame(connection, frame);
+    const struct transport_callbacks *callbacks = &connection->transport->callbacks;
+    struct transport_from from = connection_from(connection);
+    callbacks->on_frame(callbacks->ctx, &from, frame); /* TRP-1 */
 }
 
 void connection_on_buffer_released(struct connection *connection, uint32_t bytes)
@@ -502,7 +435,7 @@ static void connection_read(struct connection *connection)
     }
     connection_unlock(connection);
     if (is_lingering) {
-        connection_drop_input(connection);
+        frame_reader_deinit(&connection->reader);
     }
     uint32_t span_count = frame_reader_spans(&connection->reader, spans);
     stream_read(&connection->stream, spans, span_count);
@@ -519,10 +452,7 @@ static void connection_receive(struct connection *connection)
     enum frame_reader_result outcome = FRAME_READER_EMPTY;
     ASSERT(connection->is_reading); /* CON-2 */
 
-    if (connection->postponed && connection->state == CONNECTION_OPEN) {
-        connection_call_on_frame(connection, connection->postponed);
-    }
-    while (connection->state == CONNECTION_OPEN && !connection->postponed) {
+    while (connection->state == CONNECTION_OPEN) {
         bytes_max =
             connection->is_established ? limits->frame_bytes_max : TRANSPORT_HANDSHAKE_BYTES_MAX;
         outcome = frame_reader_next(&connection->reader, bytes_max, &frame, &bytes);
@@ -531,12 +461,8 @@ static void connection_receive(struct connection *connection)
         }
         connection_deliver(connection, frame);
     }
-    atomic_store_explicit(&connection->partial_frame,
-                          connection->reader.frame ? connection->frame_count + 1 : 0,
-                          memory_order_relaxed);
 
-    if (outcome == FRAME_READER_NO_MEMORY ||
-        (connection->postponed && connection->state == CONNECTION_OPEN)) {
+    if (outcome == FRAME_READER_NO_MEMORY) {
         connection_lock(connection);
         connection->is_starved = true;
         connection_unlock(connection);
@@ -548,7 +474,7 @@ static void connection_receive(struct connection *connection)
         (void)err_set(&error, PYR_ERR_TOO_LARGE,
                       "announced a frame of %llu bytes, which is too long (maximum %u)",
                       (unsigned long long)bytes, bytes_max);
-        connection_reject(connection, connection->id, &error, connection->kind == TRANSPORT_CLIENT);
+        connection_close(connection, connection->id, error.message, true);
     }
     connection_read(connection);
 }
@@ -605,18 +531,14 @@ void connection_open(struct connection *connection,
     connection->kind = options->kind;
     connection->node = options->node;
     connection->link = options->link;
-    connection->is_established = options->kind != TRANSPORT_PEER_IN && !options->refusal;
+    connection->is_established = options->kind != TRANSPORT_PEER_IN || !callbacks->on_handshake;
     connection->is_lingering = false;
     connection->has_sent = false;
     connection->reason[0] = 0;
     connection->bytes_in_flight = 0;
     stream_address(&connection->stream, connection->address, sizeof connection->address);
-    frame_reader_init(&connection->reader, &transport->pool, options->kind == TRANSPORT_CLIENT);
+    frame_reader_init(&connection->reader, &transport->pool);
     connection->opened_ns = 0;
-    /* Skip a frame number: the previous connection in this slot may have ended in the middle of a
-     * frame. */
-    connection->frame_count++;
-    connection->partial_frame = 0;
 
     connection_lock(connection);
     atomic_store(&connection->id, id);
@@ -632,9 +554,6 @@ void connection_open(struct connection *connection,
             connection_close(connection, id, "out of memory for the handshake", true);
         }
     }
-    if (options->refusal) {
-        connection_reject(connection, id, options->refusal, options->may_linger);
-    }
     if (options->link) {
         atomic_store(&options->link->connection, id);
     }
@@ -649,7 +568,6 @@ uint64_t connection_check(struct connection *connection, uint64_t now_ns)
 {
     struct transport *transport = connection->transport;
     uint64_t heartbeat_ns = transport->limits.idle_ms * (uint64_t)NS_PER_MS / TRANSPORT_HEARTBEATS;
-    struct pyr_error error;
 
     connection_lock(connection);
     if (connection->is_starved) {
@@ -674,8 +592,6 @@ uint64_t connection_check(struct connection *connection, uint64_t now_ns)
     bool can_finish = connection_can_finish(connection);
     connection->is_finishing = can_finish;
     bool is_open = connection->state == CONNECTION_OPEN;
-    bool is_slow = is_open && connection->kind == TRANSPORT_CLIENT &&
-                   connection_check_speed(connection, now_ns, &error) != PYR_OK;
     bool must_heartbeat =
         is_open && !connection->is_writing && now_ns - connection->written_ns >= heartbeat_ns;
     uint64_t starved_ns = is_open ? now_ns - connection->fed_ns : 0;
@@ -683,8 +599,6 @@ uint64_t connection_check(struct connection *connection, uint64_t now_ns)
 
     if (can_finish) {
         connection_finish(connection);
-    } else if (is_slow) {
-        connection_reject(connection, id, &error, false); /* Free its memory at once. */
     } else if (must_heartbeat) {
         /* If the connection is closed or its queue is full, no heartbeat is needed. */
         enum pyr_err err =

@@ -9,12 +9,13 @@
  *            transport_close                 queue drained, or after one second
  *   OPEN -----------------------> ENDING ---------------------------------------> CLOSED
  *     |                                                                             ^  |
- *     +--- error, idle timeout, oversized frame, slow reader, transport_stop -------+  |
+ *     +--- error, idle timeout, oversized frame, transport_stop --------------------+  |
  *                                                                                      |
  *   FREE <--- on_closed called, resources released <--- no read or write is active <---+
  *
- * After an error frame, a connection lingers: it stays in ENDING and drops its input until the
- * other end closes, or for one second (see transport_reject).
+ * Closing a socket with unread input resets the connection, which can discard the response to a
+ * rejected handshake. Such a connection therefore lingers: it stays in ENDING and drops its input
+ * until the other end closes, or for one second.
  *
  * The structs are reused and freed only with the transport, so lookup by ID needs no reference
  * count: the caller compares the ID under the connection's lock.
@@ -50,14 +51,6 @@ enum connection_state {
     CONNECTION_CLOSED, /* The stream is closed; waiting for pending callbacks. */
 };
 
-/* The progress of a client in sending one request, or in reading one batch of responses. */
-struct transfer {
-    uint64_t number; /* Identifies the transfer in progress; 0 if there is none. */
-    uint64_t start_ns;
-    uint64_t progress_ns;    /* When the transfer last advanced by TRANSPORT_PROGRESS_BYTES. */
-    uint64_t progress_bytes; /* The connection's byte count at that time. */
-};
-
 struct connection {
     struct transport *transport;
     uint32_t index; /* Slot in the connection table. */
@@ -72,7 +65,6 @@ struct connection {
     _Atomic uint64_t window_used; /* Bytes of received buffers not yet released. */
     _Atomic uint64_t bytes_read;
     _Atomic uint64_t bytes_written;
-    _Atomic uint64_t partial_frame; /* Serial number of the partial frame; 0: none. */
 
     /* The connection is in the list that transport_flush must write. */
     _Atomic bool is_listed;
@@ -84,23 +76,19 @@ struct connection {
     _Atomic enum connection_state state;
     bool is_reading;
     bool is_writing;
-    /* Reading is paused until memory is free or on_frame can take a postponed frame. The
-     * transport's background thread retries. */
+    /* Reading is paused until memory is free. The transport's background thread retries. */
     bool is_starved;
     bool is_lingering;        /* An error frame was queued; further input is read and dropped. */
     bool has_sent;            /* A frame has been queued since it opened. */
     bool is_finishing;        /* A thread is releasing the closed connection's resources. */
     uint64_t bytes_in_flight; /* Bytes in `batch`. */
-    uint64_t batch_count;     /* How often `batch` has been filled. */
     struct send_queue send_queue;
     char reason[CONNECTION_REASON_BYTES];
 
-    /* The next four fields belong to the thread that is reading the connection. */
+    /* The next two fields belong to the thread that is reading the connection. */
     /* The handshake has succeeded or is not needed. on_open is called once this is set. */
     _Atomic bool is_established;
     struct frame_reader reader;
-    uint64_t frame_count;               /* Serial number of the last complete frame. */
-    struct transport_buffer *postponed; /* See transport_postpone. */
 
     /* The frames being written; owned by the writing thread. */
     struct batch batch;
@@ -114,8 +102,6 @@ struct connection {
     uint64_t write_progress_ns; /* Last time that writing made progress or was not needed. */
     /* Last time that a read completed or the connection was not waiting for memory. */
     uint64_t fed_ns;
-    struct transfer request;
-    struct transfer response;
     uint64_t ending_ns; /* Approximate time at which the connection entered CONNECTION_ENDING. */
 };
 
@@ -127,9 +113,6 @@ struct connection_options {
     struct stream_socket socket; /* Ownership passes to the connection. */
     /* First frame to send, or NULL. The connection takes its own reference. */
     struct transport_buffer *handshake;
-    /* If set, the connection is never established: connection_reject closes it with this error. */
-    const struct pyr_error *refusal;
-    bool may_linger; /* Passed to connection_reject. */
 };
 
 /** Initialize the zeroed @connection as slot @index of @transport. */
@@ -163,14 +146,6 @@ void connection_close(struct connection *connection,
                       const char *reason,
                       bool is_immediate);
 
-/** Close @connection because of @error, unless it has been reused and its ID is no longer @id. If
- * the other end is a client, send it the error first. Unless @may_linger, the close is immediate
- * and the error frame may be lost. */
-void connection_reject(struct connection *connection,
-                       uint64_t id,
-                       const struct pyr_error *error,
-                       bool may_linger);
-
 /** Return the number of unsent bytes of @connection, or 0 if it has been reused and its ID is no
  * longer @id. */
 uint64_t connection_bytes_queued(struct connection *connection, uint64_t id);
@@ -181,12 +156,6 @@ void connection_on_buffer_released(struct connection *connection, uint32_t bytes
 /** Update the activity times of @connection, and return why it has timed out, or NULL. The caller
  * must hold its lock. */
 const char *connection_check_timeouts(struct connection *connection, uint64_t now_ns);
-
-/** Fail with PYR_ERR_TIMEOUT if the client on @connection sends or reads too slowly. The caller
- * must hold its lock. */
-MUST_CHECK enum pyr_err connection_check_speed(struct connection *connection,
-                                               uint64_t now_ns,
-                                               struct pyr_error *reterr);
 
 /** Do the housekeeper thread's periodic work for @connection: finalize it if closed, resume reading
  * if it was waiting for memory, apply timeouts and send heartbeats. May run callbacks. Return

@@ -7,17 +7,12 @@
 #include "base/endian.h"
 #include "transport/buffer_pool.h"
 
-/* Minimum size of a receive buffer that grows as a frame arrives, and its growth factor. */
-#define GROWTH_BYTES_MIN 128
-#define GROWTH_FACTOR    4
-
 /* Release the large read buffer after this many consecutive small reads. */
 #define QUIET_READS_MAX 64
 
-void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool, bool is_client)
+void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool)
 {
     frame_reader->pool = pool;
-    frame_reader->is_client = is_client;
     frame_reader->frame = NULL;
     frame_reader->frame_filled = 0;
     frame_reader->first = 0;
@@ -30,26 +25,7 @@ void frame_reader_deinit(struct frame_reader *frame_reader)
 {
     transport_buffer_release(frame_reader->frame);
     transport_buffer_release(frame_reader->large);
-    frame_reader_init(frame_reader, frame_reader->pool, frame_reader->is_client);
-}
-
-/* Return how much memory may be allocated for bytes that clients have not sent yet. The limit
- * leaves space for one frame of the maximum size. */
-static uint64_t growth_bytes_max(const struct pool *pool)
-{
-    uint64_t share = pool->shares[POOL_REQUESTS].large_bytes_max;
-    uint64_t reserve = FRAME_BYTES_MAX + sizeof(struct pool_buffer);
-    return share > reserve ? share - reserve : 0;
-}
-
-/* Acquire a buffer for @count bytes that have not arrived yet. For client connections, such buffers
- * may use only half of growth_bytes_max(). The other half is kept for buffers that start small and
- * grow as data arrives. */
-static struct transport_buffer *acquire_ahead(struct frame_reader *inbox, size_t count)
-{
-    return inbox->is_client
-               ? pool_acquire_provisional(inbox->pool, count, growth_bytes_max(inbox->pool) / 2)
-               : pool_acquire(inbox->pool, count, POOL_RECEIVED);
+    frame_reader_init(frame_reader, frame_reader->pool);
 }
 
 static struct bytes_mut read_buffer_of(struct frame_reader *inbox)
@@ -70,7 +46,7 @@ static void read_buffer_adapt(struct frame_reader *inbox)
     uint8_t rest[FRAME_READER_PREFIX_BYTES];
     memcpy(rest, read_buffer_of(inbox).data + inbox->first, count);
     if (!inbox->large && inbox->end == sizeof inbox->small) {
-        inbox->large = acquire_ahead(inbox, TRANSPORT_READ_BYTES);
+        inbox->large = pool_acquire(inbox->pool, TRANSPORT_READ_BYTES, POOL_RECEIVED);
         inbox->quiet_reads = 0;
     } else if (inbox->large && inbox->quiet_reads >= QUIET_READS_MAX) {
         transport_buffer_release(inbox->large);
@@ -123,49 +99,19 @@ void frame_reader_advance(struct frame_reader *frame_reader, size_t count)
     ASSERT(frame_reader->end <= read_buffer_of(frame_reader).count); /* INB-1 */
 }
 
-/* Acquire a buffer for the current frame, of which @arrived bytes have been received. If memory is
- * short, the buffer may be smaller than the frame, but it is always larger than @arrived. */
-static struct transport_buffer *frame_acquire(struct frame_reader *inbox, uint32_t arrived)
+/* Allocate a frame of @bytes, and copy the part that has arrived into it. Return false if out of
+ * memory. */
+static bool frame_begin(struct frame_reader *inbox, uint32_t bytes)
 {
-    uint32_t bytes = inbox->frame_bytes;
-    uint32_t step = bytes;
-    struct transport_buffer *frame = NULL;
-
-    if (!inbox->is_client) {
-        return pool_acquire(inbox->pool, bytes, POOL_RECEIVED);
-    }
-    while (step / GROWTH_FACTOR > arrived && step / GROWTH_FACTOR >= GROWTH_BYTES_MIN) {
-        step /= GROWTH_FACTOR;
-    }
-    if (step < bytes) {
-        frame = acquire_ahead(inbox, bytes);
-    }
-    if (step < bytes && !frame) {
-        frame = pool_acquire_provisional(inbox->pool, step, growth_bytes_max(inbox->pool));
-    }
-    return frame ? frame : pool_acquire(inbox->pool, bytes, POOL_REQUESTS);
-}
-
-/* Allocate or enlarge the buffer of the current frame, and copy the part that has arrived into it.
- * Return false if out of memory. */
-static bool frame_grow(struct frame_reader *inbox)
-{
-    uint32_t filled = inbox->frame_filled;
     uint32_t count = inbox->end - inbox->first;
-    struct transport_buffer *frame = frame_acquire(inbox, filled + count);
 
-    if (!frame) {
+    inbox->frame = pool_acquire(inbox->pool, bytes, POOL_RECEIVED);
+    if (!inbox->frame) {
         return false;
     }
-    if (inbox->frame) {
-        memcpy(frame->data, inbox->frame->data, filled);
-        transport_buffer_release(inbox->frame);
-    }
-    uint32_t taken = count < frame->count - filled ? count : frame->count - filled;
-    memcpy(frame->data + filled, read_buffer_of(inbox).data + inbox->first, taken);
-    inbox->first += taken;
-    inbox->frame = frame;
-    inbox->frame_filled += taken;
+    inbox->frame_filled = count < bytes ? count : bytes;
+    memcpy(inbox->frame->data, read_buffer_of(inbox).data + inbox->first, inbox->frame_filled);
+    inbox->first += inbox->frame_filled;
     return true;
 }
 
@@ -189,22 +135,15 @@ enum frame_reader_result frame_reader_next(struct frame_reader *frame_reader,
             *ret_bytes = bytes;
             return FRAME_READER_TOO_LONG;
         }
-        frame_reader->frame_bytes = (uint32_t)bytes;
-        if (!frame_grow(frame_reader)) { /* INB-2 TRP-2 */
+        if (!frame_begin(frame_reader, (uint32_t)bytes)) { /* INB-2 TRP-2 */
             return FRAME_READER_NO_MEMORY;
         }
     }
 
-    bool is_too_small = frame_reader->frame_filled == frame_reader->frame->count &&
-                        frame_reader->frame_filled < frame_reader->frame_bytes;
-    if (is_too_small && !frame_grow(frame_reader)) {
-        return FRAME_READER_NO_MEMORY;
-    }
-    if (frame_reader->frame_filled < frame_reader->frame_bytes) {
+    if (frame_reader->frame_filled < frame_reader->frame->count) {
         ASSERT(frame_reader->first == frame_reader->end);
         return FRAME_READER_EMPTY;
     }
-    pool_confirm(frame_reader->frame);
     *ret_frame = frame_reader->frame;
     frame_reader->frame = NULL;
     frame_reader->frame_filled = 0;

@@ -11,11 +11,6 @@
  * A quiet connection uses a small inline read buffer. When a read fills it, a large one is taken
  * from the pool until reads become small again.
  *
- * A client can announce a long frame and never send it, so the memory allocated for bytes that have
- * not arrived has a budget. Normally the budget is not used up, and a frame gets its whole buffer
- * at once. Otherwise the buffer starts small and grows fourfold each time it is full. Growing
- * buffers always leave space for one frame of the maximum size, so that they cannot deadlock.
- *
  * Invariants:
  *   INB-1  the frame reader neither loses nor reorders bytes: the frames that it returns, together
  *          with the heartbeats between them, are exactly the bytes that it received
@@ -38,10 +33,7 @@ struct pool;
 
 struct frame_reader {
     struct pool *pool;
-    bool is_client;                 /* The other end is a client. */
     struct transport_buffer *frame; /* The partly received frame, or NULL. */
-    /* Announced size of `frame`, whose buffer may still be smaller. */
-    uint32_t frame_bytes;
     uint32_t frame_filled;          /* Bytes of the partial frame received so far. */
     uint32_t first;                 /* Start of the unparsed bytes in the read buffer. */
     uint32_t end;                   /* End of the unparsed bytes. */
@@ -57,8 +49,8 @@ enum frame_reader_result {
     FRAME_READER_TOO_LONG,  /* The next frame is too long; the stream cannot be recovered. */
 };
 
-/** Reset @frame_reader for a new connection, from a client if @is_client. @pool must outlive it. */
-void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool, bool is_client);
+/** Reset @frame_reader for a new connection. @pool must outlive it. */
+void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool);
 
 /** Release the buffers of @frame_reader and discard the bytes in them. It can then read again. */
 void frame_reader_deinit(struct frame_reader *frame_reader);

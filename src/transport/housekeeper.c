@@ -68,76 +68,6 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
     return NULL;
 }
 
-/* -- Slow clients -- */
-
-/* Return the time in which a client must make progress while memory is short. */
-static uint64_t progress_span_ns(const struct transport *transport)
-{
-    return transport->limits.idle_ms * (uint64_t)NS_PER_MS / TRANSPORT_PROGRESS_PER_IDLE;
-}
-
-/* Record the progress of the request or response numbered @number. @bytes is the total that the
- * connection has received or sent, respectively. */
-static void transfer_update(struct transfer *transfer,
-                            uint64_t number,
-                            uint64_t bytes,
-                            uint64_t now_ns)
-{
-    bool is_new = number == 0 || number != transfer->number;
-
-    transfer->number = number;
-    transfer->start_ns = is_new ? now_ns : transfer->start_ns;
-    if (is_new || bytes - transfer->progress_bytes >= TRANSPORT_PROGRESS_BYTES) {
-        transfer->progress_ns = now_ns;
-        transfer->progress_bytes = bytes;
-    }
-}
-
-/* Return PYR_ERR_TIMEOUT if the client is too slow at @transfer (sending a request or reading
- * responses). @share is the part of the buffer pool that the transfer uses. */
-static enum pyr_err transfer_check(const struct transport *transport,
-                                   const struct transfer *transfer,
-                                   enum pool_share_kind share,
-                                   uint64_t now_ns,
-                                   struct pyr_error *reterr)
-{
-    const char *action = share == POOL_REQUESTS ? "send its request" : "read its response";
-    unsigned long long deadline_ms = (uint64_t)transport->limits.idle_ms * TRANSPORT_FRAME_IDLES;
-    unsigned long long span_ms = progress_span_ns(transport) / NS_PER_MS;
-
-    if (now_ns - transfer->start_ns > deadline_ms * NS_PER_MS) {
-        return err_set(reterr, PYR_ERR_TIMEOUT, "the client did not %s within %llu ms", action,
-                       deadline_ms);
-    }
-    if (now_ns < transport->short_until_ns[share] &&
-        now_ns - transfer->progress_ns > span_ms * NS_PER_MS) {
-        return err_set(reterr, PYR_ERR_TIMEOUT,
-                       "the node is short of memory and the client is too slow to %s: less than "
-                       "%llu bytes in %llu ms",
-                       action, (unsigned long long)TRANSPORT_PROGRESS_BYTES, span_ms);
-    }
-    return PYR_OK;
-}
-
-enum pyr_err connection_check_speed(struct connection *connection,
-                                    uint64_t now_ns,
-                                    struct pyr_error *reterr)
-{
-    const struct transport *transport = connection->transport;
-    /* Time during which this node has paused reading does not count against the client. */
-    bool is_paused = !connection->is_reading || connection->is_starved;
-
-    transfer_update(&connection->request, is_paused ? 0 : atomic_load(&connection->partial_frame),
-                    connection->reads_seen, now_ns);
-    transfer_update(&connection->response,
-                    connection->bytes_in_flight > 0 ? connection->batch_count : 0,
-                    connection->writes_seen, now_ns);
-    if (transfer_check(transport, &connection->request, POOL_REQUESTS, now_ns, reterr) != PYR_OK) {
-        return PYR_ERR_TIMEOUT;
-    }
-    return transfer_check(transport, &connection->response, POOL_RESPONSES, now_ns, reterr);
-}
-
 /* -- The thread -- */
 
 /* How many times the background thread checks the connections per idle timeout. */
@@ -153,11 +83,6 @@ void transport_check_connections(struct transport *transport, uint64_t now_ns)
     (void)pthread_mutex_unlock(&transport->lock);
     ASSERT(slot_count <= transport->slots_max);
 
-    for (uint32_t share = 0; share < POOL_SHARES; share++) {
-        if (atomic_exchange(&transport->pool.shares[share].was_refused, false)) {
-            transport->short_until_ns[share] = now_ns + 2 * progress_span_ns(transport);
-        }
-    }
     /* Start at a random connection, so that all connections get a fair chance at freed memory. */
     uint32_t first = slot_count > 0 ? (uint32_t)prng_below(&transport->prng, slot_count) : 0;
     bool is_stalled = false;
@@ -185,7 +110,7 @@ void *transport_housekeeper_run(void *arg)
         before_ns = now_ns;
         transport_check_connections(transport, timeout_clock_ns);
         uint64_t due_ns = links_step(transport, now_ns);
-        listeners_resume(transport);
+        listener_resume(transport);
         if (due_ns > now_ns + round_ns) {
             due_ns = now_ns + round_ns;
         }

@@ -24,10 +24,6 @@
 
 #define CONNECTION_INDEX_BITS 16
 
-/* Index in open_counts for connections that are being refused. It follows the transport_kind
- * values. */
-#define COUNT_REFUSED (TRANSPORT_SERVER + 1)
-
 /* One attempt to connect. */
 struct dial {
     struct transport *transport;
@@ -85,10 +81,8 @@ struct link {
     } counters;
 };
 
-/* A listener for peers or for clients. */
 struct listener {
     struct transport *transport;
-    enum transport_kind kind;
     struct stream_listener stream;
     struct address address;
     _Atomic bool is_open;
@@ -99,10 +93,7 @@ struct listener {
 /* An entry in the connection table. */
 struct slot {
     _Atomic(struct connection *) connection; /* NULL until first used. */
-    /* The remaining fields are guarded by the transport's lock. */
-    uint64_t id;      /* ID of the latest connection in this slot. */
-    uint32_t counted; /* The index in open_counts that counts the connection. */
-    uint32_t host;    /* Hash of an admitted client's IP address; otherwise 0. */
+    enum transport_kind kind; /* Of the latest connection. Guarded by the transport's lock. */
 };
 
 struct transport {
@@ -111,20 +102,16 @@ struct transport {
     struct transport_callbacks callbacks;
     struct pool pool;
     struct transport_buffer *heartbeat;
-    struct listener listeners[2]; /* Index 0 is for peers, 1 for clients. */
+    struct listener listener;
     _Atomic(struct link *) links[EPOCH_NODES];
 
-    /* Index 0 is for peer connections, 1 for client connections. */
-    const struct stream_ops *backends[2];
-    struct poller *poller; /* NULL if only nng is used. */
+    const struct stream_ops *backend;
+    struct poller *poller; /* NULL if nng is used. */
     pthread_t housekeeper;
     _Atomic bool is_stalled; /* See struct transport_counters. */
 
     /* Used only by the housekeeper. */
     struct prng prng;
-    /* For each part of the buffer pool: memory counts as short until this time, because an
-     * allocation failed. Meanwhile, slow clients that use that part are disconnected. */
-    uint64_t short_until_ns[POOL_SHARES];
 
     pthread_mutex_t lock;
     pthread_cond_t wakeup; /* Wakes the housekeeper, transport_connect and transport_stop. */
@@ -134,11 +121,11 @@ struct transport {
         /* A connection is waiting for memory, so releasing a buffer must wake the background
          * thread. */
         is_starved;
-    uint32_t connecting;                     /* Number of threads in transport_connect. */
-    uint64_t serial;                         /* Serial number of the newest connection. */
-    uint32_t open_count;                     /* Connections in use. */
-    uint32_t open_counts[COUNT_REFUSED + 1]; /* Connections in use, by enum transport_kind. */
-    uint32_t slot_count;                     /* Connection structs allocated. */
+    uint32_t connecting;                        /* Number of threads in transport_connect. */
+    uint64_t serial;                            /* Serial number of the newest connection. */
+    uint32_t open_count;                        /* Connections in use. */
+    uint32_t open_counts[TRANSPORT_SERVER + 1]; /* Connections in use, by enum transport_kind. */
+    uint32_t slot_count;                        /* Connection structs allocated. */
     uint32_t slots_max;
     uint32_t free_count;
     uint32_t *free_slots; /* Indexes of the free slots. */
@@ -155,10 +142,6 @@ struct transport {
         _Atomic uint64_t bytes_sent;
     } counters;
 };
-
-/** Return the backend for connections of @kind. */
-const struct stream_ops *transport_backend(const struct transport *transport,
-                                           enum transport_kind kind);
 
 /** Wake the housekeeper. */
 void transport_wake(struct transport *transport);
@@ -184,10 +167,7 @@ void transport_free_slot(struct transport *transport, struct connection *connect
 void transport_wait(struct transport *transport, uint64_t until_ns);
 
 /** Start connecting to @url. The caller must call dial_end, even after an error. */
-MUST_CHECK enum pyr_err dial_start(struct dial *dial,
-                                   struct transport *transport,
-                                   enum transport_kind kind,
-                                   const char *url);
+MUST_CHECK enum pyr_err dial_start(struct dial *dial, struct transport *transport, const char *url);
 
 /** Finish or abandon the connection attempt @dial and return its socket. On failure, the socket's
  * `ops` is NULL. Blocks; must not be called on a backend thread. */
@@ -212,11 +192,10 @@ void *transport_housekeeper_run(void *arg);
 /** Call connection_check on every connection. */
 void transport_check_connections(struct transport *transport, uint64_t now_ns);
 
-/** Close both listeners and wait for their callbacks to finish. */
-void listeners_close(struct transport *transport);
+/** Close the listener and wait for its callbacks to finish. */
+void listener_stop(struct transport *transport);
 
-/** Restart accepting on listeners whose accept failed. Only the transport's background thread may
- * call this. */
-void listeners_resume(struct transport *transport);
+/** Restart accepting if it has failed. Only the transport's background thread may call this. */
+void listener_resume(struct transport *transport);
 
 #endif /* TRANSPORT_INTERNAL_H */

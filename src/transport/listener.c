@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Accepts connections from peers and clients.
+ * Accepts connections from peers.
  *
  * One accept is pending at a time, and the next starts before the new connection is set up. After a
  * failure, such as running out of file descriptors, the housekeeper restarts it later; an immediate
@@ -8,13 +8,6 @@
  */
 #include "base/assert.h"
 #include "transport/internal.h"
-
-static struct listener *listener_of(struct transport *transport, enum transport_kind kind)
-{
-    ASSERT(kind == TRANSPORT_PEER_IN || kind == TRANSPORT_CLIENT);
-
-    return &transport->listeners[kind == TRANSPORT_CLIENT];
-}
 
 /* Backend callback: an accept has completed. */
 static void listener_on_accept(void *ctx, int error, struct stream_socket socket)
@@ -29,7 +22,7 @@ static void listener_on_accept(void *ctx, int error, struct stream_socket socket
     }
     stream_accept(&listener->stream);
     (void)atomic_fetch_add(&transport->counters.accepted, 1);
-    struct connection_options options = {.kind = listener->kind, .socket = socket};
+    struct connection_options options = {.kind = TRANSPORT_PEER_IN, .socket = socket};
     (void)transport_open(transport, &options);
 }
 
@@ -38,7 +31,7 @@ static enum pyr_err listener_start(struct listener *listener, struct pyr_error *
 {
     enum pyr_err err = PYR_ERR_IO;
 
-    listener->stream.ops = transport_backend(listener->transport, listener->kind);
+    listener->stream.ops = listener->transport->backend;
     listener->stream.poller = listener->transport->poller;
     listener->stream.on_accept = listener_on_accept;
     listener->stream.ctx = listener;
@@ -61,16 +54,13 @@ static enum pyr_err listener_start(struct listener *listener, struct pyr_error *
 }
 
 enum pyr_err transport_listen(struct transport *transport,
-                              enum transport_kind kind,
                               const char *address,
                               struct pyr_error *reterr)
 {
-    struct listener *listener = listener_of(transport, kind);
-    ASSERT(kind != TRANSPORT_PEER_IN || transport->callbacks.on_handshake);
+    struct listener *listener = &transport->listener;
     ASSERT(!listener->is_open);
 
     listener->transport = transport;
-    listener->kind = kind;
     enum pyr_err err = address_parse(address, &listener->address, reterr);
     if (err == PYR_OK) {
         err = listener_start(listener, reterr);
@@ -82,31 +72,25 @@ enum pyr_err transport_listen(struct transport *transport,
     return err;
 }
 
-const char *transport_address(const struct transport *transport, enum transport_kind kind)
+const char *transport_address(const struct transport *transport)
 {
-    ASSERT(kind == TRANSPORT_PEER_IN || kind == TRANSPORT_CLIENT);
-
-    const struct listener *listener = &transport->listeners[kind == TRANSPORT_CLIENT];
-    return listener->is_open ? listener->address.text : "";
+    return transport->listener.is_open ? transport->listener.address.text : "";
 }
 
-void listeners_close(struct transport *transport)
+void listener_stop(struct transport *transport)
 {
     ASSERT(transport->is_stopping);
 
-    for (uint32_t i = 0; i < 2; i++) {
-        if (transport->listeners[i].is_open) {
-            stream_listener_close(&transport->listeners[i].stream);
-        }
+    if (transport->listener.is_open) {
+        stream_listener_close(&transport->listener.stream);
     }
 }
 
-void listeners_resume(struct transport *transport)
+void listener_resume(struct transport *transport)
 {
-    for (uint32_t i = 0; i < 2; i++) {
-        struct listener *listener = &transport->listeners[i];
-        if (listener->is_open && atomic_exchange(&listener->is_stuck, false)) {
-            stream_accept(&listener->stream);
-        }
+    struct listener *listener = &transport->listener;
+
+    if (listener->is_open && atomic_exchange(&listener->is_stuck, false)) {
+        stream_accept(&listener->stream);
     }
 }

@@ -53,16 +53,11 @@ static void dial_on_dialed(void *ctx, int error, struct stream_socket socket)
     (void)pthread_mutex_unlock(&transport->lock);
 }
 
-enum pyr_err dial_start(struct dial *dial,
-                        struct transport *transport,
-                        enum transport_kind kind,
-                        const char *url)
+enum pyr_err dial_start(struct dial *dial, struct transport *transport, const char *url)
 {
     *dial = (struct dial){
         .transport = transport,
-        .dialer = {.ops = transport_backend(transport, kind),
-                   .on_dialed = dial_on_dialed,
-                   .ctx = dial},
+        .dialer = {.ops = transport->backend, .on_dialed = dial_on_dialed, .ctx = dial},
     };
     return stream_dial(&dial->dialer, url);
 }
@@ -136,8 +131,7 @@ static void link_dial(struct transport *transport, struct link *link, uint64_t n
     link->state = LINK_DIALING;
     link->is_timed_out = false;
     link->due_ns = now_ns + TRANSPORT_DIAL_MS_MAX * NS_PER_MS;
-    enum pyr_err err =
-        dial_start(&link->dial, transport, TRANSPORT_PEER_OUT, link->address.urls[link->url_next]);
+    enum pyr_err err = dial_start(&link->dial, transport, link->address.urls[link->url_next]);
     if (err != PYR_OK) {
         (void)dial_end(&link->dial);
         link_failed(transport, link, err_text(err), now_ns);
@@ -439,7 +433,7 @@ static enum pyr_err connect_once(struct transport *transport,
                                  struct pyr_error *reterr)
 {
     struct dial dial;
-    enum pyr_err err = dial_start(&dial, transport, TRANSPORT_SERVER, url);
+    enum pyr_err err = dial_start(&dial, transport, url);
 
     if (err != PYR_OK) {
         (void)dial_end(&dial);

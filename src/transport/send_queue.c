@@ -174,11 +174,8 @@ bool batch_build_spans(struct batch *batch, struct pool *pool)
     batch->span_count = 0;
     while (batch->frame_next < batch->frame_count && batch->span_count < BATCH_SPANS_MAX) {
         uint32_t small_count = batch_small_count(batch);
-        bool is_response =
-            pool_buffer_of(batch->frames[batch->frame_next])->share == POOL_RESPONSES;
-        enum pool_share_kind share = is_response ? POOL_RESPONSES : POOL_SENT;
         struct transport_buffer *hold =
-            small_count > 1 ? pool_acquire(pool, TRANSPORT_GATHER_BYTES, share) : NULL;
+            small_count > 1 ? pool_acquire(pool, TRANSPORT_GATHER_BYTES, POOL_SENT) : NULL;
         struct bytes span;
         if (hold) {
             span = batch_gather(batch, small_count, hold);

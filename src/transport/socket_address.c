@@ -7,7 +7,9 @@
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/un.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "transport/transport.h"
@@ -96,6 +98,68 @@ int socket_create(const struct socket_address *address)
         /* Nagle's algorithm would delay small frames. A failure only costs latency. */
         (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     }
+    return fd;
+}
+
+/* Return whether the socket file at @address was left behind by a dead process. */
+static bool socket_file_is_stale(const struct socket_address *address)
+{
+    int fd = socket_create(address);
+    bool is_dead = fd >= 0 &&
+                   connect(fd, (const struct sockaddr *)&address->storage, address->bytes) != 0 &&
+                   errno == ECONNREFUSED;
+    ASSERT(address->storage.ss_family == AF_UNIX);
+
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return is_dead;
+}
+
+/* Bind @fd, replacing a stale socket file. Return 0 or an errno value. */
+static int socket_bind(int fd, const struct socket_address *address, const char *path)
+{
+    const int on = 1;
+    const int off = 0;
+    const struct sockaddr *name = (const struct sockaddr *)&address->storage;
+
+    (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+    if (address->storage.ss_family == AF_INET6) {
+        (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
+    }
+    /* The Unix socket file that bind() creates inherits this mode. */
+    if (path && fchmod(fd, S_IRUSR | S_IWUSR) != 0) {
+        return errno;
+    }
+    if (bind(fd, name, address->bytes) == 0) {
+        return 0;
+    }
+    int error = errno;
+    if (error == EADDRINUSE && path && socket_file_is_stale(address) && unlink(path) == 0) {
+        return bind(fd, name, address->bytes) == 0 ? 0 : errno;
+    }
+    return error;
+}
+
+int socket_listen_at(const char *url, int *ret_error)
+{
+    struct socket_addresses found;
+    int fd = -1;
+    int error = socket_addresses_resolve(url, &found);
+    ASSERT(error != 0 || found.count > 0);
+
+    if (error == 0) {
+        fd = socket_create(&found.addresses[0]);
+        error = fd >= 0 ? socket_bind(fd, &found.addresses[0], socket_path(url)) : errno;
+    }
+    if (error == 0 && listen(fd, SOMAXCONN) != 0) {
+        error = errno;
+    }
+    if (error != 0 && fd >= 0) {
+        (void)close(fd);
+        fd = -1;
+    }
+    *ret_error = error;
     return fd;
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Converts transport URLs to socket addresses.
+ * Converts transport URLs to socket addresses, and creates sockets for them.
  *
  *   tcp4://host:port, tcp6://host:port    resolved with getaddrinfo
  *   ipc:///dir/name                       a Unix socket file
@@ -39,6 +39,10 @@ const char *socket_path(const char *url);
 
 /** Create a nonblocking socket with TCP_NODELAY for @address. Return it, or -1 with errno set. */
 int socket_create(const struct socket_address *address);
+
+/** Return a nonblocking socket that listens at @url. On failure, return -1 and store an error for
+ * socket_error_text in *@ret_error. */
+int socket_listen_at(const char *url, int *ret_error);
 
 /** Format @address into @text. */
 void socket_address_text(const struct socket_address *address, char *text, size_t text_bytes);

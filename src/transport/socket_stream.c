@@ -8,7 +8,6 @@
  */
 #include <errno.h>
 #include <netinet/in.h>
-#include <sys/stat.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -189,75 +188,12 @@ static void listener_ready(struct watch *watch, enum watch_direction direction)
     listener->on_accept(listener->ctx, error, socket);
 }
 
-/* Return whether the socket file at @address was left behind by a dead process. */
-static bool socket_file_is_stale(const struct socket_address *address)
-{
-    int fd = socket_create(address);
-    bool is_dead = fd >= 0 &&
-                   connect(fd, (const struct sockaddr *)&address->storage, address->bytes) != 0 &&
-                   errno == ECONNREFUSED;
-    ASSERT(address->storage.ss_family == AF_UNIX);
-
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    return is_dead;
-}
-
-/* Bind @fd, replacing a stale socket file. Return 0 or an errno value. */
-static int socket_bind(int fd, const struct socket_address *address, const char *path)
-{
-    const int on = 1;
-    const int off = 0;
-    const struct sockaddr *name = (const struct sockaddr *)&address->storage;
-
-    (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-    if (address->storage.ss_family == AF_INET6) {
-        (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
-    }
-    /* The Unix socket file that bind() creates inherits this mode. */
-    if (path && fchmod(fd, S_IRUSR | S_IWUSR) != 0) {
-        return errno;
-    }
-    if (bind(fd, name, address->bytes) == 0) {
-        return 0;
-    }
-    int error = errno;
-    if (error == EADDRINUSE && path && socket_file_is_stale(address) && unlink(path) == 0) {
-        return bind(fd, name, address->bytes) == 0 ? 0 : errno;
-    }
-    return error;
-}
-
-/* Return a socket that listens at @url, or -1 and the error. */
-static int socket_listen(const char *url, int *ret_error)
-{
-    struct socket_addresses found;
-    int fd = -1;
-    int error = socket_addresses_resolve(url, &found);
-    ASSERT(error != 0 || found.count > 0);
-
-    if (error == 0) {
-        fd = socket_create(&found.addresses[0]);
-        error = fd >= 0 ? socket_bind(fd, &found.addresses[0], socket_path(url)) : errno;
-    }
-    if (error == 0 && listen(fd, SOMAXCONN) != 0) {
-        error = errno;
-    }
-    if (error != 0 && fd >= 0) {
-        (void)close(fd);
-        fd = -1;
-    }
-    *ret_error = error;
-    return fd;
-}
-
 static enum pyr_err listen_at(struct stream_listener *listener,
                               const char *url,
                               struct pyr_error *reterr)
 {
     int error = 0;
-    int fd = socket_listen(url, &error);
+    int fd = socket_listen_at(url, &error);
 
     if (fd >= 0) {
         listener->watch.poller = listener->poller;

@@ -13,7 +13,6 @@
 #include <time.h>
 
 #include "base/assert.h"
-#include "base/checksum.h"
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "io/io.h"
@@ -29,10 +28,24 @@ struct transport_buffer *transport_buffer_acquire(struct transport *transport, s
     return pool_acquire(&transport->pool, count, POOL_SENT);
 }
 
-struct transport_buffer *transport_buffer_acquire_response(struct transport *transport,
-                                                           size_t count)
+bool transport_reserve(struct transport *transport, uint64_t bytes)
 {
-    return pool_acquire(&transport->pool, count, POOL_RESPONSES);
+    return pool_reserve(&transport->pool, bytes);
+}
+
+/* Let the connections that wait for memory try again. */
+static void memory_freed(struct transport *transport)
+{
+    if (atomic_load_explicit(&transport->is_starved, memory_order_relaxed) &&
+        atomic_exchange(&transport->is_starved, false)) {
+        transport_wake(transport);
+    }
+}
+
+void transport_unreserve(struct transport *transport, uint64_t bytes)
+{
+    (void)atomic_fetch_sub(&transport->pool.bytes, bytes);
+    memory_freed(transport);
 }
 
 struct transport_buffer *transport_buffer_retain(struct transport_buffer *buffer)
@@ -54,11 +67,7 @@ void transport_buffer_release(struct transport_buffer *buffer)
     if (origin) {
         connection_on_buffer_released(origin, bytes);
     }
-    struct transport *transport = container_of(pool, struct transport, pool);
-    if (atomic_load_explicit(&transport->is_starved, memory_order_relaxed) &&
-        atomic_exchange(&transport->is_starved, false)) {
-        transport_wake(transport);
-    }
+    memory_freed(container_of(pool, struct transport, pool));
 }
 
 /* -- Wakeups -- */
@@ -109,142 +118,59 @@ static struct connection *slot_create(struct transport *transport)
     return connection;
 }
 
-/* Return a nonzero hash of the IP address at the other end of @socket. */
-static uint32_t host_of(const struct stream_socket *socket)
+/* Find a slot for a connection of @kind, and store the connection's ID. Return NULL at the
+ * limit. */
+static struct connection *slot_acquire(struct transport *transport,
+                                       enum transport_kind kind,
+                                       uint64_t *ret_id)
 {
-    char address[TRANSPORT_ADDRESS_BYTES_MAX];
-
-    socket->ops->address(socket, address, sizeof address);
-    const char *colon = strrchr(address, ':');
-    size_t count = colon ? (size_t)(colon - address) : 0;
-    return checksum_crc32c(0, (struct bytes){(const uint8_t *)address, count}) | 1U;
-}
-
-/* If one IP address other than @host has more than half of the client connections, choose the
- * newest connection from that address for eviction, and return the connection's ID. Otherwise
- * return 0. The caller must hold the transport's lock. */
-static uint64_t slot_evict(struct transport *transport, uint32_t host)
-{
-    uint32_t majority = 0;
-    uint32_t count = 0;
-    struct slot *newest = NULL;
-
-    /* The Boyer-Moore majority vote finds the only address that can have more than half. */
-    for (uint32_t i = 0; i < transport->slot_count; i++) {
-        if (transport->slots[i].host != 0) {
-            majority = count == 0 ? transport->slots[i].host : majority;
-            count = transport->slots[i].host == majority ? count + 1 : count - 1;
-        }
-    }
-    count = 0;
-    for (uint32_t i = 0; i < transport->slot_count && majority != 0 && majority != host; i++) {
-        struct slot *slot = &transport->slots[i];
-        if (slot->host == majority) {
-            count++;
-            newest = newest && newest->id > slot->id ? newest : slot;
-        }
-    }
-    if (!newest || count < 2 || count <= transport->limits.connections_max / 2) {
-        return 0;
-    }
-    transport->open_counts[TRANSPORT_CLIENT]--;
-    transport->open_counts[COUNT_REFUSED]++;
-    newest->counted = COUNT_REFUSED;
-    newest->host = 0;
-    return newest->id;
-}
-
-/* The result of slot_acquire for a new connection. */
-struct admission {
-    struct connection *connection; /* NULL: close the socket without an error frame. */
-    uint64_t id;
-    uint64_t evicted; /* ID of a connection that must be closed to free a slot, or 0. */
-    bool is_refused;  /* The connection limit is reached; send the client an error. */
-    /* Enough slots are free to keep a refused connection open until the client has read the
-     * error. */
-    bool may_linger;
-};
-
-/* Find a slot for a connection of @kind. @host identifies a client's address. */
-static struct admission slot_acquire(struct transport *transport,
-                                     enum transport_kind kind,
-                                     uint32_t host)
-{
-    bool is_outgoing = kind == TRANSPORT_PEER_OUT || kind == TRANSPORT_SERVER;
     uint32_t count_max =
-        is_outgoing ? TRANSPORT_OUTBOUND_MAX / 2 : transport->limits.connections_max;
-    struct admission admission = {.connection = NULL};
+        kind == TRANSPORT_PEER_IN ? transport->limits.connections_max : TRANSPORT_OUTBOUND_MAX / 2;
+    struct connection *connection = NULL;
 
     (void)pthread_mutex_lock(&transport->lock);
-    uint32_t refused_count = transport->open_counts[COUNT_REFUSED];
-    bool is_full = transport->open_counts[kind] >= count_max;
-    bool may_refuse = kind == TRANSPORT_CLIENT && refused_count < TRANSPORT_REFUSED_MAX;
-    if (!transport->is_stopping && (!is_full || may_refuse)) {
-        admission.connection =
+    if (!transport->is_stopping && transport->open_counts[kind] < count_max) {
+        connection =
             transport->free_count > 0
                 ? transport->slots[transport->free_slots[--transport->free_count]].connection
                 : slot_create(transport);
     }
-    if (admission.connection) {
-        struct slot *slot = &transport->slots[admission.connection->index];
-        admission.evicted = is_full ? slot_evict(transport, host) : 0;
-        admission.is_refused = is_full && admission.evicted == 0;
-        admission.may_linger = refused_count < TRANSPORT_REFUSED_MAX / 2;
-        admission.id = ++transport->serial << CONNECTION_INDEX_BITS | admission.connection->index;
-        slot->id = admission.id;
-        slot->counted = admission.is_refused ? COUNT_REFUSED : (uint32_t)kind;
-        slot->host = admission.is_refused ? 0 : host;
+    if (connection) {
+        *ret_id = ++transport->serial << CONNECTION_INDEX_BITS | connection->index;
+        transport->slots[connection->index].kind = kind;
         transport->open_count++;
-        transport->open_counts[slot->counted]++;
+        transport->open_counts[kind]++;
     }
     (void)pthread_mutex_unlock(&transport->lock);
-    return admission;
+    return connection;
 }
 
 uint64_t transport_open(struct transport *transport, const struct connection_options *options)
 {
-    uint32_t host = options->kind == TRANSPORT_CLIENT ? host_of(&options->socket) : 0;
-    struct admission admission = slot_acquire(transport, options->kind, host);
-    struct connection *connection = admission.connection;
-    struct connection_options chosen = *options;
-    struct pyr_error error;
+    uint64_t id = 0;
+    struct connection *connection = slot_acquire(transport, options->kind, &id);
 
-    if (admission.evicted != 0 || admission.is_refused) {
-        (void)err_set(&error, PYR_ERR_BUSY,
-                      "too many client connections: the limit is %u; close some, or raise "
-                      "limits.connections",
-                      transport->limits.connections_max);
-        chosen.refusal = admission.is_refused ? &error : NULL;
-        chosen.may_linger = admission.may_linger;
-    }
-    if (admission.evicted != 0) {
-        connection_reject(transport_find(transport, admission.evicted), admission.evicted, &error,
-                          admission.may_linger);
-    }
     if (connection && stream_open(&connection->stream, options->socket) != PYR_OK) {
         transport_uncount(transport, connection);
         transport_free_slot(transport, connection);
         connection = NULL;
     }
-    if (!connection || admission.is_refused) {
-        (void)atomic_fetch_add(&transport->counters.refused, 1);
-    }
     if (!connection) {
+        (void)atomic_fetch_add(&transport->counters.refused, 1);
         stream_socket_free(options->socket);
         return 0;
     }
-    connection_open(connection, admission.id, &chosen);
-    return admission.is_refused ? 0 : admission.id;
+    connection_open(connection, id, options);
+    return id;
 }
 
 void transport_uncount(struct transport *transport, const struct connection *connection)
 {
-    struct slot *slot = &transport->slots[connection->index];
+    const struct slot *slot = &transport->slots[connection->index];
 
     (void)pthread_mutex_lock(&transport->lock);
-    ASSERT(transport->open_counts[slot->counted] > 0);
-    transport->open_counts[slot->counted]--;
-    slot->host = 0;
+    ASSERT(transport->open_counts[slot->kind] > 0);
+    transport->open_counts[slot->kind]--;
     (void)pthread_mutex_unlock(&transport->lock);
 }
 
@@ -356,28 +282,6 @@ static enum pyr_err limits_check(const struct transport_limits *limits, struct p
     return PYR_OK;
 }
 
-const struct stream_ops *transport_backend(const struct transport *transport,
-                                           enum transport_kind kind)
-{
-    bool is_client = kind == TRANSPORT_CLIENT || kind == TRANSPORT_SERVER;
-
-    return transport->backends[is_client];
-}
-
-/* Select the backends, and start the poller if one needs it. */
-static enum pyr_err backends_start(struct transport *transport,
-                                   enum transport_backend backend,
-                                   struct pyr_error *reterr)
-{
-    transport->backends[0] =
-        backend == TRANSPORT_BACKEND_SOCKET ? &socket_stream_ops : &nng_stream_ops;
-    transport->backends[1] =
-        backend == TRANSPORT_BACKEND_NNG ? &nng_stream_ops : &socket_stream_ops;
-    return backend == TRANSPORT_BACKEND_NNG
-               ? PYR_OK
-               : poller_start(transport->io, &transport->poller, reterr);
-}
-
 /* Initialize the locks, and start the background thread with all signals blocked. */
 static enum pyr_err transport_start(struct transport *transport, struct pyr_error *reterr)
 {
@@ -434,8 +338,7 @@ enum pyr_err transport_create(const struct transport_options *options,
     transport->limits = limits;
     transport->callbacks = options->callbacks;
     transport->prng = prng_of(io_random_seed(io), 0);
-    transport->slots_max =
-        2 * limits.connections_max + TRANSPORT_OUTBOUND_MAX + TRANSPORT_REFUSED_MAX;
+    transport->slots_max = limits.connections_max + TRANSPORT_OUTBOUND_MAX;
     pool_init(&transport->pool, io, limits.buffer_bytes_max);
     transport->slots =
         io_alloc(io, transport->slots_max * sizeof *transport->slots, _Alignof(struct slot));
@@ -447,7 +350,9 @@ enum pyr_err transport_create(const struct transport_options *options,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a transport");
     }
     put_le32(transport->heartbeat->data, 0);
-    err = backends_start(transport, options->backend, reterr);
+    bool is_nng = options->backend == TRANSPORT_BACKEND_NNG;
+    transport->backend = is_nng ? &nng_stream_ops : &socket_stream_ops;
+    err = is_nng ? PYR_OK : poller_start(io, &transport->poller, reterr);
     if (err == PYR_OK) {
         err = transport_start(transport, reterr);
     }
@@ -502,7 +407,7 @@ void transport_stop(struct transport *transport)
     }
     int error = pthread_join(transport->housekeeper, NULL);
     ASSERT(error == 0);
-    listeners_close(transport);
+    listener_stop(transport);
     links_stop(transport);
     connections_stop(transport);
     ASSERT(transport->open_count == 0); /* TRP-3 */
@@ -545,32 +450,15 @@ bool transport_poll(struct transport *transport)
 
 /* -- Single connections -- */
 
-static enum pyr_err send_on_connection(struct transport *transport,
-                                       struct connection_id connection,
-                                       enum transport_priority priority,
-                                       struct transport_buffer *frame,
-                                       bool may_defer)
-{
-    struct connection *found = transport_find(transport, connection.value);
-    return found && connection.value != 0
-               ? connection_send(found, connection.value, priority, frame, may_defer)
-               : PYR_ERR_CLOSED;
-}
-
 enum pyr_err transport_send_on(struct transport *transport,
                                struct connection_id connection,
                                enum transport_priority priority,
                                struct transport_buffer *frame)
 {
-    return send_on_connection(transport, connection, priority, frame, false);
-}
-
-enum pyr_err transport_send_on_deferred(struct transport *transport,
-                                        struct connection_id connection,
-                                        enum transport_priority priority,
-                                        struct transport_buffer *frame)
-{
-    return send_on_connection(transport, connection, priority, frame, true);
+    struct connection *found = transport_find(transport, connection.value);
+    return found && connection.value != 0
+               ? connection_send(found, connection.value, priority, frame, false)
+               : PYR_ERR_CLOSED;
 }
 
 void transport_close(struct transport *transport,
@@ -584,36 +472,16 @@ void transport_close(struct transport *transport,
     }
 }
 
-void transport_reject(struct transport *transport,
-                      struct connection_id connection,
-                      const struct pyr_error *error)
-{
-    struct connection *found = transport_find(transport, connection.value);
-    if (found && connection.value != 0) {
-        connection_reject(found, connection.value, error, true);
-    }
-}
-
-void transport_postpone(struct transport_buffer *frame)
-{
-    struct connection *connection = pool_buffer_of(frame)->origin;
-    ASSERT(connection && connection->is_reading && !connection->postponed);
-
-    connection->postponed = frame;
-}
-
 struct transport_counters transport_read_counters(struct transport *transport)
 {
     (void)pthread_mutex_lock(&transport->lock);
     uint32_t peers_open = transport->open_counts[TRANSPORT_PEER_IN];
-    uint32_t clients_open = transport->open_counts[TRANSPORT_CLIENT];
     (void)pthread_mutex_unlock(&transport->lock);
     return (struct transport_counters){
         .buffer_bytes = transport->pool.bytes,
         .buffer_bytes_peak = transport->pool.bytes_peak,
         .acquires_refused = transport->pool.refused,
         .peers_open = peers_open,
-        .clients_open = clients_open,
         .accepted = transport->counters.accepted,
         .refused = transport->counters.refused,
         .frames_received = transport->counters.frames_received,

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Carries frames between nodes, and between clients and nodes.
+ * Carries frames between nodes, and from the client library to nodes.
  *
  * A frame is a 4-byte little-endian length followed by that many bytes (see wire/frame.h). The
- * transport does not interpret the contents. Each end sees a connection as one of four kinds:
+ * transport does not interpret the contents. Each end sees a connection as one of three kinds:
  *
- *   transport_peer_add      PEER_OUT ------ frames ------> PEER_IN      peer listener
- *   transport_connect       SERVER   <----- frames ------> CLIENT       client listener
+ *   transport_peer_add      PEER_OUT ------ frames ------> PEER_IN      transport_listen
+ *   transport_connect       SERVER   <----- frames ------> a node's client port (server/channel.h)
  *
  * Two nodes have one connection per direction. The sender opens it, starts with a handshake that
  * the receiver validates, and reconnects if it is lost. Responses usually travel on the opposite
@@ -24,10 +24,6 @@
  * An idle end sends heartbeats: empty frames of four zero bytes, which are not delivered. A
  * connection is closed if reading or writing makes no progress for `idle_ms`, which detects
  * failures even if the network silently drops packets.
- *
- * A client must send each request, and read each response, within a deadline. While memory is
- * short, clients that hold memory and transfer almost nothing are disconnected much sooner. A
- * client that is refused or disconnected first gets an error frame (encode_error).
  *
  * Addresses are "host:port", "192.0.2.7:9193" or "[::1]:9193", and for one machine
  * "ipc:///dir/name" or "inproc://name". If a name resolves to several addresses, they are tried in
@@ -66,8 +62,7 @@ struct connection_id {
 /* Who is at the other end of a connection, and which side opened it. */
 enum transport_kind {
     TRANSPORT_PEER_OUT, /* To a peer added with transport_peer_add. */
-    TRANSPORT_PEER_IN,  /* Accepted by the peer listener. */
-    TRANSPORT_CLIENT,   /* Accepted by the client listener. */
+    TRANSPORT_PEER_IN,  /* Accepted by the listener. */
     TRANSPORT_SERVER, /* A client's outbound connection to a node, opened with transport_connect. */
 };
 
@@ -84,7 +79,6 @@ enum transport_priority {
 struct transport_buffer {
     uint8_t *data;  /* The frame, starting with its length prefix. 16-byte aligned. */
     uint32_t count; /* Size of `data`. May be reduced before sending. */
-    uint64_t tag;   /* For the receiver's use; the transport ignores it. */
 };
 
 /**
@@ -95,9 +89,12 @@ struct transport_buffer {
  */
 struct transport_buffer *transport_buffer_acquire(struct transport *transport, size_t count);
 
-/** Like transport_buffer_acquire, but use the memory reserved for responses to clients. */
-struct transport_buffer *transport_buffer_acquire_response(struct transport *transport,
-                                                           size_t count);
+/** Count @bytes that the caller allocates elsewhere against the memory limit. Return false if they
+ * do not fit. */
+MUST_CHECK bool transport_reserve(struct transport *transport, uint64_t bytes);
+
+/** Undo transport_reserve. */
+void transport_unreserve(struct transport *transport, uint64_t bytes);
 
 /** Take another reference to @buffer and return it. */
 struct transport_buffer *transport_buffer_retain(struct transport_buffer *buffer);
@@ -116,7 +113,7 @@ struct transport_from {
     const char *address; /* The remote address, for messages. */
 };
 
-/* on_frame is required, and so is on_handshake when listening for peers. The others may be NULL. */
+/* on_frame is required. The others may be NULL; without on_handshake, no handshake is expected. */
 struct transport_callbacks {
     void *ctx; /* Passed to every callback. */
 
@@ -142,9 +139,6 @@ struct transport_callbacks {
     /* A connection was not established: a peer is unreachable (reported once per outage) or was
      * rejected. For logging. */
     void (*on_connect_failed)(void *ctx, const struct transport_from *from, const char *reason);
-
-    /* Return a new frame that tells a client why it is disconnected, or NULL. */
-    struct transport_buffer *(*encode_error)(void *ctx, const struct pyr_error *error);
 };
 
 /* -- The transport -- */
@@ -155,9 +149,9 @@ struct transport_limits {
     /* Limit per connection on received bytes that are not yet released. A single frame may exceed
      * it. */
     uint64_t window_bytes;
-    /* Send queue limit per connection. A client that exceeds it is disconnected. */
+    /* Send queue limit per connection. */
     uint64_t pending_bytes_max;
-    /* Limit on incoming connections; peers and clients are counted separately. */
+    /* Limit on incoming connections. */
     uint32_t connections_max;
     uint32_t frame_bytes_max; /* Maximum frame size, including the length prefix. */
     uint32_t idle_ms;         /* Idle timeout. */
@@ -167,9 +161,8 @@ struct transport_limits {
 
 /* The stream backend. The two ends of a connection may use different ones. */
 enum transport_backend {
-    TRANSPORT_BACKEND_AUTO,   /* Sockets for clients, nng between nodes (decision 0009). */
-    TRANSPORT_BACKEND_NNG,    /* nng's byte streams. */
     TRANSPORT_BACKEND_SOCKET, /* Plain sockets with our own epoll thread. */
+    TRANSPORT_BACKEND_NNG,    /* nng's byte streams. */
 };
 
 struct transport_options {
@@ -185,9 +178,9 @@ MUST_CHECK enum pyr_err transport_create(const struct transport_options *options
                                          struct transport **ret_transport,
                                          struct pyr_error *reterr);
 
-/** Close all listeners and connections, calling on_closed for each established one, and wait until
- * no callback is running. Later sends return PYR_ERR_CLOSED. Idempotent. Must not be called from a
- * callback. */
+/** Close the listener and all connections, calling on_closed for each established one, and wait
+ * until no callback is running. Later sends return PYR_ERR_CLOSED. Idempotent. Must not be called
+ * from a callback. */
 void transport_stop(struct transport *transport);
 
 /** Stop and free @transport (NULL does nothing). All buffers must have been released, and no other
@@ -195,20 +188,18 @@ void transport_stop(struct transport *transport);
 void transport_destroy(struct transport *transport);
 
 /**
- * Listen on @address for peers (TRANSPORT_PEER_IN) or clients (TRANSPORT_CLIENT). @address is
- * copied.
+ * Listen on @address for peers. @address is copied.
  *
  * Port 0 picks a free port; see transport_address. PYR_ERR_EXISTS: the address is in use. May block
  * on name resolution.
  */
 MUST_CHECK enum pyr_err transport_listen(struct transport *transport,
-                                         enum transport_kind kind,
                                          const char *address,
                                          struct pyr_error *reterr);
 
-/** Return the address that @transport listens on for @kind, or "" if none. It can be passed to
+/** Return the address that @transport listens on, or "" if none. It can be passed to
  * transport_peer_add or transport_connect, and is valid as long as @transport. */
-const char *transport_address(const struct transport *transport, enum transport_kind kind);
+const char *transport_address(const struct transport *transport);
 
 /* -- Peers -- */
 
@@ -241,7 +232,7 @@ MUST_CHECK enum pyr_err transport_send(struct transport *transport,
                                        enum transport_priority priority,
                                        struct transport_buffer *frame);
 
-/* -- Individual connections: responses to clients, requests to servers -- */
+/* -- Individual connections -- */
 
 /**
  * Connect to the client listener at @address, waiting up to @timeout_ms. If the connection is lost,
@@ -257,8 +248,7 @@ MUST_CHECK enum pyr_err transport_connect(struct transport *transport,
                                           struct pyr_error *reterr);
 
 /**
- * Send @frame on @connection, of any kind, like transport_send. A client whose send queue overflows
- * is also disconnected as a slow reader.
+ * Send @frame on @connection, of any kind, like transport_send.
  *
  * PYR_ERR_CLOSED: the connection is gone.
  */
@@ -273,17 +263,6 @@ void transport_close(struct transport *transport,
                      struct connection_id connection,
                      const char *reason);
 
-/** Send @error to the client on @connection, and close it. Closing a socket with unread input
- * resets the connection, which can discard the error frame, so input is read and dropped until the
- * client closes its end, or for one second. */
-void transport_reject(struct transport *transport,
-                      struct connection_id connection,
-                      const struct pyr_error *error);
-
-/** Call from on_frame to hand @frame back to the transport if the receiver cannot queue it now.
- * Reading pauses, and on_frame is called with @frame again soon after any buffer is released. */
-void transport_postpone(struct transport_buffer *frame);
-
 /* -- Coalescing writes -- */
 
 /** Send like transport_send, but allow the write to be deferred until transport_flush, so that
@@ -293,12 +272,6 @@ MUST_CHECK enum pyr_err transport_send_deferred(struct transport *transport,
                                                 struct node_id node,
                                                 enum transport_priority priority,
                                                 struct transport_buffer *frame);
-
-/** Send like transport_send_on, deferring the write like transport_send_deferred. */
-MUST_CHECK enum pyr_err transport_send_on_deferred(struct transport *transport,
-                                                   struct connection_id connection,
-                                                   enum transport_priority priority,
-                                                   struct transport_buffer *frame);
 
 /** Write the frames deferred by any thread. Call it before waiting for anything. Does not block,
  * and is cheap if nothing was deferred. */
@@ -340,9 +313,8 @@ struct transport_counters {
     uint64_t buffer_bytes_peak; /* Peak buffer memory. */
     uint64_t acquires_refused;  /* Allocations rejected because of buffer_bytes_max. */
     uint64_t peers_open;        /* Current incoming peer connections. */
-    uint64_t clients_open;
-    uint64_t accepted; /* Connections accepted by the listeners. */
-    uint64_t refused;  /* Connections rejected for the connection limit or a bad handshake. */
+    uint64_t accepted;          /* Connections accepted by the listener. */
+    uint64_t refused; /* Connections rejected for the connection limit or a bad handshake. */
     uint64_t frames_received;
     uint64_t bytes_received;
     uint64_t frames_sent;

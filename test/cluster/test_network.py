@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests slow and invalid clients, a duplicate node id, and a machine that has only loopback."""
 import contextlib
+import re
 import resource
 import shutil
 import socket
@@ -19,6 +20,7 @@ SECONDS_MAX = 120
 BACKENDS = ("socket", "nng")
 SMALL = {"storage.wal.file_bytes": "1MiB"}
 MIB = 1 << 20
+API_VERSIONS = struct.pack(">ihhih", 10, 18, 0, 7, -1)  # A Kafka request with correlation id 7.
 
 
 def health(node):
@@ -28,6 +30,18 @@ def health(node):
             return response.read().decode().strip()
     except urllib.error.HTTPError as error:
         return error.read().decode().strip()
+
+
+def resident_bytes(node):
+    with open(f"/proc/{node.process.pid}/statm", encoding="ascii") as file:
+        return int(file.read().split()[1]) * resource.getpagesize()
+
+
+def raise_file_limit():
+    """Allow as many open files as possible, and return the limit."""
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    return most
 
 
 class Case(unittest.TestCase):
@@ -70,7 +84,7 @@ class Case(unittest.TestCase):
 class SlowClients(Case):
     def test_slow_senders(self):
         """network: 1,000 connections that announce a long frame and send a byte a second stop nothing"""
-        resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+        raise_file_limit()
         cluster = self.start(2, {"network.backend": lambda node: BACKENDS[node.number - 1],
                                  "replication.quorum.replication_factor": 2, "replication.quorum.write_quorum": 2,
                                  "replication.quorum.read_quorum": 1})
@@ -92,13 +106,12 @@ class SlowClients(Case):
         greedy = []
         self.drip(greedy, bytes(4), 1)
 
-        def is_memory_full():
-            """Add a client that does not read. Another client's fetch must still get data or an error."""
+        def is_memory_short():
+            """Add a client that does not read."""
             greedy.append(self.open_socket(cluster.nodes[1].client, wire.encode("FETCH", fetch) * 30))
-            with cluster.connect(1, SECONDS_MAX) as client:
-                return wire.TABLES.errors[client.ask("FETCH", **fetch)[0]["error"]] == "PYR_ERR_BUSY"
+            return "short of memory" in cluster.nodes[1].log.read_text()
 
-        harness.wait_for("the memory for responses to be full", is_memory_full)
+        harness.wait_for("the memory for responses to be short", is_memory_short)
         self.check_round_trip(cluster, "clicks", lines)
 
     def test_health_during_a_stall(self):
@@ -123,6 +136,81 @@ class SlowClients(Case):
         self.assertEqual(health(node), "ok")
 
 
+class KafkaPort(Case):
+    def check_api_versions(self, connection):
+        """Check that the next response on @connection answers API_VERSIONS."""
+        size, = struct.unpack(">i", connection.recv(4, socket.MSG_WAITALL))
+        self.assertEqual(connection.recv(size, socket.MSG_WAITALL)[:6], struct.pack(">ih", 7, 0))
+
+    def test_idle_connections(self):
+        """network: four shards hold 10,000 idle connections in the planned memory, and serve others"""
+        if raise_file_limit() < 12000:
+            self.skipTest("the limit on open files is too low")
+        cluster = self.start(1, {"storage.shards": 4})
+        node = cluster.nodes[1]
+        before = resident_bytes(node)
+        idle = []
+        for _ in range(20):
+            group = [self.open_socket(node.kafka, API_VERSIONS) for _ in range(500)]
+            for connection in group:
+                self.check_api_versions(connection)
+            idle += group
+        self.assertEqual(node.status()["clients"], 10000)
+        if not re.search(r"lib[at]san|__[atm]san_init", harness.program().read_bytes().decode("latin-1")):  # Sanitizers pad allocations.
+            self.assertLess(resident_bytes(node) - before, 10000 * 1024 + 4 * MIB)
+        self.check_round_trip(cluster, "orders", "a\n")
+        cluster.stop()
+        self.assertEqual(idle[0].recv(1), b"")
+
+    def test_bad_clients(self):
+        """network: slow, silent and malformed Kafka clients stop nothing, and cost at most one log line each"""
+        node = self.start(1, {"storage.shards": 2}).nodes[1]
+        slow = [self.open_socket(node.kafka, struct.pack(">i", 20 * MIB)) for _ in range(200)]
+        self.drip(slow, b"x", 0.2)
+        silent = self.open_socket(node.kafka, b"")
+        malformed = (b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02\x00", struct.pack(">i", -1), struct.pack(">i", 50 * MIB),
+                     struct.pack(">ihhih", 10, 999, 0, 7, -1), struct.pack(">ihhih", 10, 18, 0, 7, 500))
+        for first in malformed:
+            connection = self.open_socket(node.kafka, first * 50)
+            self.assertEqual(connection.recv(1), b"", first)
+            line = rf"client_dropped address=\S+:{connection.getsockname()[1]} protocol=kafka reason="
+            harness.wait_for(line, lambda line=line: re.search(line, node.log.read_text()))
+        silent.sendall(API_VERSIONS)
+        self.check_api_versions(silent)
+        self.assertEqual(health(node), "ok")
+        node.stop()
+        self.assertEqual(node.log.read_text().count("protocol=kafka"), len(malformed))
+
+    def test_flood_of_bad_clients(self):
+        """network: the log suppresses the lines of a thousand malformed clients"""
+        node = self.start(1, {}).nodes[1]
+        for _ in range(1000):
+            with socket.create_connection((harness.HOST, node.kafka.number), SECONDS_MAX) as connection:
+                connection.sendall(b"GET ")
+        self.check_api_versions(self.open_socket(node.kafka, API_VERSIONS))
+        node.stop()
+        self.assertIn(node.log.read_text().count("protocol=kafka"), range(1, 500))
+
+
+class Shards(Case):
+    def test_four_shards(self):
+        """network: with four shards, every connection reaches every partition, and the node stops while they hold responses"""
+        cluster = self.start(1, {"storage.shards": 4})
+        self.assertEqual(cluster.type("topic", "create", "--partitions=16", "orders").returncode, 0)
+        lines = sorted(f"{number}:{'x' * 20000}\n" for number in range(200))
+        self.assertEqual(cluster.type("produce", "orders", lines="".join(lines)).returncode, 0)
+        for _ in range(4):
+            self.open_socket(cluster.nodes[1].kafka, b"")  # The next consumer gets another shard.
+            self.assertTrue(sorted(cluster.type("consume", "orders").stdout.splitlines(True)) == lines)
+        with cluster.connect(1, SECONDS_MAX) as client:
+            rows = [client.partition("orders", number) for number in range(16)]
+        for _ in range(4):  # These clients never read their responses.
+            self.open_socket(cluster.nodes[1].client, b"".join(
+                wire.encode("FETCH", {"log": row["log"], "offset": 0, "bytes_max": MIB}, shard=shard)
+                for row in rows for shard in range(4)) * 4)
+        cluster.stop()
+
+
 class ErrorFrames(Case):
     def test_invalid_frames(self):
         """network: a bad checksum, an unknown version and an oversized frame each get an error frame"""
@@ -131,15 +219,14 @@ class ErrorFrames(Case):
                  (wire.encode("PING", {}, version=200), "PYR_ERR_VERSION", "protocol version 200"),
                  (wire.encode("PONG", {}), "PYR_ERR_INVALID", "not a client request"),
                  (struct.pack("<I", 3) + b"abc", "PYR_ERR_CORRUPT", "too few for a header"),
-                 (struct.pack("<I", 1 << 30), "PYR_ERR_TOO_LARGE", "too long"))
-        for backend in BACKENDS:
-            cluster = self.start(1, {"network.backend": backend})
-            for frame, code, text in cases:
-                with self.subTest(backend=backend, text=text), cluster.connect(1, SECONDS_MAX) as client:
-                    client.socket.sendall(frame + bytes(200000))
-                    error = client.response()
-                    self.assertEqual((error.kind, wire.TABLES.errors[error.fields["error"]]), ("CLIENT_HELLO_RESPONSE", code))
-                    self.assertIn(text, error.fields["message"])
+                 (struct.pack("<I", 1 << 30), "PYR_ERR_TOO_LARGE", "exceeds the limit"))
+        cluster = self.start(1, {})
+        for frame, code, text in cases:
+            with self.subTest(text=text), cluster.connect(1, SECONDS_MAX) as client:
+                client.socket.sendall(frame + bytes(200000))
+                error = client.response()
+                self.assertEqual((error.kind, wire.TABLES.errors[error.fields["error"]]), ("CLIENT_HELLO_RESPONSE", code))
+                self.assertIn(text, error.fields["message"])
 
     def test_connection_limit(self):
         """network: the client library reports that a node is at its connection limit"""
@@ -157,7 +244,7 @@ class Startup(Case):
         cluster = self.start(3, {})
         (cluster.directory / "second").mkdir()
         second = harness.Node(3, cluster.directory / "second")
-        for port in (second.peer, second.client, second.http):
+        for port in (second.peer, second.client, second.http, second.kafka):
             self.addCleanup(port.holder.close)
         second.configure({1: cluster.nodes[1].peer, 2: cluster.nodes[2].peer, 3: second.peer}, SMALL)
         second.launch()

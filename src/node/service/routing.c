@@ -228,6 +228,11 @@ bool service_is_overloaded(const struct broker_shard *broker)
     return broker->service.pending_count - broker->service.long_poll_count >= REQUESTS_MAX;
 }
 
+bool service_lacks_fetch_memory(const struct broker_shard *broker)
+{
+    return broker->fetch_memory.bytes > broker->fetch_memory.bytes_max / 4 * 3;
+}
+
 struct op *service_op_create(struct broker_shard *broker)
 {
     struct service *service = &broker->service;

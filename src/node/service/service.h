@@ -163,6 +163,10 @@ void service_release(struct op *op);
  * must stop reading requests. Long polls do not count, so that they cannot hold up producers. */
 bool service_is_overloaded(const struct broker_shard *broker);
 
+/** Return whether unsent results hold most of the fetch memory of @broker, so that the host should
+ * disconnect the clients that do not read. */
+bool service_lacks_fetch_memory(const struct broker_shard *broker);
+
 /* The size of the memory that service_op_create returns. */
 #define OP_BLOCK_BYTES 1024
 

@@ -302,10 +302,9 @@ void fake_start(struct fake_cluster *cluster)
         fake->cluster = cluster;
         fake->node = node + 1;
         CHECK_INT(transport_create(&options, &fake->transport, &error), PYR_OK);
-        CHECK_INT(transport_listen(fake->transport, TRANSPORT_CLIENT, "127.0.0.1:0", &error),
-                  PYR_OK);
+        CHECK_INT(transport_listen(fake->transport, "127.0.0.1:0", &error), PYR_OK);
         (void)snprintf(fake->address, sizeof fake->address, "%s",
-                       transport_address(fake->transport, TRANSPORT_CLIENT));
+                       transport_address(fake->transport));
     }
 }
 

@@ -6,6 +6,7 @@
 
 #include "base/endian.h"
 #include "lib/case.h"
+#include "transport/internal.h"
 
 /* Generous, because the machine may be heavily loaded. */
 #define TIMEOUT_S 60
@@ -87,11 +88,6 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
 {
     struct endpoint *endpoint = ctx;
 
-    if (endpoint->postpone_count > 0) {
-        endpoint->postpone_count--;
-        transport_postpone(frame);
-        return;
-    }
     if (endpoint->is_echo) {
         enum pyr_err err =
             transport_send_on(endpoint->transport, from->connection, TRANSPORT_BULK, frame);
@@ -132,35 +128,10 @@ static void on_connect_failed(void *ctx, const struct transport_from *from, cons
     (void)pthread_mutex_unlock(&endpoint->lock);
 }
 
-/* The error frame holds only the message. */
-static struct transport_buffer *encode_error(void *ctx, const struct pyr_error *error)
-{
-    const struct endpoint *endpoint = ctx;
-    size_t count = strlen(error->message);
-    struct transport_buffer *frame = transport_buffer_acquire(endpoint->transport, 4 + count);
-
-    if (frame) {
-        put_le32(frame->data, (uint32_t)count);
-        memcpy(frame->data + 4, error->message, count);
-    }
-    return frame;
-}
-
 enum transport_backend endpoint_backend(void)
 {
-    static const char *const names[] = {
-        [TRANSPORT_BACKEND_AUTO] = "auto",
-        [TRANSPORT_BACKEND_NNG] = "nng",
-        [TRANSPORT_BACKEND_SOCKET] = "socket",
-    };
     const char *name = getenv("PYRALOG_TEST_CARRIER");
-    enum transport_backend backend = TRANSPORT_BACKEND_AUTO;
-
-    while (name && strcmp(name, names[backend]) != 0) {
-        CHECK(backend < TRANSPORT_BACKEND_SOCKET);
-        backend++;
-    }
-    return backend;
+    return name && strcmp(name, "nng") == 0 ? TRANSPORT_BACKEND_NNG : TRANSPORT_BACKEND_SOCKET;
 }
 
 struct endpoint *endpoint_create(const struct transport_limits *limits)
@@ -186,7 +157,6 @@ struct endpoint *endpoint_create(const struct transport_limits *limits)
                 .on_frame = on_frame,
                 .on_closed = on_closed,
                 .on_connect_failed = on_connect_failed,
-                .encode_error = encode_error,
             },
     };
     enum pyr_err err = transport_create(&options, &endpoint->transport, &error);
@@ -208,12 +178,24 @@ void endpoint_destroy(struct endpoint *endpoint)
     free(endpoint);
 }
 
-const char *endpoint_listen(struct endpoint *endpoint, enum transport_kind kind)
+struct transport *endpoint_without_handshake(struct endpoint *endpoint)
+{
+    endpoint->transport->callbacks.on_handshake = NULL;
+    return endpoint->transport;
+}
+
+const char *endpoint_listen_open(struct endpoint *endpoint)
+{
+    (void)endpoint_without_handshake(endpoint);
+    return endpoint_listen(endpoint);
+}
+
+const char *endpoint_listen(struct endpoint *endpoint)
 {
     struct pyr_error error;
-    enum pyr_err err = transport_listen(endpoint->transport, kind, "127.0.0.1:0", &error);
+    enum pyr_err err = transport_listen(endpoint->transport, "127.0.0.1:0", &error);
     CHECK_INT(err, PYR_OK);
-    return transport_address(endpoint->transport, kind);
+    return transport_address(endpoint->transport);
 }
 
 struct connection_id endpoint_connect(struct endpoint *endpoint, const char *address)

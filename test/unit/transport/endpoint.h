@@ -31,10 +31,9 @@ struct endpoint {
     struct transport *transport;
 
     /* Set before the first connection. */
-    bool is_echo;                    /* Send each frame back to its sender. */
-    bool is_holding;                 /* Keep the frames until endpoint_release_held. */
-    bool refuses;                    /* Reject every handshake. */
-    _Atomic uint32_t postpone_count; /* Postpone this many deliveries. */
+    bool is_echo;    /* Send each frame back to its sender. */
+    bool is_holding; /* Keep the frames until endpoint_release_held. */
+    bool refuses;    /* Reject every handshake. */
 
     pthread_mutex_t lock;
     pthread_cond_t changed;
@@ -53,7 +52,7 @@ struct endpoint {
     char reason_copy[256]; /* Returned by endpoint_reason; used by the test's thread only. */
 };
 
-/** Return the backend selected by PYRALOG_TEST_CARRIER: auto, nng or socket. */
+/** Return the backend selected by PYRALOG_TEST_CARRIER: nng or socket. */
 enum transport_backend endpoint_backend(void);
 
 /** Create an endpoint with @limits. Free it with endpoint_destroy. */
@@ -62,8 +61,14 @@ struct endpoint *endpoint_create(const struct transport_limits *limits);
 /** Stop and free @endpoint, releasing any held frames. */
 void endpoint_destroy(struct endpoint *endpoint);
 
-/** Listen on a free port of 127.0.0.1 for @kind; return the address. */
-const char *endpoint_listen(struct endpoint *endpoint, enum transport_kind kind);
+/** Listen for peers on a free port of 127.0.0.1; return the address. */
+const char *endpoint_listen(struct endpoint *endpoint);
+
+/** Make @endpoint accept connections that send no handshake, and return its transport. */
+struct transport *endpoint_without_handshake(struct endpoint *endpoint);
+
+/** Listen like endpoint_listen, for connections that send no handshake. */
+const char *endpoint_listen_open(struct endpoint *endpoint);
 
 /** Connect to @address as a client. */
 struct connection_id endpoint_connect(struct endpoint *endpoint, const char *address);

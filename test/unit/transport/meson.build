@@ -4,7 +4,6 @@ test_transport = executable('test_transport', files(
   'endpoint.c',
   'test_address.c',
   'test_frame_reader.c',
-  'test_hostile_clients.c',
   'test_nodes.c',
   'test_send_queue.c',
   'test_poller.c',

@@ -90,27 +90,15 @@ TEST(pool, handles_allocation_failure)
     bare_destroy(transport);
 }
 
-TEST(pool, keeps_a_quarter_for_peers)
+TEST(pool, counts_reservations_against_its_limit)
 {
     struct transport *transport = bare_create(1 << 20);
-    static struct transport_buffer *held[2048];
-    size_t count = 0;
 
-    for (enum pool_share_kind share = POOL_REQUESTS; share <= POOL_RESPONSES; share++) {
-        while ((held[count] = pool_acquire(&transport->pool, 20000, share))) {
-            count++;
-        }
-        size_t large_end = count;
-        while ((held[count] = pool_acquire(&transport->pool, 100, share))) {
-            count++;
-        }
-        CHECK(count - large_end > 150); /* Large frames leave a quarter of the share. */
-    }
-    CHECK(transport->pool.bytes <= 3 << 18); /* POOL-3 */
-    held[count] = pool_acquire(&transport->pool, 100000, POOL_RECEIVED);
-    CHECK(held[count]);
-    for (size_t i = 0; i <= count; i++) {
-        transport_buffer_release(held[i]);
-    }
+    transport_buffer_release(transport_buffer_acquire(transport, 500000));
+    CHECK(transport_reserve(transport, 900000)); /* This frees the cached buffer. */
+    CHECK(!transport_reserve(transport, 200000));
+    CHECK(!transport_buffer_acquire(transport, 200000));
+    transport_unreserve(transport, 900000);
+    CHECK_INT(transport->pool.bytes, 0);
     bare_destroy(transport);
 }

@@ -90,11 +90,7 @@ TEST(frame_reader, reassembles_frames_from_any_split)
         size_t position = 0;
         size_t handed_out = 0;
 
-        /* In every third round, a client's buffers must grow because the budget is taken. */
-        struct transport_buffer *taken =
-            round % 3 == 2 ? pool_acquire_provisional(&transport->pool, 2 << 20, UINT64_MAX) : NULL;
-
-        frame_reader_init(&reader, &transport->pool, round % 3 > 0);
+        frame_reader_init(&reader, &transport->pool);
         while (position < end) {
             uint64_t count = 1 + prng_below(&prng, step);
             count = count < end - position ? count : end - position;
@@ -103,65 +99,6 @@ TEST(frame_reader, reassembles_frames_from_any_split)
         }
         CHECK_INT(stream_skip(stream, handed_out, end), end);
         frame_reader_deinit(&reader);
-        transport_buffer_release(taken);
-        CHECK_INT(transport->pool.provisional_bytes, 0);
-    }
-    bare_destroy(transport);
-}
-
-TEST(frame_reader, charges_clients_for_bytes_that_have_arrived)
-{
-    struct transport *transport = bare_create(96 << 20);
-    static struct frame_reader readers[1000];
-    struct transport_buffer *frame = NULL;
-    uint64_t bytes = 0;
-    uint8_t stream[20] = {0};
-
-    for (size_t i = 0; i < 1000; i++) {
-        put_le32(stream, 1 << 20);
-        frame_reader_init(&readers[i], &transport->pool, true);
-        CHECK_INT(stream_read_into(&readers[i], stream, sizeof stream), sizeof stream);
-        CHECK_INT(frame_reader_next(&readers[i], FRAME_BYTES_MAX, &frame, &bytes),
-                  FRAME_READER_EMPTY);
-    }
-    CHECK_INT(readers[0].frame->count, (1 << 20) + 4); /* Within the budget, nothing is copied. */
-    CHECK(transport->pool.bytes < 2 << 20);
-    for (size_t i = 0; i < 1000; i++) {
-        frame_reader_deinit(&readers[i]);
-    }
-    bare_destroy(transport);
-}
-
-/* Clients that together send more than fits must not all end up waiting for a larger buffer. */
-TEST(frame_reader, growing_frames_do_not_deadlock)
-{
-    enum { CLIENTS = 40, BYTES = 3 << 20 };
-    struct transport *transport = bare_create(96 << 20);
-    static uint8_t stream[STREAM_BYTES_MAX];
-    static struct frame_reader readers[CLIENTS];
-    size_t positions[CLIENTS] = {0};
-    size_t done = 0;
-
-    (void)stream_put(stream, 0, BYTES, 'a');
-    for (size_t i = 0; i < CLIENTS; i++) {
-        frame_reader_init(&readers[i], &transport->pool, true);
-    }
-    for (size_t turn = 0; turn < 100000 && done < CLIENTS; turn++) {
-        size_t i = turn % CLIENTS;
-        struct transport_buffer *frame = NULL;
-        uint64_t bytes = 0;
-        enum frame_reader_result result = frame_reader_next(&readers[i], BYTES, &frame, &bytes);
-        size_t left = BYTES - positions[i];
-        if (result == FRAME_READER_EMPTY && left > 0) {
-            positions[i] +=
-                stream_read_into(&readers[i], stream + positions[i], left < 99999 ? left : 99999);
-        }
-        done += result == FRAME_READER_FRAME;
-        transport_buffer_release(frame);
-    }
-    CHECK_INT(done, CLIENTS);
-    for (size_t i = 0; i < CLIENTS; i++) {
-        frame_reader_deinit(&readers[i]);
     }
     bare_destroy(transport);
 }
@@ -178,7 +115,7 @@ TEST(frame_reader, validates_prefix_before_allocating)
         struct transport_buffer *frame = NULL;
         uint64_t bytes = 0;
         put_le32(stream, lengths[i]);
-        frame_reader_init(&reader, &transport->pool, false);
+        frame_reader_init(&reader, &transport->pool);
         CHECK_INT(stream_read_into(&reader, stream, sizeof stream), 4);
         CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes),
                   FRAME_READER_TOO_LONG); /* INB-2 TRP-2 */
@@ -201,7 +138,7 @@ TEST(frame_reader, resumes_after_out_of_memory)
     struct transport_buffer *other = transport_buffer_acquire(transport, 4200);
     struct transport_buffer *another = transport_buffer_acquire(transport, 2200);
 
-    frame_reader_init(&reader, &transport->pool, false);
+    frame_reader_init(&reader, &transport->pool);
     CHECK_INT(stream_read_into(&reader, stream, end), end);
     CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes), FRAME_READER_NO_MEMORY);
     transport_buffer_release(other);
@@ -231,7 +168,7 @@ TEST(frame_reader, keeps_large_buffer_only_while_reads_are_large)
         end = stream_put(stream, end, 4, 0);
     }
 
-    frame_reader_init(&reader, &transport->pool, false);
+    frame_reader_init(&reader, &transport->pool);
     size_t position = stream_read_into(&reader, stream, end);
     CHECK_INT(position, TRANSPORT_READ_BYTES_QUIET);
     CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes), FRAME_READER_EMPTY);

@@ -28,14 +28,13 @@ static void nodes_start(struct nodes *nodes, uint32_t index)
 
     nodes->endpoints[index] = endpoint_create(&quick);
     struct transport *transport = nodes->endpoints[index]->transport;
-    enum pyr_err err =
-        transport_listen(transport, TRANSPORT_PEER_IN, nodes->addresses[index], &error);
+    enum pyr_err err = transport_listen(transport, nodes->addresses[index], &error);
     if (err != PYR_OK) {
         (void)fprintf(stderr, "%s\n", error.message);
     }
     CHECK_INT(err, PYR_OK);
     (void)snprintf(nodes->addresses[index], sizeof nodes->addresses[index], "%s",
-                   transport_address(transport, TRANSPORT_PEER_IN));
+                   transport_address(transport));
 }
 
 /* Add the other nodes as peers of node @index. */
@@ -161,8 +160,8 @@ TEST(nodes, replace_stale_socket_file)
 
     struct endpoint *node = endpoint_create(&defaults);
     struct endpoint *second = endpoint_create(&defaults);
-    CHECK_INT(transport_listen(node->transport, TRANSPORT_CLIENT, address, NULL), PYR_OK);
-    CHECK_INT(transport_listen(second->transport, TRANSPORT_CLIENT, address, NULL), PYR_ERR_EXISTS);
+    CHECK_INT(transport_listen(endpoint_without_handshake(node), address, NULL), PYR_OK);
+    CHECK_INT(transport_listen(endpoint_without_handshake(second), address, NULL), PYR_ERR_EXISTS);
     (void)endpoint_connect(second, address);
     endpoint_wait(node, ENDPOINT_OPENED, 1);
     endpoint_destroy(second);

@@ -69,7 +69,7 @@ TEST(stress, listener_survives_aborted_connections)
 {
     struct endpoint *node = endpoint_create(&defaults);
     struct endpoint *client = endpoint_create(&defaults);
-    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
+    const char *address = endpoint_listen_open(node);
     node->is_echo = true;
 
     for (uint64_t i = 0; i < case_scale(1000); i++) {
@@ -102,7 +102,7 @@ TEST(stress, listener_survives_descriptor_exhaustion)
 {
     const struct transport_limits quick = {.idle_ms = 400};
     struct endpoint *node = endpoint_create(&quick);
-    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
+    const char *address = endpoint_listen_open(node);
     struct rlimit before;
     CHECK_INT(getrlimit(RLIMIT_NOFILE, &before), 0);
     int early = plain_connect(address);
@@ -127,17 +127,15 @@ TEST(stress, listener_survives_descriptor_exhaustion)
 TEST(stress, oversized_frame_allocates_nothing)
 {
     struct endpoint *node = endpoint_create(&defaults);
-    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
+    const char *address = endpoint_listen_open(node);
     uint64_t before = transport_read_counters(node->transport).buffer_bytes;
 
     int fd = plain_connect(address);
     plain_send_length(fd, UINT32_MAX);
     endpoint_wait(node, ENDPOINT_CLOSED, 1);
     CHECK(strstr(endpoint_reason(node), "announced a frame of 4294967299 bytes"));
-    /* The error frame is the only allocation. */
-    CHECK(transport_read_counters(node->transport).buffer_bytes_peak < before + 1024); /* TRP-2 */
+    CHECK_INT(transport_read_counters(node->transport).buffer_bytes_peak, before); /* TRP-2 */
     char reply[256];
-    CHECK(recv(fd, reply, sizeof reply, MSG_WAITALL) > 0);
     CHECK(recv(fd, reply, sizeof reply, 0) <= 0);
     (void)close(fd);
     endpoint_destroy(node);
@@ -148,7 +146,7 @@ TEST(stress, peer_port_drops_clients_without_handshake)
 {
     const struct transport_limits short_idle = {.idle_ms = 200};
     struct endpoint *node = endpoint_create(&short_idle);
-    const char *address = endpoint_listen(node, TRANSPORT_PEER_IN);
+    const char *address = endpoint_listen(node);
 
     int greedy = plain_connect(address);
     plain_send_length(greedy, 1 << 20);
@@ -168,7 +166,7 @@ TEST(stress, partial_frames_are_not_delivered)
 {
     const struct transport_limits short_idle = {.idle_ms = 200};
     struct endpoint *node = endpoint_create(&short_idle);
-    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
+    const char *address = endpoint_listen_open(node);
 
     int broken = plain_connect(address);
     plain_send_length(broken, 1000);
@@ -305,7 +303,7 @@ TEST(stress, cut_connections_deliver_only_whole_frames)
     pthread_t thread;
     struct relay relay = {
         .listener = plain_listen(address, sizeof address),
-        .target = endpoint_listen(two, TRANSPORT_PEER_IN),
+        .target = endpoint_listen(two),
         .cuts = case_scale(30),
     };
     CHECK_INT(pthread_create(&thread, NULL, relay_run, &relay), 0);
@@ -369,7 +367,7 @@ TEST(stress, connection_churn_closes_every_connection)
     struct churner churners[THREADS];
     pthread_t threads[THREADS];
     node->is_echo = true;
-    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
+    const char *address = endpoint_listen_open(node);
 
     for (uint32_t i = 0; i < THREADS; i++) {
         churners[i] = (struct churner){.client = client, .address = address, .seed = i};
@@ -408,8 +406,8 @@ TEST(stress, stop_does_not_wait_for_senders)
     struct endpoint *two = endpoint_create(&defaults);
     pthread_t threads[THREADS];
     struct transport_buffer *handshake = endpoint_frame(one, 64, TRANSPORT_URGENT, 1);
-    CHECK_INT(transport_peer_add(one->transport, (struct node_id){2},
-                                 endpoint_listen(two, TRANSPORT_PEER_IN), handshake, NULL),
+    CHECK_INT(transport_peer_add(one->transport, (struct node_id){2}, endpoint_listen(two),
+                                 handshake, NULL),
               PYR_OK);
     transport_buffer_release(handshake);
 

@@ -14,6 +14,7 @@
 #include "endpoint.h"
 #include "io/testing.h"
 #include "lib/case.h"
+#include "transport/internal.h"
 
 static const struct transport_limits defaults = {0};
 
@@ -39,7 +40,9 @@ static void send_frame_deferred(struct endpoint *endpoint,
                                 uint64_t number)
 {
     struct transport_buffer *frame = endpoint_frame(endpoint, count, TRANSPORT_BULK, number);
-    CHECK_INT(transport_send_on_deferred(endpoint->transport, id, TRANSPORT_BULK, frame), PYR_OK);
+    CHECK_INT(connection_send(transport_find(endpoint->transport, id.value), id.value,
+                              TRANSPORT_BULK, frame, true),
+              PYR_OK);
     transport_buffer_release(frame);
 }
 
@@ -69,14 +72,14 @@ TEST(transport, carries_request_and_response)
     struct endpoint *node = endpoint_create(&defaults);
     struct endpoint *client = endpoint_create(&defaults);
     node->is_echo = true;
-    struct connection_id id = endpoint_connect(client, endpoint_listen(node, TRANSPORT_CLIENT));
+    struct connection_id id = endpoint_connect(client, endpoint_listen_open(node));
 
     send_frame(client, id, 100, 1, PYR_OK);
     endpoint_wait(client, ENDPOINT_FRAMES, 1);
 
     CHECK_INT(client->corrupt_frames, 0);
     CHECK_INT(client->bytes, 100);
-    CHECK_INT(node->last_kind, TRANSPORT_CLIENT);
+    CHECK_INT(client->last_kind, TRANSPORT_SERVER);
     endpoint_destroy(client);
     endpoint_wait(node, ENDPOINT_CLOSED, 1);
     CHECK_TEXT(endpoint_reason(node), "closed by the other end");
@@ -91,7 +94,7 @@ TEST(transport, keeps_every_frame_whole_and_in_order)
     uint64_t frame_count = case_scale(3000);
     uint64_t bytes = 0;
     node->is_echo = true;
-    struct connection_id id = endpoint_connect(client, endpoint_listen(node, TRANSPORT_CLIENT));
+    struct connection_id id = endpoint_connect(client, endpoint_listen_open(node));
 
     for (uint64_t i = 1; i <= frame_count; i++) {
         size_t count = 16 + prng_below(&prng, prng_chance(&prng, 1, 50) ? 2000000 : 3000);
@@ -122,8 +125,8 @@ TEST(transport, connects_over_inproc_and_ipc)
         struct endpoint *node = endpoint_create(&defaults);
         struct endpoint *client = endpoint_create(&defaults);
         node->is_echo = true;
-        CHECK_INT(transport_listen(node->transport, TRANSPORT_CLIENT, addresses[i], NULL), PYR_OK);
-        CHECK_TEXT(transport_address(node->transport, TRANSPORT_CLIENT), addresses[i]);
+        CHECK_INT(transport_listen(endpoint_without_handshake(node), addresses[i], NULL), PYR_OK);
+        CHECK_TEXT(transport_address(node->transport), addresses[i]);
         send_frame(client, endpoint_connect(client, addresses[i]), 70000, 1, PYR_OK);
         endpoint_wait(client, ENDPOINT_FRAMES, 1);
         CHECK_INT(client->corrupt_frames, 0);
@@ -139,12 +142,12 @@ TEST(transport, tries_each_address_of_a_name)
     struct endpoint *client = endpoint_create(&defaults);
     char address[64];
 
-    if (transport_listen(node->transport, TRANSPORT_CLIENT, "[::1]:0", NULL) != PYR_OK) {
+    if (transport_listen(endpoint_without_handshake(node), "[::1]:0", NULL) != PYR_OK) {
         endpoint_destroy(client);
         endpoint_destroy(node);
         case_skip("no IPv6 on this machine");
     }
-    const char *port = strrchr(transport_address(node->transport, TRANSPORT_CLIENT), ':');
+    const char *port = strrchr(transport_address(node->transport), ':');
     (void)snprintf(address, sizeof address, "ip6-localhost%s", port);
     struct connection_id id;
     enum pyr_err err = transport_connect(client->transport, address, 60000, &id, NULL);
@@ -163,12 +166,12 @@ TEST(transport, names_the_address_that_is_in_use)
     struct endpoint *one = endpoint_create(&defaults);
     struct endpoint *two = endpoint_create(&defaults);
     struct pyr_error error;
-    const char *address = endpoint_listen(one, TRANSPORT_CLIENT);
+    const char *address = endpoint_listen_open(one);
 
-    CHECK_INT(transport_listen(two->transport, TRANSPORT_CLIENT, address, &error), PYR_ERR_EXISTS);
+    CHECK_INT(transport_listen(endpoint_without_handshake(two), address, &error), PYR_ERR_EXISTS);
     CHECK(strstr(error.message, address));
-    CHECK_TEXT(transport_address(two->transport, TRANSPORT_CLIENT), "");
-    CHECK_INT(transport_listen(two->transport, TRANSPORT_CLIENT, "127.0.0.1:0", &error), PYR_OK);
+    CHECK_TEXT(transport_address(two->transport), "");
+    CHECK_INT(transport_listen(endpoint_without_handshake(two), "127.0.0.1:0", &error), PYR_OK);
     endpoint_destroy(two);
     endpoint_destroy(one);
 }
@@ -180,7 +183,7 @@ TEST(transport, reports_refused_connection)
     struct connection_id id;
     struct pyr_error error;
     char address[64];
-    (void)snprintf(address, sizeof address, "%s", endpoint_listen(node, TRANSPORT_CLIENT));
+    (void)snprintf(address, sizeof address, "%s", endpoint_listen_open(node));
     endpoint_destroy(node);
 
     CHECK_INT(transport_connect(client->transport, address, 60000, &id, &error), PYR_ERR_IO);
@@ -197,7 +200,7 @@ TEST(transport, drains_send_queue_before_closing)
     const struct transport_limits limits = {.idle_ms = 600000};
     struct endpoint *node = endpoint_create(&limits);
     struct endpoint *client = endpoint_create(&limits);
-    struct connection_id id = endpoint_connect(client, endpoint_listen(node, TRANSPORT_CLIENT));
+    struct connection_id id = endpoint_connect(client, endpoint_listen_open(node));
     endpoint_wait(node, ENDPOINT_OPENED, 1);
 
     for (uint64_t i = 1; i <= 20; i++) {
@@ -224,7 +227,7 @@ TEST(transport, does_not_read_past_the_window)
     struct endpoint *node = endpoint_create(&limits);
     struct endpoint *client = endpoint_create(&defaults);
     node->is_holding = true;
-    struct connection_id id = endpoint_connect(client, endpoint_listen(node, TRANSPORT_CLIENT));
+    struct connection_id id = endpoint_connect(client, endpoint_listen_open(node));
 
     for (uint64_t i = 1; i <= 200; i++) {
         send_frame(client, id, 100000, i, PYR_OK);
@@ -241,13 +244,13 @@ TEST(transport, does_not_read_past_the_window)
     endpoint_destroy(node);
 }
 
-TEST(transport, closes_a_client_that_does_not_read)
+TEST(transport, refuses_frames_when_the_send_queue_is_full)
 {
     const struct transport_limits small = {.window_bytes = 1 << 16, .pending_bytes_max = 4 << 20};
     struct endpoint *node = endpoint_create(&small);
     struct endpoint *client = endpoint_create(&small);
     client->is_holding = true;
-    (void)endpoint_connect(client, endpoint_listen(node, TRANSPORT_CLIENT));
+    (void)endpoint_connect(client, endpoint_listen_open(node));
     endpoint_wait(node, ENDPOINT_OPENED, 1);
 
     struct transport_buffer *frame = endpoint_frame(node, 100000, TRANSPORT_BULK, 1);
@@ -257,8 +260,6 @@ TEST(transport, closes_a_client_that_does_not_read)
     }
     transport_buffer_release(frame);
     CHECK_INT(err, PYR_ERR_BUSY);
-    endpoint_wait(node, ENDPOINT_CLOSED, 1);
-    CHECK(strstr(endpoint_reason(node), "reads too slowly"));
     endpoint_destroy(client);
     endpoint_destroy(node);
 }
@@ -273,7 +274,7 @@ TEST(transport, waits_for_memory)
     struct endpoint *node = endpoint_create(&small);
     struct endpoint *client = endpoint_create(&defaults);
     node->is_holding = true;
-    struct connection_id id = endpoint_connect(client, endpoint_listen(node, TRANSPORT_CLIENT));
+    struct connection_id id = endpoint_connect(client, endpoint_listen_open(node));
 
     for (uint64_t i = 1; i <= 50; i++) {
         send_frame(client, id, 100000, i, PYR_OK);
@@ -294,7 +295,7 @@ TEST(transport, enforces_connection_limit)
     const struct transport_limits two = {.connections_max = 2};
     struct endpoint *node = endpoint_create(&two);
     struct endpoint *client = endpoint_create(&defaults);
-    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
+    const char *address = endpoint_listen_open(node);
 
     struct connection_id first = endpoint_connect(client, address);
     (void)endpoint_connect(client, address);
@@ -320,7 +321,7 @@ TEST(flush, sends_deferred_frames_in_order)
 {
     struct endpoint *node = endpoint_create(&defaults);
     struct endpoint *client = endpoint_create(&defaults);
-    struct connection_id id = endpoint_connect(client, endpoint_listen(node, TRANSPORT_CLIENT));
+    struct connection_id id = endpoint_connect(client, endpoint_listen_open(node));
 
     for (uint64_t i = 1; i <= 20; i++) {
         send_frame_deferred(client, id, 100, i);
@@ -349,7 +350,7 @@ TEST(flush, writes_oldest_connection_first)
     struct endpoint *node = endpoint_create(&defaults);
     struct endpoint *client = endpoint_create(&defaults);
     struct connection_id ids[8];
-    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
+    const char *address = endpoint_listen_open(node);
     for (size_t i = 0; i < 8; i++) {
         ids[i] = endpoint_connect(client, address);
     }
@@ -396,7 +397,7 @@ TEST(flush, concurrent_flushes_lose_no_frame)
     pthread_t thread;
     (void)pthread_barrier_init(&start, NULL, 2);
     struct flusher flusher = {.client = client, .node = node, .start = &start};
-    flusher.id = endpoint_connect(client, endpoint_listen(node, TRANSPORT_CLIENT));
+    flusher.id = endpoint_connect(client, endpoint_listen_open(node));
 
     CHECK_INT(pthread_create(&thread, NULL, flusher_run, &flusher), 0);
     (void)flusher_run(&flusher);
@@ -436,7 +437,7 @@ TEST(transport, supports_inline_polling)
     pthread_t thread;
     (void)pthread_barrier_init(&reader.borrowed, NULL, 2);
     node->is_echo = true;
-    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
+    const char *address = endpoint_listen_open(node);
     struct connection_id early = endpoint_connect(client, address);
 
     send_frame(client, early, 100, 1, PYR_OK);
@@ -461,7 +462,7 @@ TEST(transport, supports_inline_polling)
 TEST(transport, refuses_inline_polling_after_stop)
 {
     struct endpoint *node = endpoint_create(&defaults);
-    (void)endpoint_listen(node, TRANSPORT_CLIENT);
+    (void)endpoint_listen_open(node);
 
     transport_stop(node->transport);
     CHECK_INT(transport_enable_inline_poll(node->transport), -1);
@@ -474,7 +475,7 @@ TEST(transport, connects_to_peer_with_handshake)
 {
     struct endpoint *one = endpoint_create(&defaults);
     struct endpoint *two = endpoint_create(&defaults);
-    add_peer(one, endpoint_listen(two, TRANSPORT_PEER_IN));
+    add_peer(one, endpoint_listen(two));
     endpoint_wait(one, ENDPOINT_OPENED, 1);
     endpoint_wait(two, ENDPOINT_OPENED, 1);
     CHECK_INT(two->last_node.value, 1);
@@ -500,7 +501,7 @@ TEST(transport, reconnects_after_peer_restart)
     struct endpoint *two = endpoint_create(&defaults);
     struct transport_peer_counters counters;
     char address[64];
-    (void)snprintf(address, sizeof address, "%s", endpoint_listen(two, TRANSPORT_PEER_IN));
+    (void)snprintf(address, sizeof address, "%s", endpoint_listen(two));
     add_peer(one, address);
 
     for (uint64_t round = 1; round <= 3; round++) {
@@ -511,7 +512,7 @@ TEST(transport, reconnects_after_peer_restart)
         endpoint_wait(one, ENDPOINT_FAILURES, round); /* Reported once per outage. */
         CHECK(transport_peer_is_gone(one->transport, node_two));
         two = endpoint_create(&defaults);
-        CHECK_INT(transport_listen(two->transport, TRANSPORT_PEER_IN, address, NULL), PYR_OK);
+        CHECK_INT(transport_listen(two->transport, address, NULL), PYR_OK);
     }
     endpoint_wait(one, ENDPOINT_OPENED, 4);
     endpoint_wait(two, ENDPOINT_OPENED, 1);
@@ -532,14 +533,14 @@ TEST(transport, reconnects_immediately_when_peer_connects)
     struct endpoint *one = endpoint_create(&long_backoff);
     struct endpoint *two = endpoint_create(&defaults);
     char address[64];
-    (void)snprintf(address, sizeof address, "%s", endpoint_listen(two, TRANSPORT_PEER_IN));
+    (void)snprintf(address, sizeof address, "%s", endpoint_listen(two));
     endpoint_destroy(two);
     add_peer(one, address);
     endpoint_wait(one, ENDPOINT_FAILURES, 1);
 
     two = endpoint_create(&defaults);
-    CHECK_INT(transport_listen(two->transport, TRANSPORT_PEER_IN, address, NULL), PYR_OK);
-    add_peer_as(two, 2, (struct node_id){1}, endpoint_listen(one, TRANSPORT_PEER_IN));
+    CHECK_INT(transport_listen(two->transport, address, NULL), PYR_OK);
+    add_peer_as(two, 2, (struct node_id){1}, endpoint_listen(one));
     endpoint_wait(one, ENDPOINT_OPENED, 2); /* One in each direction. */
     endpoint_wait(two, ENDPOINT_OPENED, 2);
     endpoint_destroy(one);
@@ -553,7 +554,7 @@ TEST(transport, rejects_handshake_with_reason)
     struct endpoint *one = endpoint_create(&quick);
     struct endpoint *two = endpoint_create(&defaults);
     two->refuses = true;
-    add_peer(one, endpoint_listen(two, TRANSPORT_PEER_IN));
+    add_peer(one, endpoint_listen(two));
 
     endpoint_wait(two, ENDPOINT_HANDSHAKES, 3);
     endpoint_wait(two, ENDPOINT_FAILURES, 2);
@@ -571,14 +572,14 @@ TEST(transport, moves_peer_to_new_address)
     struct endpoint *new_two = endpoint_create(&defaults);
     struct pyr_error error;
     struct transport_buffer *frame = endpoint_frame(one, 100, TRANSPORT_BULK, 1);
-    add_peer(one, endpoint_listen(two, TRANSPORT_PEER_IN));
+    add_peer(one, endpoint_listen(two));
     endpoint_wait(two, ENDPOINT_OPENED, 1);
     CHECK_INT(transport_peer_add(one->transport, node_two, "127.0.0.1:1", frame, &error),
               PYR_ERR_EXISTS);
 
     transport_peer_remove(one->transport, node_two);
     CHECK_INT(transport_send(one->transport, node_two, TRANSPORT_BULK, frame), PYR_ERR_NOT_FOUND);
-    add_peer(one, endpoint_listen(new_two, TRANSPORT_PEER_IN));
+    add_peer(one, endpoint_listen(new_two));
     endpoint_wait(two, ENDPOINT_CLOSED, 1);
     endpoint_wait(new_two, ENDPOINT_OPENED, 1);
     endpoint_wait(one, ENDPOINT_OPENED, 2);
@@ -597,7 +598,7 @@ TEST(transport, heartbeats_keep_idle_connection_open)
     const struct transport_limits short_idle = {.idle_ms = 1000};
     struct endpoint *node = endpoint_create(&short_idle);
     struct endpoint *client = endpoint_create(&short_idle);
-    (void)endpoint_connect(client, endpoint_listen(node, TRANSPORT_CLIENT));
+    (void)endpoint_connect(client, endpoint_listen_open(node));
     endpoint_wait(node, ENDPOINT_OPENED, 1);
 
     /* Five 4-byte heartbeats take longer than the idle timeout. */

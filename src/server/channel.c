@@ -1,0 +1,641 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/channel.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <sys/epoll.h>
+
+#include "transport/socket_address.h"
+
+/* I/O vectors per write, and writes per connection and event loop iteration. */
+enum { PARTS_MAX = 128, WRITES_MAX = 4 };
+
+/* A response that tells a client why it is disconnected. */
+struct error_response {
+    struct response response;
+    struct io *io;
+    struct bytes piece;
+    uint8_t data[2 * PYR_ERROR_MESSAGE_MAX];
+};
+
+static struct io *io_of(const struct channel *channel)
+{
+    return channel->processor->server->options.io;
+}
+
+/* Add to a counter that only this thread writes. */
+static void counter_add(_Atomic uint64_t *counter, uint64_t count)
+{
+    atomic_store_explicit(counter, atomic_load_explicit(counter, memory_order_relaxed) + count,
+                          memory_order_relaxed);
+}
+
+static void progress_add(struct progress *progress, size_t bytes)
+{
+    progress->bytes += bytes;
+    if (progress->bytes >= CHANNEL_PROGRESS_BYTES) {
+        *progress = (struct progress){.age_ms = progress->age_ms};
+    }
+}
+
+/* -- Scheduling -- */
+
+/* Return whether the current frame needs a buffer, or a larger one, before more can be read. */
+static bool needs_buffer(const struct channel *channel)
+{
+    return channel->prefix_count == channel->protocol->prefix_bytes &&
+           (!channel->frame || channel->frame_filled == channel->frame->count);
+}
+
+/* Return whether @channel must wait for its own requests or responses before it starts another. */
+static bool is_throttled(const struct channel *channel)
+{
+    return !channel->frame && (channel->pending_count >= CHANNEL_PENDING_MAX ||
+                               channel->pending_bytes >= CHANNEL_PENDING_BYTES_MAX ||
+                               channel->unsent_bytes >= CHANNEL_UNSENT_BYTES_MAX);
+}
+
+static void schedule_flush(struct channel *channel)
+{
+    if (!list_is_linked(&channel->flush_link)) {
+        list_push_back(&channel->processor->unflushed, &channel->flush_link);
+    }
+}
+
+static void schedule_read(struct channel *channel)
+{
+    bool is_due = channel->stream.is_readable && !channel->has_input_ended;
+    if (channel->state == CHANNEL_OPEN && needs_buffer(channel)) {
+        is_due = !is_throttled(channel);
+    }
+    bool may_read = channel->state == CHANNEL_OPEN || channel->state == CHANNEL_REJECTING;
+    if (is_due && may_read && !list_is_linked(&channel->read_link)) {
+        list_push_back(&channel->processor->readable, &channel->read_link);
+    }
+}
+
+void channel_wake(struct channel *channel)
+{
+    schedule_read(channel);
+    if (channel->first && channel->stream.is_writable) {
+        schedule_flush(channel);
+    }
+}
+
+/* -- Closing -- */
+
+static void log_event(const struct channel *channel,
+                      enum logger_level level,
+                      const char *event,
+                      const char *reason)
+{
+    LOG(channel->processor->server->options.logger, level, event,
+        LOGGER_STRING("address", channel->address),
+        LOGGER_STRING("protocol", channel->protocol->name), LOGGER_STRING("reason", reason));
+}
+
+/* Stop delivering the requests of @channel, and enter @state. The input is freed by the next flush,
+ * because the caller may be in the middle of reading it. */
+static void begin_ending(struct channel *channel, enum channel_state state, uint32_t within_ms)
+{
+    struct processor *processor = channel->processor;
+    if (channel->state == CHANNEL_OPEN) {
+        (void)atomic_fetch_sub(&processor->server->open_count, 1);
+        (void)atomic_fetch_sub(&processor->server->host_counts[channel->host], 1);
+        processor->ending_count++;
+    }
+    if (list_is_linked(&channel->read_link)) {
+        list_remove(&channel->read_link);
+    }
+    channel->state = state;
+    channel->ending_ms = processor->ending_count > CHANNEL_ENDING_MAX ? 0 : within_ms;
+    channel->paused_ms = 0;
+    schedule_flush(channel);
+}
+
+void channel_finish(struct channel *channel, uint32_t within_ms, const char *reason)
+{
+    ASSERT(channel->state == CHANNEL_OPEN);
+    log_event(channel, LOGGER_DEBUG, "client_disconnected", reason);
+    begin_ending(channel, CHANNEL_FINISHING, within_ms);
+}
+
+static void host_disconnect(void *connection, const char *reason)
+{
+    struct channel *channel = connection;
+    if (channel->state <= CHANNEL_FINISHING) {
+        log_event(channel, LOGGER_WARNING, "client_dropped", reason);
+        begin_ending(channel, CHANNEL_REJECTING, CHANNEL_ENDING_MS);
+    }
+}
+
+static void host_send(void *connection, struct response *response)
+{
+    struct channel *channel = connection;
+    if (channel->state > CHANNEL_FINISHING || response->bytes == 0) {
+        response->release(response);
+        return;
+    }
+    response->next = NULL;
+    if (channel->first) {
+        channel->last->next = response; /* FRO-2 */
+    } else {
+        channel->first = response;
+        channel->response = (struct progress){.bytes = 0};
+        channel->unwritten_ms = 0;
+    }
+    channel->last = response;
+    channel->unsent_bytes += response->bytes + CHANNEL_CALL_BYTES;
+    channel->processor->unsent_bytes += response->bytes + CHANNEL_CALL_BYTES;
+    schedule_flush(channel);
+}
+
+static void release_error(struct response *response)
+{
+    struct error_response *own = container_of(response, struct error_response, response);
+    io_free(own->io, own);
+}
+
+void channel_reject(struct channel *channel, const struct pyr_error *error)
+{
+    const struct protocol *protocol = channel->protocol;
+    struct error_response *own = protocol->encode_error ? io_alloc(io_of(channel), sizeof *own,
+                                                                   alignof(struct error_response))
+                                                        : NULL;
+    if (own) {
+        size_t bytes = protocol->encode_error(channel->processor->server->options.node, error,
+                                              (struct bytes_mut){own->data, sizeof own->data});
+        own->io = io_of(channel);
+        own->piece = (struct bytes){own->data, bytes};
+        own->response = (struct response){.pieces = &own->piece,
+                                          .piece_count = 1,
+                                          .bytes = bytes,
+                                          .release = release_error};
+        host_send(channel, &own->response);
+    }
+    host_disconnect(channel, error->message);
+}
+
+static void free_leftover(struct channel *channel)
+{
+    io_free(io_of(channel), channel->leftover);
+    channel->processor->leftover_bytes -= channel->leftover_count;
+    channel->leftover = NULL;
+    channel->leftover_count = 0;
+    channel->leftover_used = 0;
+}
+
+static void drop_input(struct channel *channel)
+{
+    free_leftover(channel);
+    request_release(&channel->processor->pool, channel->frame);
+    channel->frame = NULL;
+}
+
+/* Remove @bytes from the front of the queue, and release the responses that are complete. */
+static void dequeue(struct channel *channel, size_t bytes)
+{
+    channel->first_sent += bytes;
+    while (channel->first && channel->first_sent >= channel->first->bytes) {
+        struct response *response = channel->first;
+        channel->first = response->next;
+        channel->first_sent -= response->bytes;
+        channel->unsent_bytes -= response->bytes + CHANNEL_CALL_BYTES;
+        channel->processor->unsent_bytes -= response->bytes + CHANNEL_CALL_BYTES;
+        channel->response.age_ms = 0;
+        response->release(response); /* FRO-1 */
+    }
+}
+
+static void host_closed(void *connection)
+{
+    struct channel *channel = connection;
+    ASSERT(channel->state == CHANNEL_CLOSED && channel->pending_count == 0);
+    channel->state = CHANNEL_RELEASED;
+    schedule_flush(channel);
+}
+
+static void close_now(struct channel *channel)
+{
+    struct processor *processor = channel->processor;
+    ASSERT(channel->state == CHANNEL_FINISHING || channel->state == CHANNEL_REJECTING);
+    if (list_is_linked(&channel->read_link)) {
+        list_remove(&channel->read_link);
+    }
+    /* Closing is not enough if a forked process has a copy of the descriptor. */
+    (void)epoll_ctl(processor->epoll, EPOLL_CTL_DEL, channel->stream.fd, NULL);
+    channel->stream.ops->close(&channel->stream);
+    (void)atomic_fetch_sub(&processor->socket_count, 1);
+    processor->ending_count--;
+    channel->state = CHANNEL_CLOSED;
+    dequeue(channel, channel->unsent_bytes);
+    if (channel->session) {
+        channel->protocol->close(channel->session);
+    } else {
+        host_closed(channel);
+    }
+}
+
+/* -- Writing -- */
+
+/* The I/O vectors of one write. */
+struct gather {
+    struct iovec parts[PARTS_MAX];
+    int count;
+    size_t bytes;
+    uint8_t *buffer; /* For copies of small pieces, which are cheaper than a vector for each. */
+    size_t buffer_used;
+};
+
+static void gather_add(struct gather *gather, struct bytes piece)
+{
+    uint8_t *data = bytes_unconst(piece.data);
+    if (piece.count <= CHANNEL_COPY_BYTES &&
+        gather->buffer_used + piece.count <= CHANNEL_GATHER_BYTES) {
+        data = memcpy(gather->buffer + gather->buffer_used, piece.data, piece.count);
+        gather->buffer_used += piece.count;
+    }
+    struct iovec *last = gather->count > 0 ? &gather->parts[gather->count - 1] : NULL;
+    if (last && (uint8_t *)last->iov_base + last->iov_len == data) {
+        last->iov_len += piece.count;
+    } else {
+        gather->parts[gather->count++] = (struct iovec){data, piece.count};
+    }
+    gather->bytes += piece.count;
+}
+
+static bool gather_is_full(const struct gather *gather)
+{
+    return gather->count == PARTS_MAX || gather->bytes >= CHANNEL_WRITE_BYTES;
+}
+
+/* Write once, starting at the first unsent byte. Return 0 or an errno value. */
+static int write_once(struct channel *channel)
+{
+    struct gather gather;
+    size_t skip = channel->first_sent;
+    size_t written = 0;
+    gather.count = 0;
+    gather.bytes = 0;
+    gather.buffer = channel->processor->write_buffer;
+    gather.buffer_used = 0;
+    for (const struct response *at = channel->first; at && !gather_is_full(&gather);
+         at = at->next) {
+        for (uint32_t index = 0; index < at->piece_count && !gather_is_full(&gather); index++) {
+            struct bytes piece = at->pieces[index];
+            if (skip < piece.count) {
+                gather_add(&gather, (struct bytes){piece.data + skip, piece.count - skip});
+            }
+            skip -= skip < piece.count ? skip : piece.count;
+        }
+    }
+    ASSERT(gather.bytes > 0 && gather.bytes <= channel->unsent_bytes);
+    int error = channel->stream.ops->write(&channel->stream, gather.parts, gather.count, &written);
+    if (written > 0) {
+        counter_add(&channel->processor->bytes_sent, written);
+        progress_add(&channel->response, written);
+        channel->unwritten_ms = 0;
+        dequeue(channel, written);
+    }
+    return error;
+}
+
+void channel_flush(struct channel *channel)
+{
+    int error = 0;
+    if (channel->state == CHANNEL_RELEASED) {
+        list_remove(&channel->link);
+        io_free(io_of(channel), channel);
+        return;
+    }
+    for (int writes = 0;
+         writes < WRITES_MAX && channel->first && channel->stream.is_writable && error == 0;
+         writes++) {
+        error = write_once(channel);
+    }
+    if (error != 0 && channel->state == CHANNEL_OPEN) {
+        channel_finish(channel, 0, socket_error_text(error));
+    }
+    if (channel->state == CHANNEL_FINISHING || channel->state == CHANNEL_REJECTING) {
+        bool is_rejecting = channel->state == CHANNEL_REJECTING;
+        bool is_done = is_rejecting ? channel->has_input_ended : channel->pending_count == 0;
+        drop_input(channel);
+        if (error != 0 || channel->ending_ms == 0 || (is_done && !channel->first)) {
+            close_now(channel);
+        } else if (is_rejecting && !channel->first) {
+            channel->stream.ops->end_output(&channel->stream);
+        }
+    }
+    channel_wake(channel);
+}
+
+/* -- Reading -- */
+
+static void host_frame_release(void *connection, const struct broker_frame *frame)
+{
+    struct channel *channel = connection;
+    struct request_buffer *buffer = frame->handle;
+    channel->pending_count--;
+    channel->pending_bytes -= buffer->bytes;
+    request_release(&channel->processor->pool, buffer);
+    schedule_read(channel);
+    if (channel->state == CHANNEL_FINISHING) {
+        schedule_flush(channel);
+    }
+}
+
+static const struct protocol_host host = {
+    .send = host_send,
+    .frame_release = host_frame_release,
+    .disconnect = host_disconnect,
+    .closed = host_closed,
+};
+
+/* Discard the complete prefix if it is a keepalive, and otherwise validate it. */
+static void parse_prefix(struct channel *channel)
+{
+    const struct protocol *protocol = channel->protocol;
+    struct pyr_error error;
+    size_t bytes = 0;
+    if (bytes_equal((struct bytes){channel->prefix, channel->prefix_count}, protocol->keepalive)) {
+        channel->prefix_count = 0;
+        return;
+    }
+    enum pyr_err err = protocol->frame_bytes(channel->prefix, &bytes, &error);
+    if (err == PYR_OK && bytes > FRAME_BYTES_MAX) {
+        err = err_set(&error, PYR_ERR_TOO_LARGE,
+                      "announced a frame of %zu bytes, which is too long (maximum %" PRIu32 ")",
+                      bytes, FRAME_BYTES_MAX);
+    }
+    if (err != PYR_OK) {
+        channel_reject(channel, &error);
+        return;
+    }
+    ASSERT(bytes >= channel->prefix_count);
+    channel->frame_bytes = (uint32_t)bytes;
+    channel->frame_filled = channel->prefix_count;
+    channel->request = (struct progress){.bytes = 0};
+}
+
+/* Allocate or enlarge the buffer of the current frame, given that @more bytes have been read.
+ * Return false if reading must pause. */
+static bool grow_frame(struct channel *channel, size_t more)
+{
+    struct processor *processor = channel->processor;
+    if (!channel->frame && (is_throttled(channel) || processor_is_overloaded(processor))) {
+        return false; /* CHN-2 */
+    }
+    struct request_buffer *frame =
+        request_acquire(&processor->pool, channel->frame_bytes, channel->frame_filled + more);
+    if (!frame) {
+        processor->lacked_request_memory = true;
+        if (list_is_linked(&channel->read_link)) {
+            list_remove(&channel->read_link);
+        }
+        list_push_back(&processor->starved, &channel->read_link);
+        return false;
+    }
+    memcpy(frame->data, channel->frame ? channel->frame->data : channel->prefix,
+           channel->frame_filled);
+    request_release(&processor->pool, channel->frame);
+    channel->frame = frame;
+    channel->paused_ms = 0;
+    return true;
+}
+
+static void deliver(struct channel *channel)
+{
+    struct request_buffer *buffer = channel->frame;
+    const struct broker_frame frame = {.bytes = {buffer->data, buffer->count}, .handle = buffer};
+    request_confirm(&channel->processor->pool, buffer);
+    channel->frame = NULL;
+    channel->prefix_count = 0;
+    channel->pending_count++;
+    channel->pending_bytes += buffer->bytes;
+    channel->processor->request_count++;
+    channel->protocol->receive(channel->session, &frame);
+}
+
+/* Move bytes from the front of @input to @to, which has *@filled of its @capacity. */
+static void take(struct bytes *input, uint8_t *to, uint32_t *filled, uint32_t capacity)
+{
+    size_t count = input->count < capacity - *filled ? input->count : capacity - *filled;
+    memcpy(to + *filled, input->data, count);
+    *filled += (uint32_t)count;
+    *input = (struct bytes){input->data + count, input->count - count};
+}
+
+/* Split @input into frames and deliver them. Return the bytes that remain because reading has
+ * paused or ended. */
+static struct bytes consume(struct channel *channel, struct bytes input)
+{
+    uint32_t prefix_bytes = channel->protocol->prefix_bytes;
+    bool may_continue = true;
+    while (may_continue && channel->state == CHANNEL_OPEN) {
+        if (channel->frame && channel->frame_filled == channel->frame_bytes) {
+            deliver(channel); /* CHN-1 */
+        } else if (needs_buffer(channel)) {
+            may_continue = grow_frame(channel, input.count);
+        } else if (input.count == 0) {
+            may_continue = false;
+        } else if (channel->frame) {
+            take(&input, channel->frame->data, &channel->frame_filled, channel->frame->count);
+        } else {
+            take(&input, channel->prefix, &channel->prefix_count, prefix_bytes);
+            if (channel->prefix_count == prefix_bytes) {
+                parse_prefix(channel);
+            }
+        }
+    }
+    return input;
+}
+
+static void keep_leftover(struct channel *channel, struct bytes rest)
+{
+    channel->leftover = io_alloc_raw(io_of(channel), rest.count, alignof(max_align_t));
+    if (!channel->leftover) {
+        host_disconnect(channel, "the node is out of memory");
+        return;
+    }
+    memcpy(channel->leftover, rest.data, rest.count);
+    channel->leftover_count = (uint32_t)rest.count;
+    channel->processor->leftover_bytes += rest.count;
+}
+
+/* Return how many bytes to read beyond the buffer of the current frame. */
+static size_t read_ahead_bytes(const struct channel *channel)
+{
+    if (channel->state != CHANNEL_OPEN) {
+        return CHANNEL_READ_BYTES;
+    }
+    if (channel->processor->leftover_bytes >= CHANNEL_LEFTOVER_BYTES_MAX) {
+        /* Read only the next prefix, so that nothing is left over if reading pauses. */
+        return channel->protocol->prefix_bytes - channel->prefix_count;
+    }
+    /* After a large frame, the next one is probably large too, and what is read ahead is copied. */
+    return channel->frame_bytes >= CHANNEL_READ_BYTES / 2 ? CHANNEL_READ_BYTES / 16
+                                                          : CHANNEL_READ_BYTES;
+}
+
+static size_t read_once(struct channel *channel)
+{
+    uint8_t *ahead = channel->processor->read_buffer;
+    struct request_buffer *frame = channel->state == CHANNEL_OPEN ? channel->frame : NULL;
+    size_t missing = frame ? frame->count - channel->frame_filled : 0;
+    struct iovec parts[] = {{frame ? frame->data + channel->frame_filled : NULL, missing},
+                            {ahead, read_ahead_bytes(channel)}};
+    size_t bytes = 0;
+    int error = channel->stream.ops->read(&channel->stream, frame ? parts : parts + 1,
+                                          frame ? 2 : 1, &bytes);
+    counter_add(&channel->processor->bytes_received, bytes);
+    if (error != 0) {
+        channel->has_input_ended = true;
+        schedule_flush(channel);
+    }
+    if (error != 0 && channel->state == CHANNEL_OPEN) {
+        channel_finish(channel, CHANNEL_ENDING_MS, socket_error_text(error));
+    }
+    if (bytes > 0 && channel->state == CHANNEL_OPEN) {
+        size_t direct = bytes < missing ? bytes : missing;
+        channel->silent_ms = 0;
+        channel->paused_ms = 0;
+        channel->frame_filled += (uint32_t)direct;
+        progress_add(&channel->request, bytes);
+        struct bytes rest = consume(channel, (struct bytes){ahead, bytes - direct});
+        if (rest.count > 0 && channel->state == CHANNEL_OPEN) {
+            keep_leftover(channel, rest);
+        }
+    }
+    return bytes;
+}
+
+size_t channel_read(struct channel *channel)
+{
+    size_t bytes = 0;
+    if (channel->state == CHANNEL_OPEN && needs_buffer(channel)) {
+        const uint8_t *data = channel->leftover ? channel->leftover : channel->prefix;
+        struct bytes rest =
+            consume(channel, (struct bytes){data + channel->leftover_used,
+                                            channel->leftover_count - channel->leftover_used});
+        channel->leftover_used = channel->leftover_count - (uint32_t)rest.count;
+        if (rest.count == 0) {
+            free_leftover(channel);
+        }
+    } else if (channel->stream.is_readable) {
+        ASSERT(!channel->leftover || channel->state != CHANNEL_OPEN); /* CHN-1 */
+        bytes = read_once(channel);
+    }
+    schedule_read(channel);
+    return bytes;
+}
+
+void channel_open(struct channel *channel, const struct pyr_error *refusal)
+{
+    struct processor *processor = channel->processor;
+    ASSERT(channel->protocol->prefix_bytes <= CHANNEL_PREFIX_BYTES_MAX);
+    channel->state = CHANNEL_OPEN;
+    list_push_back(&processor->channels, &channel->link);
+    (void)atomic_fetch_add(&processor->server->host_counts[channel->host], 1);
+    if (refusal) {
+        channel_reject(channel, refusal);
+        return;
+    }
+    LOG(processor->server->options.logger, LOGGER_DEBUG, "client_connected",
+        LOGGER_STRING("address", channel->address),
+        LOGGER_STRING("protocol", channel->protocol->name));
+    channel->session = channel->protocol->open(processor->broker, &host, channel, channel->address);
+    if (!channel->session) {
+        host_disconnect(channel, "the node is out of memory");
+    }
+}
+
+/* -- Timeouts -- */
+
+/* Advance @progress by one tick. Fail if the client is too slow to do @action, which may take
+ * @deadline_ms, or much less while memory @is_short. */
+static enum pyr_err progress_tick(struct progress *progress,
+                                  const char *action,
+                                  uint32_t deadline_ms,
+                                  bool is_short,
+                                  struct pyr_error *reterr)
+{
+    progress->age_ms += CHANNEL_TICK_MS;
+    progress->slow_ms += CHANNEL_TICK_MS;
+    if (progress->age_ms > deadline_ms) {
+        return err_set(reterr, PYR_ERR_TIMEOUT, "the client did not %s within %" PRIu32 " ms",
+                       action, deadline_ms);
+    }
+    if (is_short && progress->slow_ms > CHANNEL_PROGRESS_MS) {
+        return err_set(reterr, PYR_ERR_TIMEOUT,
+                       "the node is short of memory and the client is too slow to %s: less than "
+                       "%zu bytes in %d ms",
+                       action, CHANNEL_PROGRESS_BYTES, CHANNEL_PROGRESS_MS);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err tick_input(struct channel *channel, uint64_t now_ns, struct pyr_error *reterr)
+{
+    const struct memory_share *share = &channel->processor->server->memory.requests;
+    bool is_paused = needs_buffer(channel) || channel->stream.is_readable;
+    channel->paused_ms = is_paused ? channel->paused_ms + CHANNEL_TICK_MS : 0;
+    channel->silent_ms =
+        is_paused || channel->pending_count > 0 ? 0 : channel->silent_ms + CHANNEL_TICK_MS;
+    if (channel->silent_ms > channel->protocol->idle_ms) {
+        return err_set(reterr, PYR_ERR_TIMEOUT,
+                       "idle timeout: nothing was received for %" PRIu32 " ms",
+                       channel->protocol->idle_ms);
+    }
+    if (is_paused || channel->prefix_count == 0) {
+        return PYR_OK;
+    }
+    return progress_tick(&channel->request, "send its request", CHANNEL_FRAME_MS,
+                         channel->frame && now_ns < share->short_until_ns, reterr);
+}
+
+static enum pyr_err tick_output(struct channel *channel, uint64_t now_ns, struct pyr_error *reterr)
+{
+    const struct memory_share *share = &channel->processor->server->memory.responses;
+    uint32_t idle_ms = channel->protocol->idle_ms;
+    channel->unwritten_ms += CHANNEL_TICK_MS;
+    if (!channel->first || channel->stream.is_writable) {
+        return PYR_OK;
+    }
+    if (channel->unwritten_ms > idle_ms) {
+        return err_set(reterr, PYR_ERR_TIMEOUT,
+                       "write timeout: the client has read nothing for %" PRIu32 " ms", idle_ms);
+    }
+    /* A Kafka consumer may leave a response unread while its application is busy. */
+    return progress_tick(&channel->response, "read its response",
+                         idle_ms > CHANNEL_FRAME_MS ? idle_ms : CHANNEL_FRAME_MS,
+                         now_ns < share->short_until_ns, reterr);
+}
+
+static void release_nothing(struct response *response)
+{
+    (void)response;
+}
+
+void channel_tick(struct channel *channel, uint64_t now_ns)
+{
+    const struct protocol *protocol = channel->protocol;
+    struct pyr_error error;
+    if (channel->state != CHANNEL_OPEN) {
+        channel->ending_ms -= channel->ending_ms > 0 ? CHANNEL_TICK_MS : 0;
+        schedule_flush(channel);
+    } else if (tick_output(channel, now_ns, &error) != PYR_OK) {
+        host_disconnect(channel, error.message);
+        channel->ending_ms = 0; /* The client would not read an error either. */
+    } else if (tick_input(channel, now_ns, &error) != PYR_OK) {
+        channel_reject(channel, &error);
+    } else if (channel->stream.has_hung_up && channel->paused_ms > CHANNEL_HUNG_UP_MS) {
+        channel_finish(channel, 0, "closed by the other end while reading was paused");
+    } else if (protocol->keepalive.count > 0 && !channel->first &&
+               channel->unwritten_ms >= protocol->idle_ms / TRANSPORT_HEARTBEATS) {
+        channel->keepalive = (struct response){.pieces = &protocol->keepalive,
+                                               .piece_count = 1,
+                                               .bytes = protocol->keepalive.count,
+                                               .release = release_nothing};
+        host_send(channel, &channel->keepalive);
+    }
+}

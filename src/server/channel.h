@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * One client connection, and the state that it shares with socket_server.c.
+ *
+ * A read puts the rest of the current frame directly into that frame's buffer, and further bytes
+ * into the processor's read buffer, from which frames are copied. Many small frames therefore cost
+ * one read, only the start of a large frame is copied, and an idle connection holds no buffer.
+ *
+ * Reading pauses before the next frame if the connection has too many pending requests or unsent
+ * bytes, if the shard is overloaded, or if there is no memory. Bytes that were already read are
+ * then kept aside. While it is paused or has a pending request, a connection is neither idle nor
+ * slow.
+ *
+ *            the client closed its end, or the node stops
+ *     OPEN ------------------------------------------------> FINISHING ---+
+ *       |                                                        |        +--> CLOSED --> RELEASED
+ *       +--- bad input, timeout, connection limit ---> REJECTING <-+      |
+ *                                                          +--------------+
+ */
+#ifndef SERVER_CHANNEL_H
+#define SERVER_CHANNEL_H
+
+#include "base/list.h"
+#include "server/channel_stream.h"
+#include "server/client_memory.h"
+#include "server/socket_server.h"
+
+#define CHANNEL_PREFIX_BYTES_MAX  8
+#define CHANNEL_ADDRESS_BYTES_MAX 56 /* An IPv6 address in brackets, and a port. */
+#define SOCKET_SERVER_LISTENERS   2
+#define SOCKET_SERVER_HOSTS       1024 /* Buckets for counting connections by IP address. */
+
+enum channel_state {
+    CHANNEL_NEW, /* Accepted by shard 0, and not yet seen by its processor. */
+    CHANNEL_OPEN,
+    /* Nothing more is read. The pending requests get a short time to complete, because a producer
+     * that wants no acknowledgement may close right after its last request. */
+    CHANNEL_FINISHING,
+    /* The last responses are sent. Closing a socket with unread input resets the connection, which
+     * can discard them, so input is dropped until the client closes its end, or for a short
+     * time. */
+    CHANNEL_REJECTING,
+    CHANNEL_CLOSED,   /* The socket is closed, and the session is ending. */
+    CHANNEL_RELEASED, /* The session has ended, and the channel can be freed. */
+};
+
+/* The progress of a client in sending a request, or in reading its responses. */
+struct progress {
+    uint32_t age_ms;  /* Since the current frame began. */
+    uint32_t slow_ms; /* Since the client last transferred CHANNEL_PROGRESS_BYTES. */
+    size_t bytes;     /* Transferred since then. */
+};
+
+/* Times are counted in ticks of the processor, so the data path never reads the clock, and a stall
+ * of the node does not count against a client. */
+struct channel {
+    struct channel_stream stream; /* First, because epoll events point here. */
+    struct processor *processor;
+    const struct protocol *protocol;
+    struct protocol_session *session;
+    enum channel_state state;
+    struct list_node link;       /* In `channels`. */
+    struct list_node read_link;  /* In `readable` or `starved`, or in neither. */
+    struct list_node flush_link; /* In `unflushed`, or in no list. */
+
+    /* Input. */
+    uint8_t prefix[CHANNEL_PREFIX_BYTES_MAX];
+    uint32_t prefix_count;
+    uint32_t
+        frame_bytes; /* Size of the current frame once its prefix is complete, or of the last. */
+    uint32_t frame_filled;
+    struct request_buffer *frame;
+    uint8_t *leftover; /* Bytes that had been read when reading paused, or NULL. */
+    uint32_t leftover_count;
+    uint32_t leftover_used;
+    uint32_t pending_count; /* Frames that the protocol has not released. */
+    uint64_t pending_bytes;
+    bool has_input_ended;
+
+    /* Output. */
+    struct response *first;
+    struct response *last;
+    size_t first_sent;     /* Bytes of `first` that are written. */
+    uint64_t unsent_bytes; /* The memory of the queued responses. */
+    struct response keepalive;
+
+    /* Timeouts. */
+    uint32_t silent_ms;    /* Since the last read. */
+    uint32_t unwritten_ms; /* Since the last write. */
+    uint32_t paused_ms;
+    uint32_t ending_ms; /* Time left in CHANNEL_FINISHING or CHANNEL_REJECTING. */
+    struct progress request;
+    struct progress response;
+
+    uint32_t host; /* The bucket of the client's IP address. */
+    char address[CHANNEL_ADDRESS_BYTES_MAX];
+};
+
+struct processor {
+    struct socket_server *server;
+    struct broker_shard *broker;
+    int epoll;
+    bool is_stopping;
+    struct list channels;  /* All, oldest first. */
+    struct list readable;  /* Channels that wait for their turn to read. */
+    struct list starved;   /* Channels that wait for memory. */
+    struct list unflushed; /* Channels to write, close or free. */
+    uint32_t ending_count; /* Channels that are finishing or rejecting. */
+    uint64_t tick_ns;      /* Time of the next check for timeouts. */
+    uint64_t retry_ns;     /* Time at which the starved channels try again. */
+    struct request_pool pool;
+    uint64_t request_count;
+    uint64_t request_count_seen; /* As of the last tick. */
+    uint64_t leftover_bytes;
+    uint64_t unsent_bytes;
+    uint64_t unsent_reserved;   /* The part that is counted in client_memory.responses. */
+    bool lacked_request_memory; /* Since the last tick. */
+    bool lacked_response_memory;
+
+    /* Other threads read these. */
+    _Atomic uint32_t socket_count; /* Shard 0 increments it. */
+    _Atomic uint64_t bytes_received;
+    _Atomic uint64_t bytes_sent;
+    _Atomic bool is_stalled;
+
+    uint8_t read_buffer[CHANNEL_READ_BYTES];
+    uint8_t write_buffer[CHANNEL_GATHER_BYTES];
+};
+
+struct client_listener {
+    struct channel_stream stream; /* Only its descriptor and flags are used. */
+    const struct protocol *protocol;
+    char path[TRANSPORT_ADDRESS_BYTES_MAX]; /* Of a Unix socket; otherwise empty. */
+    bool has_failed;                        /* Accepting is retried at the next tick. */
+};
+
+struct socket_server {
+    struct socket_server_options options;
+    struct client_memory memory;
+    struct client_listener listeners[SOCKET_SERVER_LISTENERS];
+    _Atomic uint32_t listener_count;
+    _Atomic uint32_t open_count; /* Channels in CHANNEL_OPEN. */
+    _Atomic uint32_t host_counts[SOCKET_SERVER_HOSTS];
+    struct processor *processors[STORE_SHARDS_MAX];
+};
+
+/** Return whether the channels of @processor must not start another request for now. */
+bool processor_is_overloaded(struct processor *processor);
+
+/** Count the new @channel as open, and start its session unless @refusal is set. */
+void channel_open(struct channel *channel, const struct pyr_error *refusal);
+
+/** Queue @channel for the reading and writing that has become possible. */
+void channel_wake(struct channel *channel);
+
+/** Read @channel once, and pass the complete frames to its protocol. Return the bytes read. */
+size_t channel_read(struct channel *channel);
+
+/** Write the responses of @channel, and close or free it if that is due. */
+void channel_flush(struct channel *channel);
+
+/** Stop reading the open @channel, and close it within @within_ms. */
+void channel_finish(struct channel *channel, uint32_t within_ms, const char *reason);
+
+/** Log @error, send it to the client if the protocol can, and close @channel soon. */
+void channel_reject(struct channel *channel, const struct pyr_error *error);
+
+/** Advance the timeouts of @channel by CHANNEL_TICK_MS, and send a keepalive if one is due. */
+void channel_tick(struct channel *channel, uint64_t now_ns);
+
+#endif /* SERVER_CHANNEL_H */

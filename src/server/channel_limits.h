@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The limits on client connections, in addition to those in base/limits.h.
+ * docs/guides/operations.md describes their effect.
+ */
+#ifndef SERVER_CHANNEL_LIMITS_H
+#define SERVER_CHANNEL_LIMITS_H
+
+#include "base/limits.h"
+
+/* Client requests and unsent responses may each use three eighths of the network memory. Requests
+ * up to CHANNEL_SMALL_BYTES have a part of their own. */
+#define CHANNEL_SHARE_EIGHTHS 3
+#define CHANNEL_SMALL_BYTES   ((size_t)(16 * KIB))
+
+/* The planned memory of one idle client connection with its session, and of the state that a
+ * protocol keeps for one request or response. */
+#define CHANNEL_IDLE_BYTES ((uint64_t)(1 * KIB))
+#define CHANNEL_CALL_BYTES ((size_t)(1 * KIB))
+
+/* A client connection is not read while it has this many requests without a response, or this many
+ * bytes of such requests or of unsent responses. */
+#define CHANNEL_PENDING_MAX       (2 * CLIENT_CALLS_MAX)
+#define CHANNEL_PENDING_BYTES_MAX ((uint64_t)(2 * BATCH_BYTES_MAX))
+#define CHANNEL_UNSENT_BYTES_MAX  ((uint64_t)(8 * MIB))
+
+/* Per shard: the buffer for reading ahead, the bytes that paused connections have read ahead, and
+ * the request buffers that are kept for reuse. */
+#define CHANNEL_READ_BYTES         ((size_t)(64 * KIB))
+#define CHANNEL_LEFTOVER_BYTES_MAX ((uint64_t)(1 * MIB))
+#define CHANNEL_CACHED_BYTES_MAX   ((uint64_t)(5 * MIB))
+
+/* A write to a client takes no more pieces once it has CHANNEL_WRITE_BYTES. Pieces up to
+ * CHANNEL_COPY_BYTES are copied into one buffer of CHANNEL_GATHER_BYTES. */
+#define CHANNEL_WRITE_BYTES  ((size_t)(256 * KIB))
+#define CHANNEL_GATHER_BYTES ((size_t)(32 * KIB))
+#define CHANNEL_COPY_BYTES   ((size_t)512)
+
+/* Client timeouts are checked every CHANNEL_TICK_MS. A client has CHANNEL_FRAME_MS to send a
+ * request. While memory is short, it must also transfer CHANNEL_PROGRESS_BYTES in every
+ * CHANNEL_PROGRESS_MS. */
+#define CHANNEL_TICK_MS        250
+#define CHANNEL_FRAME_MS       30000
+#define CHANNEL_PROGRESS_MS    1000
+#define CHANNEL_PROGRESS_BYTES ((size_t)(64 * KIB))
+
+/* A node reports a stall once a request has waited CHANNEL_STALL_MS to be read. If its client has
+ * closed the connection, the request is abandoned after CHANNEL_HUNG_UP_MS. */
+#define CHANNEL_STALL_MS   2500
+#define CHANNEL_HUNG_UP_MS 5000
+
+/* How long a client connection that is ending stays open for its last responses, and how many such
+ * connections a shard keeps. */
+#define CHANNEL_ENDING_MS  1000
+#define CHANNEL_ENDING_MAX 256
+
+/* File descriptors that client connections leave to the rest of a node, and to each shard. */
+#define SERVER_FILES_RESERVED 512
+#define SHARD_FILES_RESERVED  256
+
+#endif /* SERVER_CHANNEL_LIMITS_H */

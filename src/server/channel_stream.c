@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/channel_stream.h"
+
+#include <errno.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+static size_t total_bytes(const struct iovec *parts, int count)
+{
+    size_t bytes = 0;
+    for (int index = 0; index < count; index++) {
+        bytes += parts[index].iov_len;
+    }
+    return bytes;
+}
+
+static int plain_read(struct channel_stream *stream,
+                      struct iovec *parts,
+                      int count,
+                      size_t *ret_bytes)
+{
+    struct msghdr message = {.msg_iov = parts, .msg_iovlen = (size_t)count};
+    ssize_t bytes = recvmsg(stream->fd, &message, MSG_DONTWAIT);
+    if (bytes == 0 || (bytes < 0 && errno != EAGAIN)) {
+        return bytes == 0 ? ECONNRESET : errno;
+    }
+    /* A short read has emptied the socket, but the end of the input takes one more read. */
+    stream->is_readable =
+        bytes > 0 && (stream->has_hung_up || (size_t)bytes == total_bytes(parts, count));
+    *ret_bytes = bytes > 0 ? (size_t)bytes : 0;
+    return 0;
+}
+
+static int plain_write(struct channel_stream *stream,
+                       struct iovec *parts,
+                       int count,
+                       size_t *ret_bytes)
+{
+    struct msghdr message = {.msg_iov = parts, .msg_iovlen = (size_t)count};
+    ssize_t bytes = sendmsg(stream->fd, &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+    if (bytes < 0 && errno != EAGAIN) {
+        return errno;
+    }
+    stream->is_writable = bytes >= 0;
+    *ret_bytes = bytes > 0 ? (size_t)bytes : 0;
+    return 0;
+}
+
+static void plain_end_output(struct channel_stream *stream)
+{
+    (void)shutdown(stream->fd, SHUT_WR); /* Fails only if the connection is already gone. */
+}
+
+static void plain_close(struct channel_stream *stream)
+{
+    (void)close(stream->fd);
+}
+
+const struct channel_stream_ops channel_stream_plain = {
+    .read = plain_read,
+    .write = plain_write,
+    .end_output = plain_end_output,
+    .close = plain_close,
+};

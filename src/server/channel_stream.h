@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The byte stream of a client connection. Every read and write goes through this table, so that a
+ * filter such as TLS needs only a second table.
+ *
+ * Sockets are nonblocking and edge-triggered. The event loop sets `is_readable` and `is_writable`,
+ * and only the stream clears them, because only the stream knows whether it has buffered bytes.
+ */
+#ifndef SERVER_CHANNEL_STREAM_H
+#define SERVER_CHANNEL_STREAM_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <sys/uio.h>
+
+struct channel_stream {
+    const struct channel_stream_ops *ops;
+    int fd;
+    bool is_readable;
+    bool is_writable;
+    bool is_listener;
+    bool has_hung_up; /* The client has closed its end. Unread bytes may remain. */
+};
+
+/* `read` and `write` return 0 or an errno value, and store the number of bytes in *@ret_bytes,
+ * which is 0 if the call would block. The end of the input is reported as ECONNRESET. */
+struct channel_stream_ops {
+    int (*read)(struct channel_stream *stream, struct iovec *parts, int count, size_t *ret_bytes);
+    int (*write)(struct channel_stream *stream, struct iovec *parts, int count, size_t *ret_bytes);
+    /** Tell the client that nothing more will be written. */
+    void (*end_output)(struct channel_stream *stream);
+    void (*close)(struct channel_stream *stream);
+};
+
+/* A socket without a filter. */
+extern const struct channel_stream_ops channel_stream_plain;
+
+#endif /* SERVER_CHANNEL_STREAM_H */

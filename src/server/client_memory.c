@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/client_memory.h"
+
+#include "base/assert.h"
+#include "io/io.h"
+
+/* Size classes are powers of two plus space for a header, because large frames usually carry a
+ * batch with a round size. */
+enum { CLASS_BYTES_FIRST = 256, CLASS_BYTES_HEADER = 256 };
+
+/* Minimum size of a buffer that grows as its frame arrives, and its growth factor. */
+enum { GROWTH_BYTES_MIN = 128, GROWTH_FACTOR = 4 };
+
+#define LARGEST_BYTES (FRAME_BYTES_MAX + sizeof(struct request_buffer) + CHANNEL_CALL_BYTES)
+
+ASSERT_STATIC(NETWORK_BYTES_MIN / 8 * CHANNEL_SHARE_EIGHTHS / 4 * 3 > LARGEST_BYTES,
+              "the largest frame fits into the share for requests");
+
+/* -- Shares -- */
+
+void client_memory_init(struct client_memory *memory,
+                        struct io *io,
+                        struct transport *transport,
+                        uint64_t network_bytes,
+                        uint32_t shard_count)
+{
+    uint64_t share = network_bytes / 8 * CHANNEL_SHARE_EIGHTHS; /* CHM-1 */
+    *memory = (struct client_memory){.io = io,
+                                     .transport = transport,
+                                     .shard_count = shard_count,
+                                     .small_bytes_max = share / 4 / shard_count,
+                                     .requests = {.bytes_max = share / 4 * 3},
+                                     .responses = {.bytes_max = share}};
+    bool is_reserved = transport_reserve(transport, memory->small_bytes_max * shard_count);
+    ASSERT(is_reserved);
+}
+
+void client_memory_deinit(struct client_memory *memory)
+{
+    ASSERT(memory->requests.bytes == 0 && memory->responses.bytes == 0);
+    transport_unreserve(memory->transport, memory->small_bytes_max * memory->shard_count);
+}
+
+/* Add @count to *@bytes and return true, unless that would exceed @bytes_max. */
+static bool add_within(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max)
+{
+    uint64_t before = atomic_load_explicit(bytes, memory_order_relaxed);
+    do {
+        if (before + count > bytes_max) {
+            return false;
+        }
+    } while (!atomic_compare_exchange_weak(bytes, &before, before + count));
+    return true;
+}
+
+bool client_memory_reserve(struct client_memory *memory, struct memory_share *share, uint64_t bytes)
+{
+    if (!add_within(&share->bytes, bytes, share->bytes_max)) {
+        return false;
+    }
+    if (!transport_reserve(memory->transport, bytes)) {
+        (void)atomic_fetch_sub(&share->bytes, bytes);
+        return false;
+    }
+    return true;
+}
+
+void client_memory_release(struct client_memory *memory, struct memory_share *share, uint64_t bytes)
+{
+    transport_unreserve(memory->transport, bytes);
+    (void)atomic_fetch_sub(&share->bytes, bytes);
+}
+
+/* -- Buffers -- */
+
+static size_t class_capacity(uint8_t class)
+{
+    return ((size_t)CLASS_BYTES_FIRST << class) + CLASS_BYTES_HEADER;
+}
+
+/* Return the smallest class that fits @count bytes, or REQUEST_CLASSES. */
+static uint8_t class_of(size_t count)
+{
+    uint8_t index = 0;
+    while (index < REQUEST_CLASSES && class_capacity(index) < count) {
+        index++;
+    }
+    return index;
+}
+
+/* Return the memory that a request of @count bytes takes. */
+static uint32_t buffer_bytes(size_t count)
+{
+    uint8_t index = class_of(count);
+    size_t capacity = index < REQUEST_CLASSES ? class_capacity(index) : count;
+    return (uint32_t)(sizeof(struct request_buffer) + capacity + CHANNEL_CALL_BYTES);
+}
+
+static void uncharge(struct request_pool *pool, const struct request_buffer *buffer)
+{
+    if (buffer->is_shared) {
+        client_memory_release(pool->memory, &pool->memory->requests, buffer->bytes);
+    } else {
+        pool->small_bytes -= buffer->bytes;
+    }
+}
+
+static struct request_buffer *acquire(struct request_pool *pool, size_t count)
+{
+    struct client_memory *memory = pool->memory;
+    struct request_buffer header = {.count = (uint32_t)count,
+                                    .bytes = buffer_bytes(count),
+                                    .class = class_of(count)};
+    header.is_shared =
+        count > CHANNEL_SMALL_BYTES || pool->small_bytes + header.bytes > memory->small_bytes_max;
+    if (!header.is_shared) {
+        pool->small_bytes += header.bytes;
+    } else if (!client_memory_reserve(memory, &memory->requests, header.bytes)) {
+        return NULL;
+    }
+    struct request_buffer *buffer =
+        header.class < REQUEST_CLASSES ? pool->cached[header.class] : NULL;
+    if (buffer) {
+        pool->cached[header.class] = buffer->next;
+        pool->cached_bytes -= header.bytes;
+    } else {
+        buffer = io_alloc_raw(memory->io, header.bytes - CHANNEL_CALL_BYTES,
+                              alignof(struct request_buffer));
+    }
+    if (!buffer) {
+        uncharge(pool, &header);
+        return NULL;
+    }
+    *buffer = header;
+    return buffer;
+}
+
+/* Acquire a buffer for bytes that have not arrived, unless all such buffers together would exceed
+ * @bytes_max. */
+static struct request_buffer *acquire_provisional(struct request_pool *pool,
+                                                  size_t count,
+                                                  uint64_t bytes_max)
+{
+    uint32_t bytes = buffer_bytes(count);
+    if (!add_within(&pool->memory->provisional_bytes, bytes, bytes_max)) {
+        return NULL;
+    }
+    struct request_buffer *buffer = acquire(pool, count);
+    if (!buffer) {
+        (void)atomic_fetch_sub(&pool->memory->provisional_bytes, bytes);
+        return NULL;
+    }
+    buffer->is_provisional = true;
+    return buffer;
+}
+
+struct request_buffer *request_acquire(struct request_pool *pool, size_t bytes, size_t arrived)
+{
+    uint64_t budget = pool->memory->requests.bytes_max - LARGEST_BYTES;
+    struct request_buffer *buffer = NULL;
+    size_t step = bytes;
+    ASSERT(bytes <= FRAME_BYTES_MAX);
+
+    while (step / GROWTH_FACTOR > arrived && step / GROWTH_FACTOR >= GROWTH_BYTES_MIN) {
+        step /= GROWTH_FACTOR;
+    }
+    if (step < bytes) {
+        /* Whole buffers may use only half of the budget. The rest is for buffers that grow. */
+        buffer = acquire_provisional(pool, bytes, budget / 2);
+        buffer = buffer ? buffer : acquire_provisional(pool, step, budget);
+    }
+    return buffer ? buffer : acquire(pool, bytes);
+}
+
+void request_confirm(struct request_pool *pool, struct request_buffer *buffer)
+{
+    if (buffer->is_provisional) {
+        buffer->is_provisional = false;
+        (void)atomic_fetch_sub(&pool->memory->provisional_bytes, buffer->bytes);
+    }
+}
+
+void request_release(struct request_pool *pool, struct request_buffer *buffer)
+{
+    if (!buffer) {
+        return;
+    }
+    request_confirm(pool, buffer);
+    uncharge(pool, buffer);
+    if (buffer->class < REQUEST_CLASSES &&
+        pool->cached_bytes + buffer->bytes <= CHANNEL_CACHED_BYTES_MAX) {
+        buffer->next = pool->cached[buffer->class];
+        pool->cached[buffer->class] = buffer;
+        pool->cached_bytes += buffer->bytes;
+    } else {
+        io_free(pool->memory->io, buffer);
+    }
+}
+
+void request_pool_trim(struct request_pool *pool)
+{
+    for (uint32_t index = 0; index < REQUEST_CLASSES; index++) {
+        while (pool->cached[index]) {
+            struct request_buffer *buffer = pool->cached[index];
+            pool->cached[index] = buffer->next;
+            io_free(pool->memory->io, buffer);
+        }
+    }
+    pool->cached_bytes = 0;
+}

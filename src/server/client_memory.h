@@ -1,0 +1,101 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Limits the memory that clients can hold in requests and in unsent responses (decision 0026).
+ *
+ * Requests and responses each have a share of limits.network_bytes. A quarter of the share for
+ * requests is divided among the shards and kept for small requests, so the common case touches no
+ * shared counter, and large requests cannot keep small ones out.
+ *
+ * A client can announce a long frame and never send it, so the memory for bytes that have not
+ * arrived has a budget. Normally a frame gets its whole buffer at once. If the budget is used up,
+ * the buffer starts small and grows fourfold each time it is full. Growing buffers always leave
+ * space for one frame of the maximum size, so that they cannot deadlock.
+ *
+ * Invariants:
+ *   CHM-1  the memory that clients reserve never exceeds three quarters of limits.network_bytes,
+ *          which leaves the rest to the traffic between nodes
+ *
+ * Threads: struct client_memory is shared by all shards, and struct request_pool belongs to one.
+ */
+#ifndef SERVER_CLIENT_MEMORY_H
+#define SERVER_CLIENT_MEMORY_H
+
+#include <stdalign.h>
+#include <stdatomic.h>
+
+#include "server/channel_limits.h"
+#include "transport/transport.h"
+
+#define REQUEST_CLASSES 13
+
+struct memory_share {
+    uint64_t bytes_max;
+    _Atomic uint64_t bytes;
+    /* A reservation has failed, so slow clients that hold this memory are disconnected until this
+     * time. */
+    _Atomic uint64_t short_until_ns;
+};
+
+struct client_memory {
+    struct io *io;
+    struct transport *transport; /* Keeps the total for clients and other nodes together. */
+    uint32_t shard_count;
+    uint64_t small_bytes_max;     /* Each shard's memory for small requests. */
+    struct memory_share requests; /* All requests that do not fit there. */
+    struct memory_share responses;
+    _Atomic uint64_t provisional_bytes; /* Buffers for bytes that may never arrive. */
+};
+
+/* The buffer of one request frame. */
+struct request_buffer {
+    struct request_buffer *next; /* In the free list. */
+    uint32_t count;              /* Usable size of `data`. */
+    uint32_t bytes;              /* Size of the allocation, plus CHANNEL_CALL_BYTES. */
+    uint8_t class;
+    bool is_shared; /* Counted in client_memory.requests. */
+    bool is_provisional;
+    alignas(max_align_t) uint8_t data[];
+};
+
+struct request_pool {
+    struct client_memory *memory;
+    uint64_t small_bytes;
+    uint64_t cached_bytes;
+    struct request_buffer *cached[REQUEST_CLASSES];
+};
+
+/** Divide @network_bytes, which is also the memory limit of @transport, among @shard_count
+ * shards. */
+void client_memory_init(struct client_memory *memory,
+                        struct io *io,
+                        struct transport *transport,
+                        uint64_t network_bytes,
+                        uint32_t shard_count);
+
+/** Return the shards' memory for small requests to the transport. */
+void client_memory_deinit(struct client_memory *memory);
+
+/** Reserve @bytes of @share. Return false if they do not fit. */
+MUST_CHECK bool client_memory_reserve(struct client_memory *memory,
+                                      struct memory_share *share,
+                                      uint64_t bytes);
+
+/** Undo client_memory_reserve. */
+void client_memory_release(struct client_memory *memory,
+                           struct memory_share *share,
+                           uint64_t bytes);
+
+/** Return a buffer for a frame of @bytes, of which @arrived have been received, or NULL at the
+ * limit. The buffer is either large enough for the frame, or larger than @arrived. */
+struct request_buffer *request_acquire(struct request_pool *pool, size_t bytes, size_t arrived);
+
+/** Record that all bytes of @buffer have arrived. */
+void request_confirm(struct request_pool *pool, struct request_buffer *buffer);
+
+/** Release @buffer (NULL does nothing). */
+void request_release(struct request_pool *pool, struct request_buffer *buffer);
+
+/** Free the buffers that @pool keeps for reuse. */
+void request_pool_trim(struct request_pool *pool);
+
+#endif /* SERVER_CLIENT_MEMORY_H */

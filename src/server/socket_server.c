@@ -1,0 +1,477 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/socket_server.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <unistd.h>
+
+#include "base/checksum.h"
+#include "base/time_units.h"
+#include "server/channel.h"
+#include "transport/address.h"
+#include "transport/socket_address.h"
+
+/* Events and new connections per event loop iteration. */
+enum { EVENTS_MAX = 256, ACCEPTS_MAX = 64 };
+
+/* One iteration reads at most this many bytes, so that clients cannot delay heartbeats. Each system
+ * call and each request counts as some bytes too. */
+enum { WORK_BYTES_MAX = 4 << 20, WORK_BYTES_PER_READ = 16 << 10, WORK_BYTES_PER_REQUEST = 1 << 10 };
+
+/* How often a channel that waits for memory tries again. Other shards do not announce free
+ * memory. */
+#define RETRY_NS (5 * NS_PER_MS)
+
+/* Unsent bytes that a shard may hold before it reserves memory for them. */
+#define UNRESERVED_BYTES_MAX ((uint64_t)(256 * KIB))
+
+/* -- Accepting -- */
+
+/* Return the processor that has the fewest sockets, or NULL if so many are open that new clients
+ * must wait even for a refusal. */
+static struct processor *least_loaded(const struct socket_server *server)
+{
+    struct processor *least = server->processors[0];
+    uint64_t total = 0;
+    for (uint32_t index = 0; index < server->options.shard_count; index++) {
+        struct processor *processor = server->processors[index];
+        total += processor->socket_count;
+        least = processor->socket_count < least->socket_count ? processor : least;
+    }
+    uint64_t extra = (uint64_t)server->options.shard_count * 2 * CHANNEL_ENDING_MAX;
+    return total < server->options.connections_max + extra ? least : NULL;
+}
+
+/* Accept one connection and give it to @processor. Return 0 or an errno value. */
+static int accept_one(struct client_listener *listener, struct processor *processor)
+{
+    struct io *io = processor->server->options.io;
+    struct socket_address remote = {.bytes = sizeof remote.storage};
+    int fd = accept4(listener->stream.fd, (struct sockaddr *)&remote.storage, &remote.bytes,
+                     SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (fd < 0) {
+        return errno == ECONNABORTED ? 0 : errno;
+    }
+    struct channel *channel = io_alloc(io, sizeof *channel, alignof(struct channel));
+    if (!channel) {
+        (void)close(fd);
+        return ENOMEM;
+    }
+    channel->stream = (struct channel_stream){.ops = listener->stream.ops, .fd = fd};
+    channel->processor = processor;
+    channel->protocol = listener->protocol;
+    socket_address_text(&remote, channel->address, sizeof channel->address);
+    const char *colon = strrchr(channel->address, ':');
+    struct bytes host = {(const uint8_t *)channel->address,
+                         colon ? (size_t)(colon - channel->address) : 0};
+    channel->host = checksum_crc32c(0, host) % SOCKET_SERVER_HOSTS;
+
+    /* A new socket is writable, so the other shard gets an event at once and takes over. */
+    struct epoll_event event = {.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
+                                .data.ptr = channel};
+    (void)atomic_fetch_add(&processor->socket_count, 1);
+    int error = epoll_ctl(processor->epoll, EPOLL_CTL_ADD, fd, &event) == 0 ? 0 : errno;
+    if (error != 0) {
+        (void)atomic_fetch_sub(&processor->socket_count, 1);
+        (void)close(fd);
+        io_free(io, channel);
+    }
+    return error;
+}
+
+static bool can_accept(const struct client_listener *listener)
+{
+    return listener->stream.is_readable && !listener->has_failed;
+}
+
+static void accept_some(struct socket_server *server, struct client_listener *listener)
+{
+    for (int count = 0; count < ACCEPTS_MAX && can_accept(listener); count++) {
+        struct processor *processor = least_loaded(server);
+        int error = processor ? accept_one(listener, processor) : EMFILE;
+        listener->stream.is_readable = error != EAGAIN;
+        listener->has_failed = error != 0 && error != EAGAIN;
+        if (listener->has_failed) {
+            LOG(server->options.logger, LOGGER_WARNING, "accept_failed",
+                LOGGER_STRING("protocol", listener->protocol->name),
+                LOGGER_STRING("reason", socket_error_text(error)));
+        }
+    }
+}
+
+/* Return the number of listeners that @processor accepts on. */
+static uint32_t listener_count_of(const struct processor *processor)
+{
+    return processor == processor->server->processors[0] ? processor->server->listener_count : 0;
+}
+
+/* If an IP address other than @host has more than half of the connections, return its newest
+ * channel on @processor. Otherwise return NULL. */
+static struct channel *find_victim(struct processor *processor, uint32_t host)
+{
+    struct socket_server *server = processor->server;
+    uint32_t half = server->options.connections_max > 1 ? server->options.connections_max / 2 : 1;
+    uint32_t majority = 0;
+    while (majority < SOCKET_SERVER_HOSTS && server->host_counts[majority] <= half) {
+        majority++;
+    }
+    if (majority == SOCKET_SERVER_HOSTS || majority == host) {
+        return NULL;
+    }
+    const struct list_node *end = &processor->channels.sentinel;
+    for (struct list_node *node = end->previous; node != end; node = node->previous) {
+        struct channel *channel = container_of(node, struct channel, link);
+        if (channel->state == CHANNEL_OPEN && channel->host == majority) {
+            return channel;
+        }
+    }
+    return NULL;
+}
+
+/* Take over the new @channel, and apply the connection limit. */
+static void admit(struct processor *processor, struct channel *channel)
+{
+    uint32_t count_max = processor->server->options.connections_max;
+    struct pyr_error error;
+    bool is_refused = atomic_fetch_add(&processor->server->open_count, 1) >= count_max;
+    if (processor->is_stopping) {
+        (void)err_set(&error, PYR_ERR_CLOSED, "the node is stopping");
+        is_refused = true;
+    } else if (is_refused) {
+        struct channel *victim = find_victim(processor, channel->host);
+        (void)err_set(&error, PYR_ERR_BUSY,
+                      "too many client connections: the limit is %" PRIu32 "; close some, or raise "
+                      "limits.connections",
+                      count_max);
+        if (victim) {
+            channel_reject(victim, &error);
+            is_refused = false;
+        }
+    }
+    channel_open(channel, is_refused ? &error : NULL);
+}
+
+/* -- The event loop -- */
+
+bool processor_is_overloaded(struct processor *processor)
+{
+    struct socket_server *server = processor->server;
+    if (processor->unsent_bytes > processor->unsent_reserved + UNRESERVED_BYTES_MAX) {
+        uint64_t more = processor->unsent_bytes - processor->unsent_reserved;
+        if (!client_memory_reserve(&server->memory, &server->memory.responses, more)) {
+            processor->lacked_response_memory = true;
+            return true;
+        }
+        processor->unsent_reserved += more;
+    }
+    return server->options.is_overloaded(processor->broker);
+}
+
+/* Record the new events of all sockets. Return whether the other descriptor is readable. */
+static bool poll_events(struct processor *processor)
+{
+    struct epoll_event events[EVENTS_MAX];
+    bool is_other_readable = false;
+    int count = epoll_wait(processor->epoll, events, EVENTS_MAX, 0);
+    for (int index = 0; index < count; index++) {
+        struct channel_stream *stream = events[index].data.ptr;
+        uint32_t flags = events[index].events;
+        if (!stream) {
+            is_other_readable = true;
+            continue;
+        }
+        stream->has_hung_up |= (flags & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0;
+        stream->is_readable |= (flags & EPOLLIN) != 0 || stream->has_hung_up;
+        stream->is_writable |= (flags & (EPOLLOUT | EPOLLHUP | EPOLLERR)) != 0;
+        if (stream->is_listener) {
+            continue;
+        }
+        struct channel *channel = container_of(stream, struct channel, stream);
+        if (channel->state == CHANNEL_NEW) {
+            admit(processor, channel);
+        }
+        channel_wake(channel);
+    }
+    return is_other_readable;
+}
+
+/* Read the channels in turn, once each, until none is readable or the budget is used up. */
+static void read_channels(struct processor *processor)
+{
+    uint64_t work = 0;
+    while (work < WORK_BYTES_MAX && !list_is_empty(&processor->readable) &&
+           !processor_is_overloaded(processor)) {
+        struct list_node *node = list_pop_front(&processor->readable);
+        uint64_t before = processor->request_count;
+        work += channel_read(container_of(node, struct channel, read_link));
+        work += WORK_BYTES_PER_READ + (processor->request_count - before) * WORK_BYTES_PER_REQUEST;
+    }
+}
+
+/* Let each channel that waits for memory try again. Those that fail keep their order. */
+static void retry_starved(struct processor *processor)
+{
+    struct list waiting;
+    list_init(&waiting);
+    while (!list_is_empty(&processor->starved)) {
+        list_push_back(&waiting, list_pop_front(&processor->starved));
+    }
+    while (!list_is_empty(&waiting)) {
+        (void)channel_read(container_of(list_pop_front(&waiting), struct channel, read_link));
+    }
+}
+
+static void tick(struct processor *processor, uint64_t now_ns)
+{
+    struct socket_server *server = processor->server;
+    struct memory_share *responses = &server->memory.responses;
+    uint64_t until_ns = now_ns + 2 * (uint64_t)CHANNEL_PROGRESS_MS * NS_PER_MS;
+    bool is_stalled = false;
+    (void)processor_is_overloaded(processor); /* Count the unsent bytes even if nothing is read. */
+    if (processor->lacked_request_memory) {
+        server->memory.requests.short_until_ns = until_ns;
+    }
+    /* Disconnect slow readers before their responses stop all reading or all fetches. */
+    if (processor->lacked_response_memory || responses->bytes > responses->bytes_max / 2 ||
+        server->options.lacks_fetch_memory(processor->broker)) {
+        responses->short_until_ns = until_ns;
+    }
+    processor->lacked_request_memory = false;
+    processor->lacked_response_memory = false;
+    LIST_FOREACH (node, &processor->channels) {
+        struct channel *channel = container_of(node, struct channel, link);
+        channel_tick(channel, now_ns);
+        is_stalled |= list_is_linked(&channel->read_link) && channel->paused_ms > CHANNEL_STALL_MS;
+    }
+    processor->is_stalled = is_stalled;
+    if (processor->request_count == processor->request_count_seen) {
+        request_pool_trim(&processor->pool);
+    }
+    processor->request_count_seen = processor->request_count;
+    for (uint32_t index = 0; index < listener_count_of(processor); index++) {
+        server->listeners[index].has_failed = false;
+    }
+}
+
+bool processor_receive(struct processor *processor, uint64_t now_ns)
+{
+    bool is_other_readable = poll_events(processor);
+    if (now_ns >= processor->retry_ns) {
+        processor->retry_ns = now_ns + RETRY_NS;
+        retry_starved(processor);
+    }
+    read_channels(processor);
+    if (now_ns >= processor->tick_ns) {
+        processor->tick_ns = now_ns + CHANNEL_TICK_MS * NS_PER_MS;
+        tick(processor, now_ns);
+    }
+    for (uint32_t index = 0; index < listener_count_of(processor); index++) {
+        accept_some(processor->server, &processor->server->listeners[index]);
+    }
+    return is_other_readable;
+}
+
+void processor_flush(struct processor *processor)
+{
+    struct client_memory *memory = &processor->server->memory;
+    /* A channel that still has work queues itself again, for the next iteration. */
+    const struct list_node *last = list_last(&processor->unflushed);
+    for (bool is_done = !last; !is_done;) {
+        struct list_node *node = list_pop_front(&processor->unflushed);
+        is_done = node == last;
+        channel_flush(container_of(node, struct channel, flush_link));
+    }
+    if (processor->unsent_reserved > processor->unsent_bytes) {
+        client_memory_release(memory, &memory->responses,
+                              processor->unsent_reserved - processor->unsent_bytes);
+        processor->unsent_reserved = processor->unsent_bytes;
+    }
+}
+
+uint64_t processor_deadline_ns(struct processor *processor)
+{
+    bool has_work = !list_is_empty(&processor->unflushed) ||
+                    (!list_is_empty(&processor->readable) && !processor_is_overloaded(processor));
+    bool needs_tick = !list_is_empty(&processor->channels);
+    for (uint32_t index = 0; index < listener_count_of(processor); index++) {
+        has_work |= can_accept(&processor->server->listeners[index]);
+        needs_tick |= processor->server->listeners[index].has_failed;
+    }
+    if (has_work || !list_is_empty(&processor->starved)) {
+        return has_work ? 0 : processor->retry_ns;
+    }
+    return needs_tick ? processor->tick_ns : IO_TIME_NEVER;
+}
+
+int processor_start(struct processor *processor, struct broker_shard *broker, int other_fd)
+{
+    struct epoll_event event = {.events = EPOLLIN};
+    processor->broker = broker;
+    return other_fd < 0 || epoll_ctl(processor->epoll, EPOLL_CTL_ADD, other_fd, &event) == 0
+               ? 0
+               : errno;
+}
+
+static void close_listeners(struct socket_server *server)
+{
+    for (; server->listener_count > 0; server->listener_count--) {
+        struct client_listener *listener = &server->listeners[server->listener_count - 1];
+        (void)epoll_ctl(server->processors[0]->epoll, EPOLL_CTL_DEL, listener->stream.fd, NULL);
+        (void)close(listener->stream.fd);
+        if (listener->path[0] != '\0') {
+            (void)unlink(listener->path); /* The file may already be gone. */
+        }
+    }
+}
+
+void processor_stop(struct processor *processor)
+{
+    processor->is_stopping = true;
+    if (listener_count_of(processor) > 0) {
+        close_listeners(processor->server);
+    }
+    LIST_FOREACH (node, &processor->channels) {
+        struct channel *channel = container_of(node, struct channel, link);
+        if (channel->state == CHANNEL_OPEN) {
+            channel_finish(channel, CHANNEL_ENDING_MS / 2, "the node is stopping");
+        }
+    }
+}
+
+int processor_fd(const struct processor *processor)
+{
+    return processor->epoll;
+}
+
+uint64_t processor_request_count(const struct processor *processor)
+{
+    return processor->request_count;
+}
+
+bool processor_is_empty(const struct processor *processor)
+{
+    return processor->socket_count == 0 && list_is_empty(&processor->channels);
+}
+
+/* -- The server -- */
+
+static int processor_create(struct socket_server *server, uint32_t index)
+{
+    struct processor *processor =
+        io_alloc(server->options.io, sizeof *processor, alignof(struct processor));
+    if (!processor) {
+        return ENOMEM;
+    }
+    server->processors[index] = processor;
+    processor->server = server;
+    processor->pool.memory = &server->memory;
+    list_init(&processor->channels);
+    list_init(&processor->readable);
+    list_init(&processor->starved);
+    list_init(&processor->unflushed);
+    processor->epoll = epoll_create1(EPOLL_CLOEXEC);
+    return processor->epoll >= 0 ? 0 : errno;
+}
+
+enum pyr_err socket_server_create(const struct socket_server_options *options,
+                                  struct socket_server **ret_server,
+                                  struct pyr_error *reterr)
+{
+    struct socket_server *server =
+        io_alloc(options->io, sizeof *server, alignof(struct socket_server));
+    int error = 0;
+    if (!server) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for client connections");
+    }
+    server->options = *options;
+    client_memory_init(&server->memory, options->io, options->transport, options->network_bytes,
+                       options->shard_count);
+    for (uint32_t index = 0; index < options->shard_count && error == 0; index++) {
+        error = processor_create(server, index);
+    }
+    if (error != 0) {
+        socket_server_destroy(server);
+        return err_set_errno(reterr, error, "prepare the shards for client connections");
+    }
+    *ret_server = server;
+    return PYR_OK;
+}
+
+enum pyr_err socket_server_listen(struct socket_server *server,
+                                  const struct protocol *protocol,
+                                  const char *address,
+                                  struct pyr_error *reterr)
+{
+    struct address parsed;
+    int error = 0;
+    int fd = -1;
+    ASSERT(server->listener_count < SOCKET_SERVER_LISTENERS);
+    enum pyr_err err = address_parse(address, &parsed, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    for (uint32_t index = 0; index < parsed.url_count && fd < 0 && error != EADDRINUSE; index++) {
+        fd = socket_listen_at(parsed.urls[index], &error);
+    }
+    if (fd < 0) {
+        return err_set(reterr, error == EADDRINUSE ? PYR_ERR_EXISTS : PYR_ERR_IO,
+                       "listen at '%s': %s", address, socket_error_text(error));
+    }
+    const char *path = socket_path(parsed.urls[0]);
+    struct client_listener *listener = &server->listeners[server->listener_count];
+    struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = &listener->stream};
+    listener->stream =
+        (struct channel_stream){.ops = &channel_stream_plain, .fd = fd, .is_listener = true};
+    listener->protocol = protocol;
+    (void)snprintf(listener->path, sizeof listener->path, "%.*s", (int)sizeof listener->path - 1,
+                   path ? path : "");
+    server->listener_count++;
+    return epoll_ctl(server->processors[0]->epoll, EPOLL_CTL_ADD, fd, &event) == 0
+               ? PYR_OK
+               : err_set_errno(reterr, errno, "listen at '%s'", address);
+}
+
+void socket_server_destroy(struct socket_server *server)
+{
+    if (!server) {
+        return;
+    }
+    close_listeners(server);
+    for (uint32_t index = 0; index < server->options.shard_count && server->processors[index];
+         index++) {
+        struct processor *processor = server->processors[index];
+        ASSERT(processor_is_empty(processor) && processor->pool.small_bytes == 0);
+        request_pool_trim(&processor->pool);
+        if (processor->epoll >= 0) {
+            (void)close(processor->epoll);
+        }
+        io_free(server->options.io, processor);
+    }
+    client_memory_deinit(&server->memory);
+    io_free(server->options.io, server);
+}
+
+uint64_t socket_server_fetch_bytes(const struct socket_server *server)
+{
+    return server->memory.responses.bytes_max / server->options.shard_count;
+}
+
+struct processor *socket_server_processor(struct socket_server *server, uint32_t index)
+{
+    return server->processors[index];
+}
+
+struct socket_server_counters socket_server_read_counters(const struct socket_server *server)
+{
+    struct socket_server_counters counters = {.connections = server->open_count};
+    for (uint32_t index = 0; index < server->options.shard_count; index++) {
+        const struct processor *processor = server->processors[index];
+        counters.bytes_received += processor->bytes_received;
+        counters.bytes_sent += processor->bytes_sent;
+        counters.is_stalled |= processor->is_stalled;
+    }
+    return counters;
+}

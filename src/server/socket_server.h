@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The listeners and connections of clients, for all protocols (decision 0030).
+ *
+ * As in Kafka, a connection is a channel, and a processor reads and writes a set of channels. Each
+ * shard has one processor and runs it in its own event loop, so nothing here takes a lock:
+ *
+ *     wait until processor_fd is readable, or until processor_deadline_ns
+ *     processor_receive     read frames and pass them to their protocol (protocol/protocol.h)
+ *     ...run the shard...
+ *     processor_flush       write the responses of this iteration together
+ *
+ * The processor of shard 0 also accepts connections, and gives each to the shard that has the
+ * fewest. At the connection limit, a new client is told so and disconnected, unless one other IP
+ * address has more than half of the connections; then that address loses its newest one.
+ *
+ * Invariants:
+ *   CHN-1  the frames that a protocol receives, with the keepalives between them, are exactly the
+ *          bytes that the client sent
+ *   CHN-2  a connection is closed only because of its own client's behavior, or at the connection
+ *          limit; overload only pauses reading
+ *
+ * Threads: a processor belongs to its shard's thread. Call the other functions from the server's
+ * thread, unless noted.
+ */
+#ifndef SERVER_SOCKET_SERVER_H
+#define SERVER_SOCKET_SERVER_H
+
+#include "protocol/protocol.h"
+#include "server/logger.h"
+#include "transport/transport.h"
+
+struct socket_server;
+struct processor;
+
+struct socket_server_options {
+    struct io *io;
+    struct logger *logger;
+    struct transport *transport; /* Shares the memory limit with the clients. */
+    const struct broker_node *node;
+    uint64_t network_bytes;
+    uint32_t connections_max;
+    uint32_t shard_count;
+    /** Return whether the shard @broker can take no more requests for now. */
+    bool (*is_overloaded)(const struct broker_shard *broker);
+    /** Return whether fetches on the shard @broker are short of memory for their results. */
+    bool (*lacks_fetch_memory)(const struct broker_shard *broker);
+};
+
+struct socket_server_counters {
+    uint64_t connections;
+    uint64_t bytes_received;
+    uint64_t bytes_sent;
+    bool is_stalled; /* A request has waited for memory or for its shard for several seconds. */
+};
+
+/** Create the processors, without listeners. The caller must call socket_server_destroy. */
+MUST_CHECK enum pyr_err socket_server_create(const struct socket_server_options *options,
+                                             struct socket_server **ret_server,
+                                             struct pyr_error *reterr);
+
+/** Accept clients of @protocol at @address, which has one of the forms of transport/address.h. */
+MUST_CHECK enum pyr_err socket_server_listen(struct socket_server *server,
+                                             const struct protocol *protocol,
+                                             const char *address,
+                                             struct pyr_error *reterr);
+
+/** Free @server (NULL does nothing). No processor may be running or have a session. */
+void socket_server_destroy(struct socket_server *server);
+
+/** Return the totals of all shards. Thread-safe. */
+struct socket_server_counters socket_server_read_counters(const struct socket_server *server);
+
+/** Return each shard's part of the memory for responses. */
+uint64_t socket_server_fetch_bytes(const struct socket_server *server);
+
+/** Return the processor of shard @index. */
+struct processor *socket_server_processor(struct socket_server *server, uint32_t index);
+
+/** Make @processor serve its clients with @broker. If @other_fd is not -1, processor_fd also
+ * becomes readable when @other_fd is. Return 0 or an errno value. */
+MUST_CHECK int processor_start(struct processor *processor,
+                               struct broker_shard *broker,
+                               int other_fd);
+
+/** Return a descriptor that is readable while the sockets of @processor have new events. */
+int processor_fd(const struct processor *processor);
+
+/** Return the time by which @processor must run even without events. */
+uint64_t processor_deadline_ns(struct processor *processor);
+
+/** Accept connections, read a bounded amount of requests, and apply timeouts. Return whether the
+ * `other_fd` of processor_start is readable. */
+bool processor_receive(struct processor *processor, uint64_t now_ns);
+
+/** Write the queued responses, and close the connections that have ended. */
+void processor_flush(struct processor *processor);
+
+/** Return how many requests @processor has passed to a protocol. */
+uint64_t processor_request_count(const struct processor *processor);
+
+/** Stop accepting and reading. Each connection is closed once it has its responses, or after half a
+ * second. */
+void processor_stop(struct processor *processor);
+
+/** Return whether @processor has neither a socket nor a session. */
+bool processor_is_empty(const struct processor *processor);
+
+#endif /* SERVER_SOCKET_SERVER_H */
