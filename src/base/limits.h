@@ -521,6 +521,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * configurations to their defaults takes about half of this. */
 #define TOPIC_OVERRIDES_BYTES_MAX 512
 
+/* Maximum number of configurations of one topic that a request can name. */
+#define TOPIC_CONFIG_CHANGES_MAX 256
+
 /* Memory limit for cluster metadata, which needs about 300 bytes per partition. */
 #define CLUSTER_META_BYTES_MAX ((uint64_t)(256 * MIB))
 
@@ -735,6 +738,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define WIRE_TOPICS_MAX         65536
 #define WIRE_PARTITIONS_MAX     65536
 #define WIRE_HEARTBEAT_ROWS_MAX 65536
+#define WIRE_ASSIGNED_MAX       (TOPIC_PARTITIONS_MAX * REPLICATION_FACTOR_MAX)
 #define WIRE_LEADERS_MAX        512
 #define WIRE_OFFSETS_MAX        16384
 

@@ -163,10 +163,11 @@ static struct node_id choose_replacement(const struct drain *drain,
     return best;
 }
 
-/* Add a reassignment of @partition away from @from, if possible. Returns whether it was added. */
-static bool add_move(struct drain *drain,
-                     const struct cluster_partition *partition,
-                     struct node_id from)
+/* Add a reassignment of @partition away from @from, if possible. Returns whether it was added.
+ * Inlining this would make the stack frame of its caller too large. */
+__attribute__((noinline)) static bool add_move(struct drain *drain,
+                                               const struct cluster_partition *partition,
+                                               struct node_id from)
 {
     const struct controller_ctx *ctx = drain->ctx;
     struct cluster_reassignment move = {.log = partition->log,

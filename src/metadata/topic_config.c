@@ -431,6 +431,9 @@ static enum pyr_err change_overrides(struct cluster_topic *topic,
                !bytes_equal(change->name, bytes_of_text(infos[key].name))) {
             key++;
         }
+        if (key == TOPIC_CONFIG_COUNT && change->action == TOPIC_CONFIG_ACTION_DELETE) {
+            continue; /* MirrorMaker deletes every name for which its source has the default. */
+        }
         if (key == TOPIC_CONFIG_COUNT) {
             return err_set(reterr, PYR_ERR_INVALID, "unknown topic configuration '%.*s'",
                            quoted_bytes(change->name),

@@ -212,13 +212,19 @@ static struct cluster_topic topic_with_defaults(const struct cluster_create_requ
     return topic;
 }
 
+struct cluster_topic cluster_topic_defaults(const struct quorum_rules *rules,
+                                            const struct cluster_settings *settings,
+                                            uint32_t node_count)
+{
+    const struct cluster_create_request creation = {.rules = *rules, .settings = *settings};
+    return topic_with_defaults(&creation, node_count);
+}
+
 /* Return a topic with @voter_count replicas that has the node's default quorums and settings. */
 static struct cluster_topic default_topic(const struct controller_ctx *ctx, int32_t voter_count)
 {
-    const struct cluster_create_request creation = {.rules = ctx->default_rules,
-                                                    .settings = ctx->default_settings};
-    struct cluster_topic topic =
-        topic_with_defaults(&creation, cluster_active_node_count(ctx->meta));
+    struct cluster_topic topic = cluster_topic_defaults(&ctx->default_rules, &ctx->default_settings,
+                                                        cluster_active_node_count(ctx->meta));
     if (topic.rules.voter_count != voter_count) {
         int32_t majority = voter_count / 2 + 1;
         topic.rules = (struct quorum_rules){voter_count, majority, majority, false};

@@ -111,6 +111,12 @@ struct cluster_alter_request {
     struct cluster_assignment assignment;
 };
 
+/** Return a nameless topic with a node's default @rules and @settings, in a cluster of @node_count
+ * nodes. */
+struct cluster_topic cluster_topic_defaults(const struct quorum_rules *rules,
+                                            const struct cluster_settings *settings,
+                                            uint32_t node_count);
+
 /** Return whether @name belongs to one of Pyralog's internal topics, or to one of Kafka's. */
 bool cluster_topic_is_internal(struct bytes name);
 

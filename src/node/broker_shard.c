@@ -211,6 +211,13 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     case WIRE_LEADERS:
         leaders_on_message(broker, &message);
         break;
+    case WIRE_ADMIN:
+    case WIRE_ADMIN_RESPONSE:
+        forwarder_on_message(broker, message.sender.node, &message);
+        break;
+    case WIRE_TRANSFER_LEADERSHIP:
+        leadership_on_request(broker, &message.as.leader_move);
+        break;
     case WIRE_REASSIGNMENT_DONE:
         if (broker->manager) {
             manager_on_reassigned(broker->manager, &message.as.reassignment_done.log,

@@ -104,6 +104,14 @@ struct in_sync {
     int64_t committed; /* The commit offset at the previous check. */
 };
 
+/* The topic configurations that apply to a batch from a producer. */
+struct produce_limits {
+    uint32_t batch_bytes_max;
+    bool sets_append_time;
+    int64_t before_ms_max; /* How far a timestamp may lie in the past; INT64_MAX for no limit. */
+    int64_t after_ms_max;
+};
+
 /* A replica hosted on this shard, with its parked requests. */
 struct hosted_partition {
     struct broker_shard *broker;
@@ -113,7 +121,9 @@ struct hosted_partition {
     struct log_id id;
     struct partition *partition;
     struct replica *replica;
-    bool is_leaving; /* The topic was deleted, so the replica is to be closed. */
+    struct produce_limits limits;
+    bool is_internal; /* The log belongs to an internal topic. */
+    bool is_leaving;  /* The topic was deleted, so the replica is to be closed. */
 
     /* True once this node, since it started, has seen up-to-date cluster metadata that assigns the
      * partition to it. */
@@ -404,6 +414,9 @@ void broker_count_op(struct broker_shard *broker, const struct op *op);
 
 /* -- service/status.c -- */
 
+/** Run OP_LOG_USAGE. */
+void log_usage_start(struct broker_shard *broker, struct op *op);
+
 /** Run OP_NODE_STATUS. Its cursor is the hash table bucket to start from. */
 void node_status_start(struct broker_shard *broker, struct op *op);
 
@@ -543,6 +556,15 @@ void hosted_transfer_leadership(struct hosted_partition *hosted);
 
 /** Run OP_LEADER_MOVE. */
 void leader_move_start(struct hosted_partition *hosted, struct op *op);
+
+/** Run OP_LEADER_REQUEST. */
+void leader_request_start(struct broker_shard *broker, struct op *op);
+
+/** If this node leads the log of @request, transfer the leadership as it asks. */
+void leadership_on_request(struct broker_shard *broker, const struct wire_leader_move *request);
+
+/** Return how many voters of @hosted are up, including this node. */
+int32_t hosted_live_voter_count(const struct hosted_partition *hosted);
 
 /** Run OP_FORCE_RECONFIGURE. */
 void force_reconfigure_start(struct hosted_partition *hosted, struct op *op);

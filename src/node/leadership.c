@@ -64,6 +64,36 @@ void leader_move_start(struct hosted_partition *hosted, struct op *op)
     op_complete(broker, op, STATUS_OK);
 }
 
+void leadership_on_request(struct broker_shard *broker, const struct wire_leader_move *request)
+{
+    struct hosted_partition *hosted = hosted_find(broker, &request->log);
+    int32_t number =
+        hosted && is_leader(hosted) ? voter_find(hosted, request->node) : QUORUM_NO_MEMBER;
+
+    if (hosted && number >= 0) {
+        replica_transfer_leadership(hosted->replica,
+                                    &replica_consensus(hosted->replica)->set.members[number]);
+        hosted_wake(hosted);
+    }
+}
+
+void leader_request_start(struct broker_shard *broker, struct op *op)
+{
+    const struct view_partition *partition =
+        view_partition_by_log(service_metadata(broker), &op->log);
+    struct node_id leader = partition ? view_leader(partition).node : (struct node_id){0};
+    struct wire_message message = {.kind = WIRE_TRANSFER_LEADERSHIP,
+                                   .shard = op->shard_key,
+                                   .as.leader_move = {op->log, ((struct node_op *)op)->node}};
+
+    if (broker_find_peer(broker, leader)) {
+        broker_send(broker, leader, BROKER_PRIORITY_DATA, &message);
+    } else {
+        leadership_on_request(broker, &message.as.leader_move);
+    }
+    op_complete(broker, op, STATUS_OK);
+}
+
 /* Return whether voter @number has probably deleted its replica: a reassignment is removing it, and
  * it does not respond. */
 static bool has_left(const struct hosted_partition *hosted, int32_t number)
@@ -92,6 +122,12 @@ static uint32_t voters_alive(const struct hosted_partition *hosted)
         alive |= (uint32_t)(is_there && !has_left(hosted, number)) << number;
     }
     return alive;
+}
+
+int32_t hosted_live_voter_count(const struct hosted_partition *hosted)
+{
+    return __builtin_popcount(voters_alive(hosted)) +
+           (replica_consensus(hosted->replica)->number != QUORUM_NO_MEMBER);
 }
 
 void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)

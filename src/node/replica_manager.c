@@ -172,6 +172,9 @@ static enum pyr_err start_replica(struct broker_shard *broker,
     if (err == PYR_OK && !hosted) {
         err = hosted_open(broker, msg->name, &msg->options, &msg->config, &hosted, reterr);
     }
+    if (err == PYR_OK) {
+        hosted->limits = msg->limits;
+    }
     if (err == PYR_OK && msg->is_current) {
         hosted->is_confirmed = true; /* NOD-7 */
         hosted_wake(hosted);

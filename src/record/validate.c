@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "record/validate.h"
 
+#include <inttypes.h>
+
 #include "base/limits.h"
 #include "record/compress.h"
 #include "record/iterator.h"
@@ -77,6 +79,29 @@ enum pyr_err batch_validate_header(struct bytes batch,
     return PYR_OK;
 }
 
+/* Check the timestamps of the valid, uncompressed @records. A record may also have none. */
+static enum pyr_err check_timestamps(const struct batch_validation *validation,
+                                     struct bytes records,
+                                     struct pyr_error *reterr)
+{
+    struct record_iter walk;
+    struct record_view view;
+
+    record_iter_init(&walk, &validation->header, records);
+    while (record_iter_next(&walk, &view)) {
+        bool is_early = view.timestamp < validation->earliest_ms;
+        if (view.timestamp != -1 && (is_early || view.timestamp > validation->latest_ms)) {
+            return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                           "record %" PRId32 " has timestamp %" PRId64 ", but the topic's "
+                           "message.timestamp.%s.max.ms allows none %s %" PRId64,
+                           view.offset_delta, view.timestamp, is_early ? "before" : "after",
+                           is_early ? "before" : "after",
+                           is_early ? validation->earliest_ms : validation->latest_ms);
+        }
+    }
+    return PYR_OK;
+}
+
 enum pyr_err batch_validate_records(const struct batch_validation *validation,
                                     uint8_t *scratch,
                                     struct pyr_error *reterr)
@@ -103,6 +128,9 @@ enum pyr_err batch_validate_records(const struct batch_validation *validation,
     if (err == PYR_OK) {
         err =
             records_check_produced(&validation->header, records, validation->is_compacted, reterr);
+    }
+    if (err == PYR_OK && validation->has_time_limits) {
+        return check_timestamps(validation, records, reterr);
     }
     return blame_producer(err, reterr);
 }

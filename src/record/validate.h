@@ -30,6 +30,10 @@ struct batch_validation {
     /* The caller sets this for a compacted topic. Every record must then have a key, and the batch
      * must not exceed BATCH_BYTES_MAX when decompressed. */
     bool is_compacted;
+    /* If the caller sets this, every timestamp must lie between the next two values. */
+    bool has_time_limits;
+    int64_t earliest_ms;
+    int64_t latest_ms;
 };
 
 /**
@@ -50,7 +54,8 @@ MUST_CHECK enum pyr_err batch_validate_header(struct bytes batch,
  * Decompress the records of @validation, if needed, and check each of them.
  *
  * @scratch must hold @validation->scratch_bytes, aligned to COMPRESS_WORKSPACE_ALIGNMENT. Returns
- * PYR_ERR_INVALID with a message that identifies the first bad record, or PYR_ERR_TOO_LARGE.
+ * PYR_ERR_INVALID with a message that identifies the first bad record, PYR_ERR_TOO_LARGE, or
+ * PYR_ERR_OUT_OF_RANGE for a timestamp outside the limits.
  */
 MUST_CHECK enum pyr_err batch_validate_records(const struct batch_validation *validation,
                                                uint8_t *scratch,

@@ -63,6 +63,8 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
         .is_unresponsive = manager->is_unreachable,
         .requests_max = manager->broker->node->requests_max,
         .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX},
+        .default_rules = manager->broker->node->topic_rules,
+        .default_settings = manager->broker->node->topic_settings,
     };
 }
 
@@ -117,7 +119,9 @@ static enum pyr_err evaluate_creation(struct metadata_manager *manager,
                                               .name = name,
                                               .partition_count = args->partition_count,
                                               .rules = args->rules,
-                                              .settings = args->settings};
+                                              .settings = args->settings,
+                                              .configs = args->configs,
+                                              .assignment = args->assignment};
     apply_topic_defaults(manager->broker->node, args, &creation);
     /* `__offsets` is created when the first consumer group needs it, and has fixed settings. */
     if (strcmp(name, OFFSETS_TOPIC) == 0) {
@@ -151,7 +155,10 @@ static enum pyr_err evaluate_topic_op(struct metadata_manager *manager,
                                                          .rules = args->rules,
                                                          .settings = args->settings,
                                                          .keeps_compression =
-                                                             !args->has_compression};
+                                                             !args->has_compression,
+                                                         .is_incremental = args->is_incremental,
+                                                         .configs = args->configs,
+                                                         .assignment = args->assignment};
         return cluster_topic_alter(ctx, &alteration, &manager->change, reterr);
     }
     return args->op.kind == OP_TOPIC_DELETE
@@ -159,34 +166,53 @@ static enum pyr_err evaluate_topic_op(struct metadata_manager *manager,
                : cluster_topic_restore(ctx, &selector, &manager->change, reterr);
 }
 
-static bool is_topic_op(const struct op *op)
+static enum pyr_err evaluate_reassignment(struct metadata_manager *manager,
+                                          const struct controller_ctx *ctx,
+                                          struct topic_op *args,
+                                          struct pyr_error *reterr)
 {
-    return op->kind >= OP_TOPIC_CREATE && op->kind <= OP_TOPIC_RESTORE;
+    uint32_t count = args->assignment.partition_count > 0 ? args->assignment.replica_count : 0;
+    struct cluster_reassignment move = {.log = args->op.log, .node_count = (int32_t)count};
+    if (count > REPLICATION_FACTOR_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "%u nodes given, but at most %d are supported",
+                       count, REPLICATION_FACTOR_MAX);
+    }
+    for (uint32_t index = 0; index < count; index++) {
+        move.nodes[index] = args->assignment.nodes[index];
+    }
+    enum pyr_err err =
+        cluster_partition_reassign(ctx, &move, args->reassignments, &manager->change, reterr);
+    if (err == PYR_ERR_INVALID || err == PYR_ERR_BUSY) {
+        args->rejected = REQUEST_PART_ASSIGNMENT;
+    }
+    return err;
+}
+
+/* Return @op as a struct topic_op, or NULL if it is of another kind. */
+static struct topic_op *as_topic_op(struct op *op)
+{
+    return op->kind == OP_DECOMMISSION ? NULL : (struct topic_op *)op;
 }
 
 static enum pyr_err evaluate_request(struct metadata_manager *manager,
-                                     const struct op *op,
+                                     struct op *op,
                                      struct pyr_error *reterr)
 {
-    const struct controller_ctx ctx = make_context(manager);
+    struct controller_ctx ctx = make_context(manager);
+    struct topic_op *topic = as_topic_op(op);
 
-    if (is_topic_op(op)) {
-        return evaluate_topic_op(manager, &ctx, (const struct topic_op *)op, reterr);
-    }
-    if (op->kind == OP_DECOMMISSION) {
+    if (!topic) {
         const struct node_op *args = (const struct node_op *)op;
         return cluster_node_decommission(&ctx, args->node, args->is_undo, &manager->change, reterr);
     }
-    const struct replicas_op *args = (const struct replicas_op *)op;
-    struct cluster_reassignment move = {.log = op->log, .node_count = (int32_t)args->node_count};
-    if (args->node_count > REPLICATION_FACTOR_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%u nodes given, but at most %d are supported",
-                       args->node_count, REPLICATION_FACTOR_MAX);
+    topic->rejected = REQUEST_PART_NONE;
+    ctx.ret_rejected = &topic->rejected;
+    enum pyr_err err = op->kind == OP_REASSIGN ? evaluate_reassignment(manager, &ctx, topic, reterr)
+                                               : evaluate_topic_op(manager, &ctx, topic, reterr);
+    if (topic->is_dry_run) {
+        manager->change.batch.count = 0;
     }
-    for (uint32_t index = 0; index < args->node_count; index++) {
-        move.nodes[index] = args->nodes[index];
-    }
-    return cluster_partition_reassign(&ctx, &move, args->reassignments, &manager->change, reterr);
+    return err;
 }
 
 /* -- Periodic tasks -- */
@@ -323,10 +349,23 @@ static enum pyr_err append_change(struct metadata_manager *manager, struct pyr_e
                          &manager->append_result, reterr);
 }
 
+void topic_op_set_result(struct topic_op *op, const struct cluster_topic *topic)
+{
+    struct cluster_topic *copy = region_alloc(&op->op.results, 1, sizeof *copy);
+
+    op->result = copy ? memcpy(copy, topic, sizeof *copy) : NULL;
+}
+
 static void complete_request(struct metadata_manager *manager, struct op *op)
 {
-    if (is_topic_op(op)) {
-        ((struct topic_op *)op)->topic = manager->change.topic.id;
+    struct topic_op *topic = as_topic_op(op);
+
+    if (topic) {
+        topic->topic = manager->change.topic.id;
+    }
+    /* The retry of a very old request yields only the id of its topic. */
+    if (topic && manager->change.topic.partition_count > 0) {
+        topic_op_set_result(topic, &manager->change.topic);
     }
     op_complete(manager->broker, op, STATUS_OK);
 }
@@ -387,6 +426,9 @@ static bool process_next_request(struct metadata_manager *manager)
     bool is_early = false;
     if (err != PYR_OK && !image_is_current(manager, op)) {
         is_early = true;
+        if (as_topic_op(op)) {
+            as_topic_op(op)->rejected = REQUEST_PART_NONE;
+        }
         err = err_set(&error, PYR_ERR_BUSY,
                       "timed out waiting for a quorum to confirm the controller");
     } else if (err == PYR_OK && manager->change.batch.count > 0) {
@@ -488,7 +530,7 @@ void controller_step(struct metadata_manager *manager)
 void controller_enqueue(struct broker_shard *broker, struct op *op)
 {
     struct metadata_manager *manager = broker->manager;
-    struct bytes name = is_topic_op(op) ? ((struct topic_op *)op)->name : (struct bytes){0};
+    struct bytes name = as_topic_op(op) ? as_topic_op(op)->name : (struct bytes){0};
 
     /* Such a name would be cut short and match another topic. */
     if (name.count > TOPIC_NAME_BYTES_MAX || (name.count > 0 && memchr(name.data, 0, name.count))) {

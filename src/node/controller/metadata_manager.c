@@ -93,6 +93,19 @@ static bool is_moved(const struct cluster_topic *topic, const struct cluster_par
  * after a quarter of the retention period, which bounds how long expired records stay. */
 enum { RETENTION_SEGMENTS = 4 };
 
+/* Return the age at which a segment rolls, or 0 for never. An age that is set explicitly counts
+ * only up to the retention period. */
+static uint64_t segment_age_ms(const struct cluster_settings *settings)
+{
+    uint64_t retention_ms = settings->retention_ms;
+
+    if (settings->segment_age_ms == 0) {
+        return retention_ms / RETENTION_SEGMENTS + (retention_ms % RETENTION_SEGMENTS > 0);
+    }
+    return retention_ms > 0 && retention_ms < settings->segment_age_ms ? retention_ms
+                                                                       : settings->segment_age_ms;
+}
+
 /* Return the configuration that @self uses until it reads one from the log. An original replica
  * always uses the initial configuration. A replica added later starts as a non-voter with the other
  * current replicas, because the original ones may all be gone and it needs a peer for its rollback
@@ -159,11 +172,14 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .id = partition->log,
         .segment_bytes =
             settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT,
-        .segment_age_ms = settings->segment_age_ms > 0
-                              ? settings->segment_age_ms
-                              : settings->retention_ms / RETENTION_SEGMENTS,
+        .segment_age_ms = segment_age_ms(settings),
         .retention_ms = settings->retention_ms,
         .retention_bytes = settings->retention_bytes};
+    msg->limits = (struct produce_limits){
+        .batch_bytes_max = (uint32_t)topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES),
+        .sets_append_time = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_TYPE) != 0,
+        .before_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_BEFORE_MS),
+        .after_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_AFTER_MS)};
     msg->config = first_config(topic, partition, self);
     msg->wanted = (struct quorum_config){.rules = topic->rules};
     memcpy(msg->wanted.voters, partition->replicas, sizeof partition->replicas);
@@ -458,6 +474,7 @@ void manager_fail_requests(struct metadata_manager *manager)
     if (decided) {
         op_fail(broker, decided, &unknown, (struct node_id){0});
     }
+    forwarder_fail_all(broker);
     queue_fail_all(broker, &manager->admin_requests, &stopped, (struct node_id){0});
 }
 
@@ -484,6 +501,7 @@ bool manager_step(struct metadata_manager *manager)
             log_open(manager);
         }
         (void)view_publish(manager->broker, false);
+        (void)forwarder_step(manager->broker, 0);
         return true;
     }
     applier_step(&manager->applier);
@@ -496,10 +514,12 @@ bool manager_step(struct metadata_manager *manager)
         manager->is_current = false;
     }
     bool has_more = !is_partial && process_changes(manager);
-    if (!view_publish(manager->broker, metadata_image_end(manager->meta) >= manager->known_end)) {
+    int64_t end = metadata_image_end(manager->meta);
+    if (!view_publish(manager->broker, end >= manager->known_end)) {
         return true; /* VIW-2 */
     }
     producer_ids_step(manager);
+    has_more |= forwarder_step(manager->broker, end >= manager->known_end ? end : 0);
     controller_step(manager);
     return has_more || manager->has_pending_change || manager->admin_requests.first;
 }
@@ -517,6 +537,7 @@ enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr)
     broker->manager = manager;
     manager->broker = broker;
     manager->bootstrap.broker = broker;
+    session_init(&manager->forwarder.session, broker, "another node");
     manager->memory = io_alloc_raw(io, CLUSTER_DECISION_BYTES_MAX, BLOCK_BYTES);
     if (!manager->memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");

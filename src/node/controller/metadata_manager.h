@@ -23,6 +23,7 @@
 #include "metadata/nodes.h"
 #include "node/applier.h"
 #include "node/controller/bootstrap.h"
+#include "node/controller/forwarder.h"
 #include "node/shard_msg.h"
 
 #define METADATA_LOG_NAME "__meta-0"
@@ -70,6 +71,7 @@ struct metadata_manager {
     int64_t known_end;
 
     struct producer_ids producer_ids;
+    struct forwarder forwarder;
 
     /* Controller state. */
     struct op_queue admin_requests; /* Admin requests in arrival order. */
@@ -151,6 +153,9 @@ void producer_ids_on_request(struct metadata_manager *manager, struct node_id no
 
 /** Queue an admin request for the controller. */
 void controller_enqueue(struct broker_shard *broker, struct op *op);
+
+/** Give @op a copy of @topic as its result. */
+void topic_op_set_result(struct topic_op *op, const struct cluster_topic *topic);
 
 /** Advance the controller. */
 void controller_step(struct metadata_manager *manager);

@@ -1,48 +1,79 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The service operations that administer and describe the cluster. Only the controller changes
- * topics, replica assignments and nodes; another node answers STATUS_NOT_LEADER and names the
- * controller in `op.leader`. See service.h for the life cycle of an operation.
+ * topics, replica assignments and nodes. Any node accepts a struct topic_op and forwards it there;
+ * see controller/forwarder.h. See service.h for the life cycle of an operation.
  */
 #ifndef SERVICE_ADMIN_OPS_H
 #define SERVICE_ADMIN_OPS_H
 
-#include "metadata/records.h"
+#include "metadata/topics.h"
 #include "node/service/service.h"
 
-/* OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC_DELETE and OP_TOPIC_RESTORE; see metadata/topics.h. */
+/* OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC_DELETE and OP_TOPIC_RESTORE (metadata/topics.h), and
+ * OP_REASSIGN for the partition `op.log`. The operation completes once its change is in this node's
+ * metadata view. It also waits, for most of its timeout, until new partitions have leaders. */
 struct topic_op {
     struct op op;
 
-    /* Arguments. */
-    struct request_id request;
-    struct topic_id topic; /* If all zeros, `name` selects the topic. Also a result. */
+    /* Arguments. A count of 0 selects the default in a creation, and changes nothing otherwise. */
+    struct topic_id topic; /* If all zeros, `name` selects the topic. */
     struct bytes name;
-
-    /* Arguments of a creation, where zero selects the node's default, and of an alteration. */
-    uint64_t version; /* The version that the altered topic must have, or 0 for any. */
     int32_t partition_count;
-    struct quorum_rules rules;
+    struct quorum_rules rules; /* Unless `is_direct` is set, only the voter count is used. */
+    struct topic_config_changes configs;
+    struct cluster_assignment assignment;
+    uint32_t reassignments; /* For OP_REASSIGN: how often the partition was reassigned before. */
+    bool is_dry_run;        /* Only check the change. */
+
+    /* The client finds the controller and retries by itself. Another node then fails the operation
+     * with STATUS_NOT_LEADER, and the controller does not wait for leaders. OP_TOPIC_RESTORE and
+     * the following arguments require this. */
+    bool is_direct;
+    struct request_id request;
+    uint64_t version; /* The version that the altered topic must have, or 0 for any. */
     struct cluster_settings settings;
     bool has_policy;      /* Otherwise a new topic gets the node's default sync policy. */
     bool has_compression; /* Otherwise the codec is the node's default, or stays as it is. */
+    bool is_incremental;  /* See struct cluster_alter_request. */
+
+    /* Results. */
+    const struct cluster_topic *result; /* The topic after the change; NULL if there is none. */
+    enum request_part rejected;
+
+    /* Private to the forwarder. */
+    struct node_id peer; /* The node to which the operation was sent, or from which it came. */
+    uint64_t resend_ns;
+    int64_t metadata_end; /* The controller's answer was based on the metadata below this offset. */
+    int32_t led_count;    /* This many of the topic's partitions need not be checked again. */
 };
 
-/* OP_REASSIGN and OP_FORCE_RECONFIGURE, for the partition `op.log`. After a forced reconfiguration,
- * `op.message` says how much of the log is known to be missing. */
+/* OP_FORCE_RECONFIGURE, for the partition `op.log`. Afterward, `op.message` says how much of the
+ * log is known to be missing. */
 struct replicas_op {
     struct op op;
-    /* The target replicas with the preferred leader first, or the voters that are lost for good. */
-    const struct node_id *nodes;
+    const struct node_id *nodes; /* The voters that are lost for good. */
     uint32_t node_count;
-    uint32_t reassignments; /* For OP_REASSIGN: how often the partition was reassigned before. */
 };
 
-/* OP_LEADER_MOVE, which makes `node` the leader of `op.log`, and OP_DECOMMISSION. */
+/* OP_LEADER_MOVE, which makes `node` the leader of `op.log`, and OP_DECOMMISSION. OP_LEADER_REQUEST
+ * is like OP_LEADER_MOVE, but any node passes it on to the leader, and it reports no failure. */
 struct node_op {
     struct op op;
     struct node_id node;
     bool is_undo; /* Cancel the decommissioning of the node. */
+};
+
+struct log_usage {
+    struct log_id log;
+    uint64_t bytes;
+};
+
+/* OP_LOG_USAGE: the size of each replica on the shard that `op.shard_key` selects. */
+struct log_usage_op {
+    struct op op;
+    struct log_usage *logs;
+    uint32_t count;
 };
 
 /* OP_NODE_STATUS: one page of the status of the shard that `op.shard_key` selects. */

@@ -7,6 +7,7 @@
  * queue was not appended. One that times out in the second gets STATUS_TIMEOUT and may still
  * commit; an idempotent producer can safely resend it.
  */
+#include <inttypes.h>
 #include <string.h>
 
 #include "node/service/validator.h"
@@ -201,6 +202,10 @@ static enum pyr_err produce_append(struct hosted_partition *hosted,
     }
     ASSERT(buffer.count >= produce->batch.count);
     size_t bytes = batch_copy(hosted, produce->batch, buffer);
+    int64_t now_ms = hosted->limits.sets_append_time ? io_now_wall_ms(hosted->broker->io) : -1;
+    if (now_ms >= 0) {
+        batch_set_append_time((struct bytes_mut){buffer.data, bytes}, now_ms);
+    }
     const struct replica_request wanted = {
         .token = produce->token,
         .expected_end = raw_expected_end(hosted->partition, produce->expected_end),
@@ -210,8 +215,30 @@ static enum pyr_err produce_append(struct hosted_partition *hosted,
     err = replica_append_if(hosted->replica, bytes, &wanted, &produce->response, reterr);
     if (err != PYR_OK) {
         replica_unreserve(hosted->replica);
+    } else if (produce->response.result == REPLICA_APPENDED) {
+        produce->append_time_ms = now_ms; /* The time of a duplicate is not known. */
     }
     return err;
+}
+
+/* Return the status for a write that @hosted cannot take because it does not lead. If most voters
+ * are up, this node is not cut off. If they are still fewer than the write quorum, no other node
+ * can lead either, and the producer is told so instead of being sent to look for a leader. */
+static enum status not_leader_status(const struct hosted_partition *hosted,
+                                     struct pyr_error *reterr)
+{
+    int32_t alive = hosted_live_voter_count(hosted);
+    int32_t quorum = hosted_write_quorum(hosted);
+
+    if (hosted_leader(hosted).value != 0 || alive >= quorum ||
+        2 * alive <= replica_consensus(hosted->replica)->set.member_count) {
+        return STATUS_NOT_LEADER;
+    }
+    (void)err_set(reterr, PYR_ERR_BUSY,
+                  "log '%s': only %" PRId32 " replicas are up, but the write quorum is %" PRId32
+                  "; start the other nodes",
+                  hosted->partition->name, alive, quorum);
+    return STATUS_NOT_ENOUGH_REPLICAS;
 }
 
 static enum pyr_err delete_records(struct hosted_partition *hosted,
@@ -264,6 +291,7 @@ static void append_queued(struct hosted_partition *hosted)
         }
         (void)queue_pop(queue);
         if (status != STATUS_OK) {
+            status = status == STATUS_NOT_LEADER ? not_leader_status(hosted, &error) : status;
             produce->op.leader = hosted_leader(hosted);
             op_fail_as(broker, &produce->op, status, error.message);
         } else if (produce->acks == ACKS_ALL || produce->op.kind != OP_PRODUCE) {
@@ -279,10 +307,26 @@ static enum status check_batch(const struct hosted_partition *hosted,
                                struct produce_op *produce,
                                struct pyr_error *reterr)
 {
+    const struct produce_limits *limits = &hosted->limits;
+    struct batch_validation *validation = &produce->validation;
     struct batch_header header;
-    enum pyr_err err = batch_validate_header(produce->batch, &produce->validation, reterr);
+    enum pyr_err err = batch_validate_header(produce->batch, validation, reterr);
 
-    produce->validation.is_compacted = hosted->partition->options.is_compacted;
+    if (err == PYR_OK && produce->batch.count > limits->batch_bytes_max) {
+        err = err_set(reterr, PYR_ERR_TOO_LARGE,
+                      "the batch has %zu bytes, but the topic's max.message.bytes is %" PRIu32
+                      "; send smaller batches or raise the limit",
+                      produce->batch.count, limits->batch_bytes_max);
+    }
+    if (!limits->sets_append_time &&
+        (limits->before_ms_max < INT64_MAX || limits->after_ms_max < INT64_MAX)) {
+        int64_t now_ms = io_now_wall_ms(hosted->broker->io);
+        validation->has_time_limits = true;
+        validation->earliest_ms = now_ms - limits->before_ms_max;
+        validation->latest_ms =
+            limits->after_ms_max < INT64_MAX - now_ms ? now_ms + limits->after_ms_max : INT64_MAX;
+    }
+    validation->is_compacted = hosted->partition->options.is_compacted;
     if (err == PYR_ERR_UNSUPPORTED && batch_header_read(produce->batch, &header, NULL) == PYR_OK &&
         batch_is_transactional(&header)) {
         return STATUS_UNSUPPORTED;

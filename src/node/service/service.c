@@ -55,7 +55,7 @@ static void metadata_start(struct broker_shard *broker, struct op *op)
 
 #define WRITE_RULES .start_on = produce_start, .cancel = produce_cancel, .is_write = true
 #define WAIT_RULES  .start_on = group_enqueue, .cancel = group_cancel, .is_long_poll = true
-#define ADMIN_RULES .start = controller_enqueue, .needs_shard_0 = true
+#define ADMIN_RULES .start = forwarder_start, .needs_shard_0 = true
 
 static const struct op_rules rules[OP_KIND_COUNT] = {
     [OP_PRODUCE] = {WRITE_RULES},
@@ -85,7 +85,9 @@ static const struct op_rules rules[OP_KIND_COUNT] = {
     [OP_REASSIGN] = {ADMIN_RULES},
     [OP_FORCE_RECONFIGURE] = {.start_on = force_reconfigure_start},
     [OP_LEADER_MOVE] = {.start_on = leader_move_start},
-    [OP_DECOMMISSION] = {ADMIN_RULES},
+    [OP_LEADER_REQUEST] = {.start = leader_request_start},
+    [OP_DECOMMISSION] = {.start = controller_enqueue, .needs_shard_0 = true},
+    [OP_LOG_USAGE] = {.start = log_usage_start, .is_read = true},
     [OP_NODE_STATUS] = {.start = node_status_start, .is_read = true},
     [OP_METADATA] = {.start = metadata_start, .is_read = true},
 };
@@ -106,7 +108,7 @@ static enum status authorize(const struct op *op,
                              struct pyr_error *reterr)
 {
     /* A client's write would break the state machine of an internal log on all replicas. */
-    if (hosted && rules[op->kind].is_write && strncmp(hosted->partition->name, "__", 2) == 0) {
+    if (hosted && rules[op->kind].is_write && hosted->is_internal) {
         (void)err_set(reterr, PYR_ERR_INVALID,
                       "log '%s' is internal and cannot be written by clients",
                       hosted->partition->name);

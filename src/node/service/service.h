@@ -67,11 +67,13 @@ enum op_kind {
     OP_TOPIC_ALTER,       /* struct topic_op */
     OP_TOPIC_DELETE,      /* struct topic_op */
     OP_TOPIC_RESTORE,     /* struct topic_op */
-    OP_REASSIGN,          /* struct replicas_op */
+    OP_REASSIGN,          /* struct topic_op */
     OP_FORCE_RECONFIGURE, /* struct replicas_op */
     OP_LEADER_MOVE,       /* struct node_op */
+    OP_LEADER_REQUEST,    /* struct node_op */
     OP_DECOMMISSION,      /* struct node_op */
     OP_NODE_STATUS,       /* struct node_status_op */
+    OP_LOG_USAGE,         /* struct log_usage_op */
     OP_METADATA,          /* struct metadata_op */
 
     OP_KIND_COUNT

@@ -234,3 +234,17 @@ void node_status_start(struct broker_shard *broker, struct op *op)
     status->json = region_copy(&op->results, (struct bytes){(uint8_t *)text.data, text.count});
     op_complete(broker, op, STATUS_OK);
 }
+
+void log_usage_start(struct broker_shard *broker, struct op *op)
+{
+    struct log_usage_op *result = (struct log_usage_op *)op;
+
+    result->logs = region_alloc(&op->results, broker->hosted_count, sizeof *result->logs);
+    for (const struct hosted_partition *one = broker->all; one && result->logs;
+         one = one->all_next) {
+        const struct partition *partition = one->partition;
+        result->logs[result->count++] = (struct log_usage){
+            one->id, segment_log_bytes(partition->segments) + partition->cached.bytes_unwritten};
+    }
+    op_complete(broker, op, STATUS_OK);
+}

@@ -21,11 +21,12 @@ static enum pyr_err validate_compressed(struct io *io,
 
 enum status validator_status(enum pyr_err err)
 {
-    return err == PYR_ERR_CORRUPT       ? STATUS_CORRUPT_BATCH
-           : err == PYR_ERR_INVALID     ? STATUS_INVALID_RECORD
-           : err == PYR_ERR_TOO_LARGE   ? STATUS_BATCH_TOO_LARGE
-           : err == PYR_ERR_UNSUPPORTED ? STATUS_UNSUPPORTED_CODEC
-                                        : status_of(err);
+    return err == PYR_ERR_CORRUPT        ? STATUS_CORRUPT_BATCH
+           : err == PYR_ERR_INVALID      ? STATUS_INVALID_RECORD
+           : err == PYR_ERR_TOO_LARGE    ? STATUS_BATCH_TOO_LARGE
+           : err == PYR_ERR_OUT_OF_RANGE ? STATUS_INVALID_TIMESTAMP
+           : err == PYR_ERR_UNSUPPORTED  ? STATUS_UNSUPPORTED_CODEC
+                                         : status_of(err);
 }
 
 enum pyr_err validator_check(struct broker_shard *broker,

@@ -218,6 +218,7 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
     const struct wire_topic_alter *alter = &message->as.topic_alter;
     const struct wire_topic_selector *selector = &message->as.topic_selector;
 
+    topic->is_direct = true;
     if (message->kind == WIRE_TOPIC_CREATE) {
         address(&topic->op, OP_TOPIC_CREATE, NULL, create->timeout_ms);
         memcpy(topic->request.value, create->request.value, REQUEST_ID_BYTES);
@@ -240,17 +241,17 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
     }
 }
 
-static void nodes_in(struct replicas_op *replicas,
-                     const struct wire_replica_node *rows,
-                     uint32_t count)
+/* Return a copy of the @count @rows that belongs to @op. */
+static const struct node_id *nodes_in(struct op *op,
+                                      const struct wire_replica_node *rows,
+                                      uint32_t count)
 {
-    struct node_id *nodes = region_alloc(&replicas->op.results, count, sizeof *nodes);
+    struct node_id *nodes = region_alloc(&op->results, count, sizeof *nodes);
 
-    replicas->nodes = nodes;
-    replicas->node_count = count;
     for (uint32_t index = 0; nodes && index < count; index++) {
         nodes[index] = rows[index].node;
     }
+    return nodes;
 }
 
 static void metadata_in(struct native_metadata *metadata, const struct wire_metadata *args)
@@ -296,12 +297,15 @@ static void other_request_in(struct native_request *request, const struct wire_m
         break;
     case WIRE_PARTITION_MOVE:
         address(op, OP_REASSIGN, &move->log, move->timeout_ms);
-        nodes_in(&request->as.replicas, move->nodes, move->node_count);
-        request->as.replicas.reassignments = move->moves;
+        request->as.topic.is_direct = true;
+        request->as.topic.reassignments = move->moves;
+        request->as.topic.assignment = (struct cluster_assignment){
+            1, move->node_count, nodes_in(op, move->nodes, move->node_count)};
         break;
     case WIRE_FORCE_RECONFIGURE:
         address(op, OP_FORCE_RECONFIGURE, &force->log, 0);
-        nodes_in(&request->as.replicas, force->nodes, force->node_count);
+        request->as.replicas.nodes = nodes_in(op, force->nodes, force->node_count);
+        request->as.replicas.node_count = force->node_count;
         break;
     case WIRE_LEADER_MOVE:
         address(op, OP_LEADER_MOVE, &message->as.leader_move.log, 0);

@@ -185,6 +185,7 @@ TEST(topic_config, explains_invalid_values)
     }
     CHECK_INT(change(&test, with(TOPIC_CONFIG_ACTION_APPEND, "retention.ms", "1")),
               PYR_ERR_INVALID);
+    CHECK_INT(change(&test, unset("added.in.a.later.kafka")), PYR_OK);
     const struct topic_config_change nul = {bytes_of_text("retention.ms"),
                                             {(const uint8_t *)"1\0002", 3},
                                             TOPIC_CONFIG_ACTION_SET};

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Lets any node accept changes to topics, by forwarding them to the controller.
+ *
+ *     shard 0 of the client's node                       shard 0 of the controller
+ *     unanswered: send, and resend   --- ADMIN ------->  submit a copy of the operation
+ *                                    <-- ADMIN_RESPONSE  when the copy has completed
+ *     answered: wait for the change
+ *     to arrive in the metadata view
+ *
+ * Each operation gets a random request id, so the controller makes its change only once, however
+ * often it is sent and whichever node is the controller by then (metadata/topics.h). The controller
+ * treats its own operations the same way, except that the messages are function calls.
+ *
+ * Invariants:
+ *   FWD-1  when a forwarded operation reports the controller's answer, this node's metadata view
+ *          includes everything on which that answer was based
+ *
+ * Threads: shard 0's thread only.
+ */
+#ifndef CONTROLLER_FORWARDER_H
+#define CONTROLLER_FORWARDER_H
+
+#include "node/internal.h"
+
+struct forwarder {
+    struct op_queue unanswered;
+    struct op_queue answered;
+    uint64_t sweep_ns;      /* When all waiting operations are next checked for a timeout. */
+    struct session session; /* On the controller: submits the copies of forwarded operations. */
+    uint32_t copy_count;
+};
+
+/** Start the struct topic_op @op, which is forwarded unless it is direct. */
+void forwarder_start(struct broker_shard *broker, struct op *op);
+
+/** Handle an ADMIN or ADMIN_RESPONSE @message from node @from. */
+void forwarder_on_message(struct broker_shard *broker,
+                          struct node_id from,
+                          const struct wire_message *message);
+
+/** Send, complete and expire the waiting operations. The view must be up to date with the metadata
+ * below @view_end. Return whether any operation is still waiting. */
+bool forwarder_step(struct broker_shard *broker, int64_t view_end);
+
+/** Fail all waiting operations, because the node is stopping. */
+void forwarder_fail_all(struct broker_shard *broker);
+
+#endif /* CONTROLLER_FORWARDER_H */
