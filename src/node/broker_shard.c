@@ -305,6 +305,16 @@ struct io_loop *broker_loop(const struct broker_shard *broker)
     return broker->loop;
 }
 
+const struct broker_node *broker_node_of(const struct broker_shard *broker)
+{
+    return broker->node;
+}
+
+uint32_t broker_index(const struct broker_shard *broker)
+{
+    return broker->index;
+}
+
 struct shard *broker_storage_shard(struct broker_shard *broker)
 {
     return broker->shard;

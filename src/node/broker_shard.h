@@ -189,6 +189,12 @@ void shard_msg_free(struct broker_shard *broker, struct shard_msg *msg);
 /** Return the event loop that @broker runs on. */
 struct io_loop *broker_loop(const struct broker_shard *broker);
 
+/** Return the settings of the node that @broker belongs to. */
+const struct broker_node *broker_node_of(const struct broker_shard *broker);
+
+/** Return the number of @broker among the shards of its node. */
+uint32_t broker_index(const struct broker_shard *broker);
+
 /** Return the struct shard (the WAL and the logs that share it) that @broker owns. */
 struct shard *broker_storage_shard(struct broker_shard *broker);
 

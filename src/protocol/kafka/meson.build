@@ -14,6 +14,9 @@ kafka_lib = static_library('kafka',
   'route.c',
   'session.c',
   # Records.
+  'fetch.c',
+  'offsets.c',
+  'produce.c',
 
   # The cluster.
 

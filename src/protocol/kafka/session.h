@@ -19,6 +19,9 @@
 /* The longest client id or software name that a log line shows. */
 #define KAFKA_LOGGED_NAME_BYTES 64
 
+/* How many first batches of idempotent producers a connection tracks; see produce.c. */
+#define KAFKA_FIRST_BATCHES_MAX 128
+
 struct kafka_session {
     struct session service;
     struct io_loop *loop;
@@ -35,6 +38,7 @@ struct kafka_session {
     bool is_closed;             /* The host has called `close`. */
     bool is_advancing;          /* kafka_session_advance is running. */
 
+    uint32_t first_batches[KAFKA_FIRST_BATCHES_MAX];
     char software[KAFKA_LOGGED_NAME_BYTES]; /* From ApiVersions; empty until then. */
     char *reason; /* Why the connection must close; NULL if there was no memory for the text. */
 };

@@ -1,0 +1,274 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Fetch: a long poll over many partitions, which may be on different shards.
+ *
+ * Each partition gets an operation that waits for its first records. The operations share one
+ * budget of bytes. When the records together reach the request's min_bytes, or a partition fails,
+ * the other operations are canceled. Until then, a partition that has returned records gets another
+ * operation, which continues where the last one ended.
+ *
+ * Pyralog creates no fetch sessions, so every request names all of its partitions.
+ */
+#include "base/limits.h"
+#include "node/broker_shard.h"
+#include "node/service/metadata_view.h"
+#include "node/service/partition_ops.h"
+#include "protocol/kafka/call.h"
+
+enum { READ_COMMITTED = 1, VERSION_STORAGE_ERROR = 6 };
+
+/* After this many follow-up operations, each one waits for all the bytes that are still missing.
+ * This bounds the memory of a request that collects a large min_bytes from tiny batches. */
+enum { EXACT_READS_MAX = 1024 };
+
+struct fetch {
+    struct fetch_budget budget;
+    struct fetch_budget no_records; /* An exhausted budget, to check an offset without reading. */
+    int64_t bytes_missing;          /* Until min_bytes is reached. */
+    uint32_t continued_count;
+    bool is_ready; /* The response is due as soon as the pending operations have completed. */
+};
+
+/* One operation on a partition. */
+struct partition_read {
+    struct fetch_op fetch;
+    struct partition_read *previous; /* The read of the same partition that this one continues. */
+    struct node_id nearer;           /* The replica to send the client to, or 0. */
+};
+
+static void on_read(struct kafka_call *call, struct op *op, void *ctx);
+
+/* -- Results -- */
+
+/* Return the error code for a failed read. Clients treat most other codes as fatal. */
+static int16_t fetch_error(const struct kafka_call *call, enum status status)
+{
+    int16_t code = kafka_error_of(status);
+    switch (code) {
+    case KAFKA_OFFSET_OUT_OF_RANGE:
+    case KAFKA_FENCED_LEADER_EPOCH:
+    case KAFKA_UNKNOWN_LEADER_EPOCH:
+        return code;
+    case KAFKA_KAFKA_STORAGE_ERROR:
+        return call->version >= VERSION_STORAGE_ERROR ? code : KAFKA_NOT_LEADER_OR_FOLLOWER;
+    default:
+        return KAFKA_NOT_LEADER_OR_FOLLOWER;
+    }
+}
+
+/* Set the records of @row to those of @last and of the reads before it. */
+static void collect_records(struct kafka_call *call,
+                            const struct partition_read *last,
+                            struct kafka_fetch_response_partition *row)
+{
+    row->records = (struct kafka_records){last->fetch.pieces, last->fetch.piece_count};
+    if (!last->previous) {
+        return;
+    }
+    uint32_t count = 0;
+    for (const struct partition_read *read = last; read; read = read->previous) {
+        count += read->fetch.piece_count;
+    }
+    struct bytes *pieces = KAFKA_NEW(call, struct bytes, count);
+    row->records = (struct kafka_records){pieces, count};
+    for (const struct partition_read *read = last; read; read = read->previous) {
+        for (uint32_t index = read->fetch.piece_count; index > 0; index--) {
+            pieces[--count] = read->fetch.pieces[index - 1];
+        }
+    }
+}
+
+static void fill_row(struct kafka_call *call,
+                     const struct partition_read *read,
+                     struct kafka_fetch_response_partition *row)
+{
+    row->high_watermark = row->last_stable_offset = read->fetch.bounds.committed;
+    row->log_start_offset = read->fetch.bounds.start;
+    row->preferred_read_replica = read->nearer.value > 0 ? read->nearer.value : -1;
+    if (call->request.fetch.isolation_level == READ_COMMITTED) {
+        KAFKA_ROWS(call, row, aborted_transactions, 0);
+    }
+    collect_records(call, read, row);
+}
+
+/* -- Waiting for min_bytes -- */
+
+static void set_ready(struct kafka_call *call)
+{
+    struct fetch *fetch = call->state;
+
+    if (!fetch->is_ready) {
+        fetch->is_ready = true;
+        kafka_cancel_ops(call);
+    }
+}
+
+/* Start a read that continues @read, and return whether there is room and time for one. */
+static bool continue_read(struct kafka_call *call, struct partition_read *read, void *row)
+{
+    struct fetch *fetch = call->state;
+    const struct fetch_op *done = &read->fetch;
+    uint32_t wait_ms = kafka_remaining_ms(call, call->request.fetch.max_wait_ms);
+
+    if (fetch->is_ready || call->is_interrupted || wait_ms == 0 || done->bytes == 0 ||
+        done->bytes >= done->bytes_max) {
+        return false;
+    }
+    struct partition_read *next = KAFKA_NEW(call, struct partition_read, 1);
+    bool is_exact = fetch->continued_count++ < EXACT_READS_MAX;
+    next->previous = read;
+    next->fetch = (struct fetch_op){.op = {.kind = OP_FETCH,
+                                           .log = done->op.log,
+                                           .shard_key = done->op.shard_key,
+                                           .timeout_ms = wait_ms,
+                                           .leader_epoch = done->op.leader_epoch,
+                                           .has_leader_epoch = done->op.has_leader_epoch},
+                                    .offset = done->offset_next,
+                                    .level = done->level,
+                                    .bytes_min = is_exact ? 1 : (uint32_t)fetch->bytes_missing,
+                                    .bytes_max = done->bytes_max - (uint32_t)done->bytes,
+                                    .budget = &fetch->budget,
+                                    .cleaned_to = INT64_MAX};
+    kafka_submit(call, &next->fetch.op, on_read, row);
+    return true;
+}
+
+static void on_read(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct partition_read *read = container_of(op, struct partition_read, fetch.op);
+    struct kafka_fetch_response_partition *row = ctx;
+    struct fetch *fetch = call->state;
+
+    if (op->status != STATUS_OK) {
+        /* A read that was cut short while it confirmed its leadership has not failed. */
+        bool is_cut_short = (op->status == STATUS_TIMEOUT || op->status == STATUS_CANCELED) &&
+                            (fetch->is_ready || call->is_interrupted);
+        if (read->previous) { /* The client's next request will find the error. */
+            fill_row(call, read->previous, row);
+        } else if (!is_cut_short) {
+            row->error_code = fetch_error(call, op->status);
+        }
+        set_ready(call);
+        return;
+    }
+    fetch->bytes_missing -= (int64_t)read->fetch.bytes;
+    bool is_full = read->fetch.bytes > 0 && atomic_load(&fetch->budget.bytes_left) <= 0;
+    if (fetch->bytes_missing <= 0 || is_full || read->nearer.value > 0) {
+        set_ready(call);
+    }
+    if (!continue_read(call, read, row)) {
+        fill_row(call, read, row);
+    }
+}
+
+/* -- Choosing a replica -- */
+
+static bool is_in_rack(const struct metadata_view *view, struct node_id id, struct bytes rack)
+{
+    const struct cluster_node *node = view_node(view, id);
+
+    return node && node->kafka_address[0] != '\0' && bytes_equal(bytes_of_text(node->rack), rack);
+}
+
+/* Apply KIP-392 for a client that names its rack: a follower serves it, and a leader in another
+ * rack sends it to an in-sync replica in its own. */
+static void choose_replica(struct kafka_call *call,
+                           struct bytes topic,
+                           int32_t index,
+                           struct partition_read *read)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+    const struct view_partition *partition = view_partition(view_topic_by_name(view, topic), index);
+    struct bytes rack = call->request.fetch.rack_id;
+    struct node_id self = broker_node_of(call->broker)->self.node;
+    struct view_leader leader = partition ? view_leader(partition) : (struct view_leader){0};
+
+    if (leader.node.value == 0) {
+        return;
+    }
+    if (!node_id_equal(leader.node, self)) {
+        read->fetch.level = READ_LOCAL;
+        return;
+    }
+    for (uint32_t at = 0; at < partition->replica_count && !is_in_rack(view, self, rack); at++) {
+        struct node_id replica = partition->replicas[at];
+        if ((leader.in_sync >> at & 1) && view_node_is_alive(view, replica) &&
+            is_in_rack(view, replica, rack)) {
+            /* The leader still checks the offset, or a client whose offset is out of range would
+             * go back and forth between the two replicas. */
+            read->nearer = replica;
+            read->fetch.budget = &((struct fetch *)call->state)->no_records;
+            read->fetch.op.timeout_ms = 0;
+            return;
+        }
+    }
+}
+
+/* -- The request -- */
+
+/* Start the first read of a partition. Return false if this node does not know the partition. */
+static bool start_read(struct kafka_call *call,
+                       struct bytes topic,
+                       const struct kafka_fetch_request_partition *wanted,
+                       struct kafka_fetch_response_partition *row)
+{
+    const struct kafka_fetch_request *request = &call->request.fetch;
+    struct partition_read *read = KAFKA_NEW(call, struct partition_read, 1);
+    struct fetch_op *fetch = &read->fetch;
+
+    row->partition_index = wanted->partition;
+    row->error_code = kafka_route(call, &fetch->op, topic, wanted->partition);
+    if (row->error_code != KAFKA_NONE) {
+        return false;
+    }
+    fetch->op.kind = OP_FETCH;
+    fetch->op.timeout_ms =
+        request->min_bytes > 0 && request->max_wait_ms > 0 ? (uint32_t)request->max_wait_ms : 0;
+    fetch->op.leader_epoch = wanted->current_leader_epoch;
+    fetch->op.has_leader_epoch = wanted->current_leader_epoch != -1;
+    fetch->offset = wanted->fetch_offset;
+    fetch->level = READ_LEADER;
+    fetch->bytes_min = 1;
+    fetch->bytes_max = wanted->partition_max_bytes > 0 ? (uint32_t)wanted->partition_max_bytes : 0;
+    fetch->budget = &((struct fetch *)call->state)->budget;
+    fetch->cleaned_to = INT64_MAX;
+    if (request->rack_id.count > 0) {
+        choose_replica(call, topic, wanted->partition, read);
+    }
+    kafka_submit(call, &fetch->op, on_read, row);
+    return true;
+}
+
+void kafka_handle_fetch(struct kafka_call *call)
+{
+    const struct kafka_fetch_request *request = &call->request.fetch;
+
+    if (request->session_epoch != 0 && request->session_epoch != -1) {
+        call->response.fetch.error_code = KAFKA_FETCH_SESSION_ID_NOT_FOUND;
+        return;
+    }
+    struct fetch *fetch = KAFKA_NEW(call, struct fetch, 1);
+    int64_t bytes_max = request->max_bytes < (int64_t)FETCH_BYTES_MAX ? request->max_bytes
+                                                                      : (int64_t)FETCH_BYTES_MAX;
+    atomic_init(&fetch->budget.bytes_left, bytes_max);
+    atomic_init(&fetch->no_records.has_records, true);
+    fetch->bytes_missing = request->min_bytes;
+    call->state = fetch;
+    call->is_interruptible = true;
+
+    struct kafka_fetch_response_topic *topics =
+        KAFKA_ROWS(call, &call->response.fetch, responses, request->topics_count);
+    bool are_all_known = true;
+    for (uint32_t t = 0; t < request->topics_count; t++) {
+        const struct kafka_fetch_request_topic *topic = &request->topics[t];
+        struct kafka_fetch_response_partition *rows =
+            KAFKA_ROWS(call, &topics[t], partitions, topic->partitions_count);
+        topics[t].topic = topic->topic;
+        for (uint32_t p = 0; p < topic->partitions_count; p++) {
+            are_all_known &= start_read(call, topic->topic, &topic->partitions[p], &rows[p]);
+        }
+    }
+    if (!are_all_known) {
+        set_ready(call);
+    }
+}

@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Produce and InitProducerId. Each partition of a request becomes one operation, and its batch is
+ * stored as the client sent it.
+ *
+ * As in Kafka, an idempotent producer that a partition does not know may start at any sequence
+ * number. That alone would let a new producer's second batch overtake a first one that was refused,
+ * for example because the node was not the leader yet. Each connection therefore remembers the
+ * first batches that have not succeeded, and the batches that follow them must not start anywhere.
+ */
+#include "base/checksum.h"
+#include "base/endian.h"
+#include "base/limits.h"
+#include "node/service/partition_ops.h"
+#include "protocol/kafka/session.h"
+#include "record/batch.h"
+
+enum { VERSION_RECORD_BATCH = 3, VERSION_STORAGE_ERROR = 4, VERSION_ZSTD = 7 };
+
+/* How long InitProducerId waits for a node that has just started to get its block of ids. */
+enum { PRODUCER_ID_WAIT_MS = 2000, PRODUCER_ID_RETRY_MS = 20 };
+
+struct partition_write {
+    struct produce_op produce;
+    struct bytes topic;
+    uint32_t writer; /* Identifies the producer and the partition; 0 if it need not be tracked. */
+};
+
+/* -- First batches -- */
+
+static uint32_t *first_batch_slot(struct kafka_call *call, uint32_t writer)
+{
+    return &call_state_of(call)->session->first_batches[writer % KAFKA_FIRST_BATCHES_MAX];
+}
+
+/* Note if @write is a producer's first batch, and make it strict if it follows a first batch that
+ * is still pending or has failed. */
+static void track_first_batch(struct kafka_call *call, struct partition_write *write, int32_t index)
+{
+    const uint8_t *batch = write->produce.batch.data;
+    int64_t producer = (int64_t)get_be64(batch + BATCH_PRODUCER_ID_POSITION);
+    if (producer < 0) {
+        return;
+    }
+    const int64_t key[] = {producer, index};
+    uint32_t hash = checksum_crc32c(0, (struct bytes){(const uint8_t *)key, sizeof key});
+    write->writer = checksum_crc32c(hash, write->topic);
+    uint32_t *slot = first_batch_slot(call, write->writer);
+    if (get_be32(batch + BATCH_BASE_SEQUENCE_POSITION) == 0) {
+        *slot = write->writer;
+    } else {
+        write->produce.is_strict = *slot == write->writer;
+    }
+}
+
+/* -- Produce -- */
+
+static void fail_partition(struct kafka_call *call,
+                           const struct partition_write *write,
+                           struct kafka_produce_response_partition *row,
+                           struct bytes message)
+{
+    row->error_message = message;
+    if (call->has_no_response) {
+        /* Closing the connection is the only way to make this client refresh its metadata. */
+        struct bytes reason = kafka_format(
+            call,
+            "a produce with acks=0 to partition %d of topic '%.*s' failed with error %d: %.*s",
+            row->index, (int)write->topic.count, (const char *)write->topic.data, row->error_code,
+            (int)message.count, message.data ? (const char *)message.data : "");
+        kafka_disconnect(call, (const char *)reason.data);
+    }
+}
+
+static void on_produced(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct partition_write *write = container_of(op, struct partition_write, produce.op);
+    struct kafka_produce_response_partition *row = ctx;
+
+    row->error_code = kafka_error_of(op->status);
+    /* Kafka's clients have at most five batches in flight, and the partition remembers more. A
+     * batch below those is therefore not a retry, and must not be acknowledged. */
+    if (op->status == STATUS_UNKNOWN_PRODUCER ||
+        (op->status == STATUS_OK && write->produce.is_old_duplicate)) {
+        row->error_code = KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER;
+    }
+    if (row->error_code == KAFKA_KAFKA_STORAGE_ERROR && call->version < VERSION_STORAGE_ERROR) {
+        row->error_code = KAFKA_NOT_LEADER_OR_FOLLOWER;
+    }
+    if (row->error_code != KAFKA_NONE) {
+        fail_partition(call, write, row, kafka_message_of(op));
+        return;
+    }
+    row->base_offset = write->produce.offset;
+    row->log_append_time_ms = write->produce.append_time_ms;
+    row->log_start_offset = write->produce.bounds.start;
+    if (*first_batch_slot(call, write->writer) == write->writer) {
+        *first_batch_slot(call, write->writer) = 0;
+    }
+}
+
+/* Return the error for what the service cannot check, and set *@ret_message. */
+static int16_t check_request(const struct kafka_call *call,
+                             struct bytes batch,
+                             const char **ret_message)
+{
+    const struct kafka_produce_request *request = &call->request.produce;
+
+    if (call->version < VERSION_RECORD_BATCH) {
+        *ret_message = "message formats before Kafka 0.11 are not supported; upgrade the client";
+        return KAFKA_UNSUPPORTED_VERSION;
+    }
+    if (request->acks < -1 || request->acks > 1) {
+        *ret_message = "acks must be 0, 1 or -1 (all)";
+        return KAFKA_INVALID_REQUIRED_ACKS;
+    }
+    if (batch.count < BATCH_HEADER_BYTES) {
+        *ret_message = "the request has no complete record batch for this partition";
+        return KAFKA_INVALID_RECORD;
+    }
+    uint16_t attributes = get_be16(batch.data + BATCH_ATTRIBUTES_POSITION);
+    if (batch.data[BATCH_MAGIC_POSITION] < BATCH_MAGIC) {
+        *ret_message = "message formats before Kafka 0.11 are not supported; upgrade the client";
+        return KAFKA_INVALID_RECORD;
+    }
+    if (attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) {
+        *ret_message = "Pyralog does not support transactions; unset transactional.id";
+        return KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+    }
+    if ((attributes & BATCH_ATTRIBUTE_CODEC_MASK) == BATCH_CODEC_ZSTD &&
+        call->version < VERSION_ZSTD) {
+        *ret_message = "zstd needs Produce version 7 or later";
+        return KAFKA_UNSUPPORTED_COMPRESSION_TYPE;
+    }
+    return KAFKA_NONE;
+}
+
+static void produce_partition(struct kafka_call *call,
+                              struct bytes topic,
+                              struct bytes batch,
+                              struct kafka_produce_response_partition *row)
+{
+    static const enum acks acks[] = {ACKS_ALL, ACKS_NONE, ACKS_LEADER};
+    const struct kafka_produce_request *request = &call->request.produce;
+    struct partition_write *write = KAFKA_NEW(call, struct partition_write, 1);
+    struct produce_op *produce = &write->produce;
+    const char *message = "this node knows no such topic or partition";
+
+    write->topic = topic;
+    produce->batch = batch;
+    row->error_code = check_request(call, batch, &message);
+    if (row->error_code == KAFKA_NONE) {
+        track_first_batch(call, write, row->index);
+        row->error_code = kafka_route(call, &produce->op, topic, row->index);
+    }
+    if (row->error_code != KAFKA_NONE) {
+        fail_partition(call, write, row, bytes_of_text(message));
+        return;
+    }
+    produce->op.kind = OP_PRODUCE;
+    /* Kafka applies the request's timeout only to the wait for other replicas. */
+    produce->op.timeout_ms =
+        request->acks == -1 ? kafka_remaining_ms(call, request->timeout_ms) : REQUEST_MS_MAX;
+    produce->acks = acks[request->acks + 1];
+    produce->token = produce->expected_end = -1;
+    kafka_submit(call, &produce->op, on_produced, row);
+}
+
+void kafka_handle_produce(struct kafka_call *call)
+{
+    const struct kafka_produce_request *request = &call->request.produce;
+    struct kafka_produce_response_topic *topics =
+        KAFKA_ROWS(call, &call->response.produce, responses, request->topic_data_count);
+
+    call->has_no_response = request->acks == 0;
+    for (uint32_t t = 0; t < request->topic_data_count; t++) {
+        const struct kafka_produce_request_topic *topic = &request->topic_data[t];
+        struct kafka_produce_response_partition *rows =
+            KAFKA_ROWS(call, &topics[t], partition_responses, topic->partition_data_count);
+        topics[t].name = topic->name;
+        for (uint32_t p = 0; p < topic->partition_data_count; p++) {
+            rows[p].index = topic->partition_data[p].index;
+            produce_partition(call, topic->name, topic->partition_data[p].records, &rows[p]);
+        }
+    }
+}
+
+/* -- InitProducerId -- */
+
+static void on_producer_id(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct kafka_init_producer_id_response *response = ctx;
+
+    if (op->status == STATUS_OK) {
+        response->producer_id = container_of(op, struct producer_id_op, op)->producer;
+    } else if (kafka_remaining_ms(call, PRODUCER_ID_WAIT_MS) > 0) {
+        kafka_sleep(call, PRODUCER_ID_RETRY_MS, kafka_handle_init_producer_id);
+    } else {
+        response->error_code = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+        response->producer_epoch = -1;
+    }
+}
+
+void kafka_handle_init_producer_id(struct kafka_call *call)
+{
+    const struct kafka_init_producer_id_request *request = &call->request.init_producer_id;
+    struct kafka_init_producer_id_response *response = &call->response.init_producer_id;
+
+    if ((request->producer_id == -1) != (request->producer_epoch == -1) ||
+        (request->transactional_id.data && request->transactional_id.count == 0)) {
+        response->error_code = KAFKA_INVALID_REQUEST;
+    } else if (request->transactional_id.data) {
+        /* Clients give up at once on this error, and would retry most others forever. */
+        response->error_code = KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+    }
+    if (response->error_code != KAFKA_NONE) {
+        response->producer_epoch = -1;
+        return;
+    }
+    struct producer_id_op *id = KAFKA_NEW(call, struct producer_id_op, 1);
+    id->op.kind = OP_PRODUCER_ID;
+    id->producer = -1; /* A producer without a transactional id always gets a new id. */
+    kafka_submit(call, &id->op, on_producer_id, response);
+}
