@@ -751,6 +751,13 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* -- Kafka protocol -- */
 
+/* How long a request waits for this node's metadata to become current. */
+#define KAFKA_METADATA_WAIT_MS 1000
+
+/* How many topics one Metadata request may create, and how long it waits for their leaders. */
+#define KAFKA_AUTO_CREATE_TOPICS_MAX 100
+#define KAFKA_AUTO_CREATE_MS         5000
+
 /* Kafka's defaults for socket.request.max.bytes and connections.max.idle.ms. */
 #define KAFKA_REQUEST_BYTES_MAX (100 * MIB)
 #define KAFKA_IDLE_MS           600000

@@ -24,6 +24,8 @@ struct view_block {
 struct view_status {
     struct cluster_id cluster;
     struct node_id controller;
+    int64_t received_end;
+    int64_t applied_end;
     bool is_current;
     uint8_t alive[EPOCH_NODES / 8];
     char not_ready[PYR_ERROR_MESSAGE_MAX];
@@ -51,6 +53,14 @@ static const struct view_version *newest_of(const struct broker_shard *broker)
 const struct metadata_view *service_metadata(struct broker_shard *broker)
 {
     return &newest_of(broker)->view;
+}
+
+bool service_controller_has_lease(struct broker_shard *broker)
+{
+    const struct metadata_manager *manager = broker->manager;
+    return manager && manager->log && replica_lease_holds(manager->log->replica) &&
+           node_id_equal(manager_controller(manager), broker->node->self.node) &&
+           service_metadata(broker)->applied_end == metadata_image_end(manager->meta);
 }
 
 static struct bytes id_bytes(const struct topic_id *id)
@@ -423,16 +433,21 @@ static void records_update(struct draft *draft, const struct view_version *old)
     uint64_t changes = metadata_image_changes_end(draft->meta) - old->changes_end;
     bool is_far_behind = old->changes_end < metadata_image_changes_first(draft->meta);
     size_t capacity = old->view.topic_count + (is_far_behind ? counts.topics : changes);
-    struct cluster_node *nodes = draft_alloc(draft, counts.nodes * sizeof *nodes);
+    struct cluster_node *nodes =
+        draft_alloc(draft, counts.nodes * (sizeof *nodes + sizeof(uint32_t)));
     next->by_name = draft_alloc(draft, 2 * capacity * sizeof(void *));
     if (!nodes || !next->by_name) {
         return;
     }
     draft_retire(draft, old->view.nodes);
     draft_retire(draft, old->by_name);
+    uint32_t *replica_counts = (uint32_t *)(void *)(nodes + counts.nodes);
     next->view.nodes = nodes;
+    next->view.replica_counts = replica_counts;
     next->view.node_count = 0;
     for (struct cluster_node node = {0}; metadata_image_next_node(draft->meta, &node);) {
+        replica_counts[next->view.node_count] =
+            metadata_image_node_load(draft->meta, node.id).hosted;
         nodes[next->view.node_count++] = node;
     }
     next->view.topics = next->by_name;
@@ -484,6 +499,8 @@ static void status_read(struct broker_shard *broker, struct view_status *ret_sta
     if (node->identity->state == IDENTITY_FORMED) {
         ret_status->cluster = node->identity->cluster;
     }
+    ret_status->received_end = manager->log ? manager->log->partition->offset_end : 0;
+    ret_status->applied_end = metadata_image_end(manager->meta);
     ret_status->controller = manager_controller(manager);
     ret_status->is_current =
         !reason && ret_status->controller.value != 0 &&
@@ -516,6 +533,8 @@ bool view_publish(struct broker_shard *broker, bool is_complete)
         memcpy(&next->status, &status, sizeof status);
         next->view.cluster = status.cluster;
         next->view.controller = status.controller;
+        next->view.received_end = status.received_end;
+        next->view.applied_end = status.applied_end;
         next->view.is_current = status.is_current;
         next->view.not_ready = status.not_ready[0] ? next->status.not_ready : NULL;
     }

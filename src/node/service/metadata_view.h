@@ -72,8 +72,14 @@ struct metadata_view {
      * began. A topic that is not in the view then does not exist, or has only just been created. */
     bool is_current;
     struct node_id controller; /* 0 if this node knows of none. */
+    /* This node has the metadata log up to `received_end`, and the view includes it up to
+     * `applied_end`. The records in between may be committed without this node knowing it yet. */
+    int64_t received_end;
+    int64_t applied_end;
 
     const struct cluster_node *nodes; /* Sorted by id. */
+    /* For each node, how many replicas it must keep, including those of deleted topics. */
+    const uint32_t *replica_counts;
     uint32_t node_count;
     const struct view_topic *const *topics; /* Sorted by name. */
     uint32_t topic_count;
@@ -82,6 +88,10 @@ struct metadata_view {
 
 /** Return the newest view, which is never NULL (VIW-1). Call it on the thread of @broker. */
 const struct metadata_view *service_metadata(struct broker_shard *broker);
+
+/** Return whether this node is the controller and holds the leader lease, so that no other node can
+ * have created a topic that the view lacks. Always false except on shard 0. */
+bool service_controller_has_lease(struct broker_shard *broker);
 
 /** Return whether @view may be given to clients. */
 static inline bool view_is_ready(const struct metadata_view *view)

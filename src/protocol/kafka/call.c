@@ -5,9 +5,11 @@
 #include <stdio.h>
 
 #include "base/time_units.h"
+#include "node/service/admin_ops.h"
+#include "node/service/metadata_view.h"
 #include "protocol/kafka/session.h"
 
-enum { FORMAT_BYTES_MAX = 1024 };
+enum { FORMAT_BYTES_MAX = 1024, METADATA_POLL_MS = 2 };
 
 /* An operation that a call has submitted. */
 struct call_op {
@@ -26,6 +28,7 @@ struct call_op {
 static void run(struct call_state *state, const struct call_op *done)
 {
     jmp_buf on_no_memory;
+    jmp_buf *outer = state->on_no_memory; /* Not NULL only inside kafka_run_large. */
     state->on_no_memory = &on_no_memory;
     if (setjmp(on_no_memory) != 0) {
         kafka_disconnect(&state->call, "the node is out of memory, or the request needs more "
@@ -38,7 +41,7 @@ static void run(struct call_state *state, const struct call_op *done)
         state->step = NULL;
         step(&state->call);
     }
-    state->on_no_memory = NULL;
+    state->on_no_memory = outer;
 }
 
 void call_run_steps(struct call_state *state)
@@ -178,6 +181,58 @@ void kafka_sleep(struct kafka_call *call, uint32_t delay_ms, kafka_step_fn *step
     state->sleep.ctx = state;
     io_timer_start(state->session->loop, &state->sleep,
                    now_ns(state) + delay_ms * (uint64_t)NS_PER_MS);
+}
+
+static void poll_metadata(struct kafka_call *call)
+{
+    const struct call_state *state = call_state_of(call);
+    const struct metadata_view *view = service_metadata(call->broker);
+
+    if ((view->is_current && view->applied_end >= state->metadata_end) ||
+        kafka_remaining_ms(call, KAFKA_METADATA_WAIT_MS) == 0) {
+        state->later_step(call);
+    } else {
+        kafka_sleep(call, view->is_current ? METADATA_POLL_MS : 10 * METADATA_POLL_MS,
+                    poll_metadata);
+    }
+}
+
+void kafka_await_metadata(struct kafka_call *call, kafka_step_fn *step)
+{
+    call_state_of(call)->later_step = step;
+    call_state_of(call)->metadata_end = service_metadata(call->broker)->received_end;
+    poll_metadata(call);
+}
+
+static void on_turn(struct metadata_op *op, struct broker_shard *broker)
+{
+    struct call_state *state = ((struct call_op *)op->op.ctx)->state;
+    (void)broker;
+
+    if (!state->is_aborted) {
+        state->step = state->later_step;
+        run(state, NULL);
+    }
+}
+
+static void on_turn_end(struct kafka_call *call, struct op *op, void *ctx)
+{
+    (void)ctx;
+    if (op->status != STATUS_OK) {
+        call->has_no_response = true;
+        kafka_disconnect(call, op->message);
+    }
+}
+
+void kafka_run_large(struct kafka_call *call, kafka_step_fn *step)
+{
+    struct metadata_op *turn = KAFKA_NEW(call, struct metadata_op, 1);
+
+    turn->op.kind = OP_METADATA;
+    turn->op.shard_key = broker_index(call->broker);
+    turn->read = on_turn;
+    call_state_of(call)->later_step = step;
+    kafka_submit(call, &turn->op, on_turn_end, NULL);
 }
 
 uint32_t kafka_remaining_ms(const struct kafka_call *call, int32_t timeout_ms)

@@ -41,6 +41,8 @@
 #include "node/service/service.h"
 #include "protocol/kafka/messages.h"
 
+struct cluster_node;
+
 struct kafka_call {
     int16_t version;
     struct bytes client_id;  /* Empty if the client sent null. */
@@ -117,6 +119,16 @@ void kafka_then(struct kafka_call *call, kafka_step_fn *step);
  * the condition holds or kafka_remaining_ms returns 0. */
 void kafka_sleep(struct kafka_call *call, uint32_t delay_ms, kafka_step_fn *step);
 
+/** Run @step once this node is in contact with the controller and has applied the metadata changes
+ * that it has received so far, or after KAFKA_METADATA_WAIT_MS. A client that has just changed a
+ * topic through another node then almost always sees the change. @step may run at once. */
+void kafka_await_metadata(struct kafka_call *call, kafka_step_fn *step);
+
+/** Run @step, which builds a response that may be very large, in its turn among the shard's reads
+ * (node/service/backlog.h). It may run at once. If the shard is stopping or its turn does not come
+ * in time, the connection closes. */
+void kafka_run_large(struct kafka_call *call, kafka_step_fn *step);
+
 /** Return how much is left of @timeout_ms, counted from the start of @call. A negative timeout
  * counts as 0. */
 uint32_t kafka_remaining_ms(const struct kafka_call *call, int32_t timeout_ms);
@@ -124,6 +136,12 @@ uint32_t kafka_remaining_ms(const struct kafka_call *call, int32_t timeout_ms);
 /** Close the connection after the response to @call, if it has one, and log @reason with the
  * client's identity. This copies @reason and returns. Only the first reason is kept. */
 void kafka_disconnect(struct kafka_call *call, const char *reason);
+
+/** Split the Kafka address of @node into a copy of its host, and its port. */
+void kafka_node_address(struct kafka_call *call,
+                        const struct cluster_node *node,
+                        struct bytes *ret_host,
+                        int32_t *ret_port);
 
 /* -- Errors -- */
 

@@ -19,6 +19,7 @@ kafka_lib = static_library('kafka',
   'produce.c',
 
   # The cluster.
+  'metadata.c',
 
   # Consumer groups.
 

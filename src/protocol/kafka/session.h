@@ -56,6 +56,8 @@ struct call_state {
     struct call_op *ops; /* All operations that were submitted, newest first. */
     uint32_t pending_count;
     kafka_step_fn *step;
+    kafka_step_fn *later_step; /* For kafka_await_metadata and kafka_run_large. */
+    int64_t metadata_end;      /* The offset in the metadata log that the call waits for. */
     struct io_timer sleep;
     jmp_buf *on_no_memory; /* Set while the handler's code runs. */
     bool is_aborted;       /* The handler's code no longer runs, and there is no response. */

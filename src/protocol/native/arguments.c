@@ -254,20 +254,6 @@ static const struct node_id *nodes_in(struct op *op,
     return nodes;
 }
 
-static void metadata_in(struct native_metadata *metadata, const struct wire_metadata *args)
-{
-    struct op *op = &metadata->op.op;
-    struct wire_topic_name *names = region_alloc(&op->results, args->topic_count, sizeof *names);
-
-    op->kind = OP_METADATA;
-    op->shard_key = 0;
-    metadata->op.read = native_read_metadata;
-    metadata->args = (struct wire_metadata){names, args->topic_count};
-    for (uint32_t index = 0; names && index < args->topic_count; index++) {
-        names[index] = args->topics[index];
-    }
-}
-
 /* Handle the requests whose arguments only the service checks. */
 static void other_request_in(struct native_request *request, const struct wire_message *message)
 {
@@ -277,7 +263,7 @@ static void other_request_in(struct native_request *request, const struct wire_m
 
     switch ((uint32_t)message->kind) {
     case WIRE_METADATA:
-        metadata_in(&request->as.metadata, &message->as.metadata);
+        native_metadata_in(&request->as.metadata, op->origin, &message->as.metadata);
         break;
     case WIRE_RAISE_TOKEN:
         address(op, OP_RAISE_TOKEN, &message->as.raise_token.log,

@@ -1,54 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Handles METADATA from the local metadata image.
- */
+/* Builds the response to METADATA from the metadata view. */
 #include <string.h>
 
-#include "node/controller/metadata_manager.h"
+#include "node/service/metadata_view.h"
 #include "protocol/native/request.h"
 
-/* The arrays of one response, all in a single allocation. */
-struct rows {
-    struct wire_node *nodes;
-    struct cluster_node *node_texts;
-    struct wire_topic *topics;
-    struct cluster_topic *topic_texts;
-    struct wire_partition *partitions;
-    struct wire_replica_node *replicas;
-    uint32_t node_count;
-    uint32_t topic_count;
-    uint32_t partition_count;
-    uint32_t replica_count;
-};
-
-/* Allocate @count elements of @bytes each from *@place, and add their size to *@total. If *@place
- * is NULL, only add the size. */
-static void *rows_carve(uint8_t **place, size_t *total, size_t count, size_t bytes)
-{
-    size_t taken = (size_t)align_up(count * bytes, _Alignof(max_align_t));
-    uint8_t *first = *place;
-    *total += taken;
-    if (*place) {
-        *place += taken;
-    }
-    return first;
-}
-
-/* Point the arrays of @rows into @memory, and return their total size in bytes. Pass NULL for
- * @memory to learn the size before allocating. */
-static size_t rows_layout(struct rows *rows, uint8_t *memory)
-{
-    size_t total = 0;
-    rows->nodes = rows_carve(&memory, &total, rows->node_count, sizeof *rows->nodes);
-    rows->node_texts = rows_carve(&memory, &total, rows->node_count, sizeof *rows->node_texts);
-    rows->topics = rows_carve(&memory, &total, rows->topic_count, sizeof *rows->topics);
-    rows->topic_texts = rows_carve(&memory, &total, rows->topic_count, sizeof *rows->topic_texts);
-    rows->partitions = rows_carve(&memory, &total, rows->partition_count, sizeof *rows->partitions);
-    rows->replicas = rows_carve(&memory, &total, rows->replica_count, sizeof *rows->replicas);
-    return total;
-}
-
-/* -- Topics -- */
+/* The response points to the view's lists of replicas. */
+ASSERT_STATIC(sizeof(struct wire_replica_node) == sizeof(struct node_id), "layouts must match");
 
 static struct wire_settings settings_out(const struct cluster_topic *topic)
 {
@@ -70,216 +28,141 @@ static struct wire_settings settings_out(const struct cluster_topic *topic)
                                   .dirty_percent = compaction->dirty_percent};
 }
 
-/* Add the replicas that are being removed from @partition. */
-static void leaving_add(struct wire_partition *row,
-                        const struct cluster_partition *partition,
-                        struct rows *rows)
+static void topic_fill(struct region *rows, const struct view_topic *topic, struct wire_topic *row)
 {
-    row->leavings = rows->replicas + rows->replica_count;
-    row->leaving_count = row->is_moving ? (uint32_t)partition->removed_count : 0;
-    for (uint32_t index = 0; index < row->leaving_count; index++) {
-        rows->replicas[rows->replica_count++].node = partition->removed[index].node;
+    uint32_t count = (uint32_t)topic->topic.partition_count;
+    struct wire_partition *partitions = region_alloc(rows, count, sizeof *partitions);
+
+    *row = (struct wire_topic){.name = topic->name,
+                               .version = topic->topic.version,
+                               .settings = settings_out(&topic->topic),
+                               .partitions = partitions,
+                               .partition_count = count};
+    memcpy(row->topic.value, topic->topic.id.value, TOPIC_ID_BYTES);
+    for (uint32_t number = 0; partitions && number < count; number++) {
+        const struct view_partition *partition = &topic->partitions[number];
+        const struct wire_replica_node *replicas = (const void *)partition->replicas;
+        const struct view_leader leader = view_leader(partition);
+        partitions[number] =
+            (struct wire_partition){.number = number,
+                                    .log = partition->log,
+                                    .leader = leader.node,
+                                    .epoch = leader.epoch,
+                                    .replicas = replicas,
+                                    .replica_count = partition->replica_count,
+                                    .leavings = replicas + partition->replica_count,
+                                    .leaving_count = partition->removing_count,
+                                    .moves = partition->reassignments,
+                                    .is_moving = partition->is_reassigning};
     }
 }
 
-static void partitions_add(const struct metadata_manager *manager,
-                           struct wire_topic *topic,
-                           struct rows *rows)
+/* An empty list in @args stands for all topics. */
+static void response_fill(struct region *rows,
+                          const struct metadata_view *view,
+                          const struct wire_metadata *args,
+                          struct wire_metadata_response *response)
 {
-    struct cluster_partition partition = {.number = -1};
-    memcpy(partition.topic.value, topic->topic.value, TOPIC_ID_BYTES);
-    topic->partitions = rows->partitions + rows->partition_count;
-    while (metadata_image_next_partition(manager->meta, &partition)) {
-        const struct view_partition *known =
-            view_partition_by_log(service_metadata(manager->broker), &partition.log);
-        struct view_leader lead = known ? view_leader(known) : (struct view_leader){0};
-        struct wire_partition *row = &rows->partitions[rows->partition_count++];
-        *row = (struct wire_partition){.number = (uint32_t)partition.number,
-                                       .log = partition.log,
-                                       .leader = lead.node,
-                                       .epoch = lead.epoch,
-                                       .replicas = rows->replicas + rows->replica_count,
-                                       .replica_count = (uint32_t)partition.replica_count,
-                                       .moves = partition.reassignments,
-                                       .is_moving = cluster_partition_is_reassigning(&partition)};
-        for (int32_t replica = 0; replica < partition.replica_count; replica++) {
-            rows->replicas[rows->replica_count++].node = partition.replicas[replica].node;
+    uint32_t count = args->topic_count > 0 ? args->topic_count : view->topic_count;
+    struct wire_node *nodes = region_alloc(rows, view->node_count, sizeof *nodes);
+    struct wire_topic *topics = region_alloc(rows, count, sizeof *topics);
+
+    *response = (struct wire_metadata_response){.controller = view->controller,
+                                                .nodes = nodes,
+                                                .node_count = view->node_count,
+                                                .topics = topics,
+                                                .topic_count = count};
+    memcpy(response->cluster.value, view->cluster.value, CLUSTER_ID_BYTES);
+    for (uint32_t index = 0; nodes && index < view->node_count; index++) {
+        const struct cluster_node *node = &view->nodes[index];
+        nodes[index] = (struct wire_node){.node = node->id,
+                                          .address = bytes_of_text(node->client_address),
+                                          .rack = bytes_of_text(node->rack),
+                                          .is_leaving = node->is_decommissioning,
+                                          .held = view->replica_counts[index]};
+    }
+    for (uint32_t index = 0; topics && index < count; index++) {
+        const struct view_topic *topic = args->topic_count > 0
+                                             ? view_topic_by_name(view, args->topics[index].name)
+                                             : view->topics[index];
+        if (topic) {
+            topic_fill(rows, topic, &topics[index]);
+        } else {
+            topics[index] =
+                (struct wire_topic){.error = PYR_ERR_NOT_FOUND, .name = args->topics[index].name};
         }
-        leaving_add(row, &partition, rows);
-        topic->partition_count++;
     }
 }
 
-/* Count the replicas that are being removed from @topic's partitions. */
-static uint32_t leaving_count(const struct metadata_manager *manager,
-                              const struct cluster_topic *topic)
+/* Return how many partitions the topics named in @args have, and whether one of them is missing. */
+static uint64_t partitions_count(const struct metadata_view *view,
+                                 const struct wire_metadata *args,
+                                 bool *ret_has_missing)
 {
-    struct cluster_partition partition = {.topic = topic->id, .number = -1};
-    uint32_t count = 0;
+    uint64_t count = 0;
 
-    bool has_moving = metadata_image_counts(manager->meta).partitions_moving > 0;
-    while (has_moving && metadata_image_next_partition(manager->meta, &partition)) {
-        count +=
-            cluster_partition_is_reassigning(&partition) ? (uint32_t)partition.removed_count : 0;
+    *ret_has_missing = false;
+    for (uint32_t index = 0; index < args->topic_count; index++) {
+        const struct view_topic *topic = view_topic_by_name(view, args->topics[index].name);
+        count += topic ? (uint64_t)topic->topic.partition_count : 0;
+        *ret_has_missing |= !topic;
     }
     return count;
 }
 
-/* Add @topic to @rows, or only count it if they are not allocated yet. */
-static void topic_add(const struct metadata_manager *manager,
-                      const struct cluster_topic *topic,
-                      struct rows *rows)
+static void refuse(struct metadata_op *op, enum status status, const char *message)
 {
-    ASSERT(topic->state == CLUSTER_TOPIC_ACTIVE);
-
-    if (!rows->topics) {
-        rows->topic_count++;
-        rows->partition_count += (uint32_t)topic->partition_count;
-        rows->replica_count += (uint32_t)(topic->partition_count * topic->rules.voter_count);
-        rows->replica_count += leaving_count(manager, topic);
-        return;
-    }
-    struct cluster_topic *text = &rows->topic_texts[rows->topic_count];
-    struct wire_topic *row = &rows->topics[rows->topic_count++];
-    *text = *topic;
-    *row = (struct wire_topic){.name = string_bytes(text->name),
-                               .version = topic->version,
-                               .settings = settings_out(topic)};
-    memcpy(row->topic.value, topic->id.value, TOPIC_ID_BYTES);
-    partitions_add(manager, row, rows);
+    op->op.status = status;
+    op_set_message(&op->op, message);
 }
 
-/* Add the requested topics to @rows, or only count them if @rows is not allocated yet. An empty
- * list requests all topics. Stop once there are more partitions than a cluster can have. */
-static void topics_add(const struct metadata_manager *manager,
-                       const struct wire_metadata *args,
-                       struct rows *rows)
-{
-    struct cluster_topic topic = {0};
-    while (args->topic_count == 0 && metadata_image_next_topic(manager->meta, &topic)) {
-        topic_add(manager, &topic, rows);
-    }
-    for (uint32_t index = 0;
-         index < args->topic_count && rows->partition_count <= CLUSTER_PARTITIONS_MAX; index++) {
-        struct bytes name = args->topics[index].name;
-        char text[TOPIC_NAME_BYTES_MAX + 1];
-        string_copy(name, text, sizeof text);
-        if (strlen(text) == name.count &&
-            metadata_image_topic_by_name(manager->meta, text, &topic)) {
-            topic_add(manager, &topic, rows);
-            continue;
-        }
-        if (rows->topics) {
-            rows->topics[rows->topic_count] =
-                (struct wire_topic){.error = PYR_ERR_NOT_FOUND, .name = name};
-        }
-        rows->topic_count++;
-    }
-}
-
-/* -- Nodes -- */
-
-static void nodes_add(const struct metadata_manager *manager, struct rows *rows)
-{
-    struct cluster_node node = {0};
-    while (metadata_image_next_node(manager->meta, &node)) {
-        struct cluster_node *text = &rows->node_texts[rows->node_count];
-        *text = node;
-        rows->nodes[rows->node_count++] =
-            (struct wire_node){.node = node.id,
-                               .address = string_bytes(text->client_address),
-                               .rack = string_bytes(text->rack),
-                               .is_leaving = node.is_decommissioning,
-                               .held = metadata_image_node_load(manager->meta, node.id).hosted};
-    }
-}
-
-/* Return the node to report as controller. This node names itself only after applying all records
- * from before its epoch, because clients trust the controller when it says that a topic does not
- * exist. If @rows report a missing topic, this node must also hold the leader lease; otherwise a
- * newer controller may have created the topic. */
-static struct node_id controller_of(const struct metadata_manager *manager, const struct rows *rows)
-{
-    if (!manager->log) {
-        return (struct node_id){0};
-    }
-    const struct consensus *consensus = replica_consensus(manager->log->replica);
-    bool has_missing = false;
-    for (uint32_t index = 0; index < rows->topic_count; index++) {
-        has_missing |= rows->topics[index].error != PYR_OK;
-    }
-    bool may_be_stale = consensus->role == CONSENSUS_LEADER &&
-                        (consensus->epoch_start_offset < 0 ||
-                         metadata_image_end(manager->meta) <= consensus->epoch_start_offset ||
-                         (has_missing && !replica_lease_holds(manager->log->replica)));
-    if (may_be_stale) {
-        return (struct node_id){0};
-    }
-    return hosted_leader(manager->log);
-}
-
-static void refuse(struct metadata_op *op, const struct pyr_error *error)
-{
-    op->op.status = status_of(error->code);
-    op_set_message(&op->op, error->message);
-}
-
-void native_read_metadata(struct metadata_op *op, struct broker_shard *broker)
+static void read_metadata(struct metadata_op *op, struct broker_shard *broker)
 {
     struct native_request *request = op->op.ctx;
-    const struct metadata_manager *manager = broker->manager;
-    /* NOD-6: this node's metadata replica has halted and will never be updated. */
-    if (broker->node->identity->is_metadata_stale) {
-        const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                        .message =
-                                            "this node's disk has lost metadata; ask another node"};
-        refuse(op, &error);
+    const struct wire_metadata *args = &request->as.metadata.args;
+    const struct metadata_view *view = service_metadata(broker);
+    struct wire_message response = {.kind = WIRE_METADATA_RESPONSE};
+    struct region rows = {.io = op->op.results.io, .bytes_max = SIZE_MAX};
+    bool has_missing = false;
+
+    if (!view_is_ready(view)) {
+        refuse(op, STATUS_BUSY, view->not_ready);
         return;
     }
-    if (bootstrap_is_pending(broker->node)) {
-        const struct pyr_error error = bootstrap_pending_error(broker);
-        refuse(op, &error);
+    if (partitions_count(view, args, &has_missing) > CLUSTER_PARTITIONS_MAX) {
+        refuse(op, STATUS_TOO_LARGE,
+               "the response would list more partitions than a cluster can have: name each topic "
+               "only once");
         return;
     }
-    struct rows rows = {.node_count = metadata_image_counts(manager->meta).nodes};
-    /* Until this node has caught up on the metadata log (after a disk replacement, say), a response
-     * would omit existing topics. */
-    if (metadata_image_end(manager->meta) < manager->known_end || rows.node_count == 0) {
-        const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                        .message = "the node has not loaded the cluster metadata "
-                                                   "yet; check that a majority of the nodes is up"};
-        refuse(op, &error);
-        return;
+    response_fill(&rows, view, args, &response.as.metadata_response);
+    /* Clients trust the controller when it says that a topic does not exist. */
+    if (has_missing && node_id_equal(view->controller, broker_node_of(broker)->self.node) &&
+        !service_controller_has_lease(broker)) {
+        response.as.metadata_response.controller.value = 0;
     }
-    topics_add(manager, &request->as.metadata.args, &rows);
-    if (rows.partition_count > CLUSTER_PARTITIONS_MAX) {
-        const struct pyr_error error = {.code = PYR_ERR_TOO_LARGE,
-                                        .message = "the response would list more partitions than "
-                                                   "a cluster can have: name each topic only once"};
-        refuse(op, &error);
-        return;
+    if (rows.has_failed) {
+        refuse(op, STATUS_NO_MEMORY, "out of memory building the metadata response");
+    } else {
+        native_encode(request, &response);
     }
-    size_t bytes = rows_layout(&rows, NULL);
-    uint8_t *memory = io_alloc(broker->io, bytes + 1, _Alignof(max_align_t));
-    if (!memory) {
-        const struct pyr_error error = {.code = PYR_ERR_NO_MEMORY,
-                                        .message = "out of memory building the metadata response"};
-        refuse(op, &error);
-        return;
+    region_clear(&rows);
+}
+
+void native_metadata_in(struct native_metadata *metadata,
+                        struct broker_shard *broker,
+                        const struct wire_metadata *args)
+{
+    struct op *op = &metadata->op.op;
+    struct wire_topic_name *names = region_alloc(&op->results, args->topic_count, sizeof *names);
+    bool has_missing = false;
+
+    (void)partitions_count(service_metadata(broker), args, &has_missing);
+    op->kind = OP_METADATA;
+    op->shard_key = has_missing ? 0 : broker_index(broker); /* Only shard 0 knows of a lease. */
+    metadata->op.read = read_metadata;
+    metadata->args = (struct wire_metadata){names, args->topic_count};
+    for (uint32_t index = 0; names && index < args->topic_count; index++) {
+        names[index] = args->topics[index];
     }
-    (void)rows_layout(&rows, memory);
-    rows.node_count = rows.topic_count = rows.partition_count = rows.replica_count = 0;
-    nodes_add(manager, &rows);
-    topics_add(manager, &request->as.metadata.args, &rows);
-    struct wire_message response = {
-        .kind = WIRE_METADATA_RESPONSE,
-        .as.metadata_response = {.controller = controller_of(manager, &rows),
-                                 .nodes = rows.nodes,
-                                 .node_count = rows.node_count,
-                                 .topics = rows.topics,
-                                 .topic_count = rows.topic_count}};
-    memcpy(response.as.metadata_response.cluster.value, broker->node->identity->cluster.value,
-           CLUSTER_ID_BYTES);
-    native_encode(request, &response);
-    io_free(broker->io, memory);
 }

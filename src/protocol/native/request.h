@@ -74,7 +74,10 @@ void native_encode_result(struct native_request *request);
  * message of the operation instead. */
 void native_encode(struct native_request *request, struct wire_message *response);
 
-/** Encode the response to a METADATA request. Implements metadata_op.read. */
-void native_read_metadata(struct metadata_op *op, struct broker_shard *broker);
+/** Make @metadata, which has arrived on @broker, the operation for a METADATA request with @args,
+ * whose array it copies. */
+void native_metadata_in(struct native_metadata *metadata,
+                        struct broker_shard *broker,
+                        const struct wire_metadata *args);
 
 #endif /* NATIVE_REQUEST_H */

@@ -1,0 +1,426 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Metadata, including the automatic creation of topics, and DescribeCluster.
+ *
+ * A client believes whichever node it asks, and keeps asking that node for as long as their
+ * connection lasts. A node that is starting or has lost contact with the controller therefore first
+ * waits a moment. If it is still not current, it never says or implies that a topic does not exist,
+ * names all nodes so that the client has somewhere to go, and closes the connection.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "group/offsets.h"
+#include "metadata/topics.h"
+#include "node/broker_shard.h"
+#include "node/service/admin_ops.h"
+#include "node/service/metadata_view.h"
+#include "protocol/kafka/call.h"
+
+enum {
+    FIRST_VERSION_WITH_IDS = 12,
+    FIRST_VERSION_WITH_LISTENER_ERROR = 6,
+    ENDPOINT_BROKER = 1,
+    ENDPOINT_CONTROLLER = 2,
+    POLL_MS = 5,
+    /* There are no ACLs, so a client may do everything. These are the bits of the operations that
+     * Kafka defines for each kind of resource. */
+    TOPIC_OPERATIONS = 0xdf8,
+    CLUSTER_OPERATIONS = 0x1fa0,
+};
+
+/* A topic that the request names. */
+struct wanted {
+    struct bytes name; /* Null if no topic has the requested id. */
+    struct kafka_uuid id;
+    int16_t error; /* Reported if the topic does not exist; 0 for the usual error. */
+    bool is_new;   /* This call or a concurrent one has created it. */
+};
+
+struct lookup {
+    bool is_all;
+    struct wanted *topics;
+    uint32_t topic_count;
+    uint32_t awaited; /* The new topics before this index have leaders. */
+};
+
+/* -- Nodes -- */
+
+/* Return the id of the cluster as Kafka writes it, in unpadded URL-safe Base64. */
+static struct bytes cluster_id_of(struct kafka_call *call, const struct metadata_view *view)
+{
+    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+    enum { DIGIT_BITS = 6, DIGITS = (8 * CLUSTER_ID_BYTES + DIGIT_BITS - 1) / DIGIT_BITS };
+
+    uint8_t *text = KAFKA_NEW(call, uint8_t, DIGITS);
+    uint8_t id[CLUSTER_ID_BYTES + 1] = {0};
+
+    memcpy(id, view->cluster.value, CLUSTER_ID_BYTES);
+    for (uint32_t index = 0; index < DIGITS; index++) {
+        uint32_t bit = index * DIGIT_BITS;
+        uint32_t pair = (uint32_t)id[bit / 8] << 8 | id[(bit / 8) + 1];
+        text[index] = (uint8_t)digits[pair >> (16 - DIGIT_BITS - bit % 8) & 63];
+    }
+    return (struct bytes){text, DIGITS};
+}
+
+static bool is_listed(const struct metadata_view *view, const struct cluster_node *node)
+{
+    return node && node->kafka_address[0] &&
+           (!view->is_current || view_node_is_alive(view, node->id));
+}
+
+/* List the brokers in @response, and choose the one that clients send admin requests to. */
+static void brokers_fill(struct kafka_call *call,
+                         const struct metadata_view *view,
+                         struct kafka_metadata_response *response)
+{
+    struct kafka_metadata_response_broker *rows =
+        KAFKA_ROWS(call, response, brokers, view->node_count);
+
+    response->brokers_count = 0;
+    response->cluster_id = cluster_id_of(call, view);
+    for (uint32_t index = 0; index < view->node_count; index++) {
+        const struct cluster_node *node = &view->nodes[index];
+        if (!is_listed(view, node)) {
+            continue;
+        }
+        struct kafka_metadata_response_broker *row = &rows[response->brokers_count++];
+        row->node_id = node->id.value;
+        kafka_node_address(call, node, &row->host, &row->port);
+        row->rack = node->rack[0] ? kafka_copy(call, bytes_of_text(node->rack)) : row->rack;
+    }
+    /* Every node forwards admin requests, and without a controller, clients would send none. */
+    bool has_controller = is_listed(view, view_node(view, view->controller));
+    response->controller_id =
+        (has_controller ? view->controller : broker_node_of(call->broker)->self.node).value;
+}
+
+void kafka_node_address(struct kafka_call *call,
+                        const struct cluster_node *node,
+                        struct bytes *ret_host,
+                        int32_t *ret_port)
+{
+    const char *colon = strrchr(node->kafka_address, ':');
+    struct bytes host = {(const uint8_t *)node->kafka_address,
+                         colon ? (size_t)(colon - node->kafka_address) : 0};
+
+    if (host.count > 2 && host.data[0] == '[') { /* An IPv6 address. */
+        host = (struct bytes){host.data + 1, host.count - 2};
+    }
+    *ret_host = kafka_copy(call, host);
+    *ret_port = colon ? (uint16_t)strtoul(colon + 1, NULL, 10) : -1;
+}
+
+/* Close the connection unless @view is current. Return whether to respond first, which is not done
+ * if the response @implies_absence of everything that it does not list. */
+static bool may_respond(struct kafka_call *call,
+                        const struct metadata_view *view,
+                        bool implies_absence)
+{
+    if (view->is_current) {
+        return true;
+    }
+    kafka_disconnect(call, view->not_ready ? view->not_ready
+                                           : "this node is not in contact with the controller, so "
+                                             "the client should ask another node");
+    call->has_no_response = implies_absence || !view_is_ready(view);
+    return !call->has_no_response;
+}
+
+/* -- Topics -- */
+
+static void partition_fill(struct kafka_call *call,
+                           const struct metadata_view *view,
+                           const struct view_partition *partition,
+                           struct kafka_metadata_response_partition *row)
+{
+    const struct view_leader leader = view_leader(partition);
+    const struct cluster_node *node = view_node(view, leader.node);
+    size_t count = (size_t)partition->replica_count + partition->removing_count;
+    int32_t *replicas = KAFKA_NEW(call, int32_t, 3 * count);
+    int32_t *in_sync = replicas + count;
+    int32_t *offline = in_sync + count;
+
+    for (size_t index = 0; index < count; index++) {
+        struct node_id replica = partition->replicas[index];
+        replicas[row->replica_nodes_count++] = replica.value;
+        if ((leader.in_sync >> index & 1) != 0) {
+            in_sync[row->isr_nodes_count++] = replica.value;
+        } else if (!view_node_is_alive(view, replica)) {
+            offline[row->offline_replicas_count++] = replica.value;
+        }
+    }
+    row->replica_nodes = replicas;
+    row->isr_nodes = in_sync;
+    row->offline_replicas = offline;
+    row->leader_epoch = leader.epoch > 0 ? leader.epoch : -1;
+    if (is_listed(view, node)) {
+        row->leader_id = leader.node.value;
+        return;
+    }
+    bool lacks_listener =
+        node && !node->kafka_address[0] && call->version >= FIRST_VERSION_WITH_LISTENER_ERROR;
+    row->error_code = lacks_listener ? KAFKA_LISTENER_NOT_FOUND : KAFKA_LEADER_NOT_AVAILABLE;
+}
+
+static void topic_fill(struct kafka_call *call,
+                       const struct metadata_view *view,
+                       const struct view_topic *topic,
+                       struct kafka_metadata_response_topic *row)
+{
+    struct kafka_metadata_response_partition *partitions =
+        KAFKA_ROWS(call, row, partitions, topic->topic.partition_count);
+
+    row->name = kafka_copy(call, topic->name);
+    memcpy(row->topic_id.value, topic->topic.id.value, TOPIC_ID_BYTES);
+    row->is_internal = strcmp(topic->topic.name, OFFSETS_TOPIC) == 0;
+    if (call->request.metadata.include_topic_authorized_operations) {
+        row->topic_authorized_operations = TOPIC_OPERATIONS;
+    }
+    for (int32_t number = 0; number < topic->topic.partition_count; number++) {
+        partitions[number].partition_index = number;
+        partition_fill(call, view, &topic->partitions[number], &partitions[number]);
+    }
+}
+
+static bool is_creatable(struct bytes name)
+{
+    char text[TOPIC_NAME_BYTES_MAX + 1] = {0};
+
+    if (name.count >= sizeof text) {
+        return false;
+    }
+    memcpy(text, name.data, name.count);
+    return strlen(text) == name.count && cluster_topic_name_check(text, NULL) == PYR_OK;
+}
+
+/* Return the error for @wanted, which is not in @view. */
+static int16_t missing_error(const struct metadata_view *view, const struct wanted *wanted)
+{
+    if (wanted->error != KAFKA_NONE) {
+        return wanted->error;
+    }
+    /* A reserved name is a legal name in Kafka, and tools ask whether such topics exist. */
+    bool is_reserved = wanted->name.count >= 2 && memcmp(wanted->name.data, "__", 2) == 0;
+    if (wanted->name.data && !is_reserved && !is_creatable(wanted->name)) {
+        return KAFKA_INVALID_TOPIC_EXCEPTION;
+    }
+    if (!view->is_current || wanted->is_new) {
+        return KAFKA_LEADER_NOT_AVAILABLE;
+    }
+    return wanted->name.data ? KAFKA_UNKNOWN_TOPIC_OR_PARTITION : KAFKA_UNKNOWN_TOPIC_ID;
+}
+
+static void respond(struct kafka_call *call)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct kafka_metadata_response *response = &call->response.metadata;
+    const struct lookup *lookup = call->state;
+
+    if (!may_respond(call, view, lookup->is_all)) {
+        return;
+    }
+    brokers_fill(call, view, response);
+    if (call->request.metadata.include_cluster_authorized_operations) {
+        response->cluster_authorized_operations = CLUSTER_OPERATIONS;
+    }
+    struct kafka_metadata_response_topic *rows = KAFKA_ROWS(
+        call, response, topics, lookup->is_all ? view->topic_count : lookup->topic_count);
+    for (uint32_t index = 0; lookup->is_all && index < view->topic_count; index++) {
+        topic_fill(call, view, view->topics[index], &rows[index]);
+    }
+    for (uint32_t index = 0; index < lookup->topic_count; index++) {
+        const struct wanted *wanted = &lookup->topics[index];
+        const struct view_topic *topic = view_topic_by_name(view, wanted->name);
+        if (topic) {
+            topic_fill(call, view, topic, &rows[index]);
+            continue;
+        }
+        rows[index].error_code = missing_error(view, wanted);
+        rows[index].name = wanted->name;
+        rows[index].topic_id = wanted->id;
+    }
+}
+
+/* -- Creating topics -- */
+
+static bool has_leaders(const struct view_topic *topic)
+{
+    int32_t number = 0;
+
+    while (view_partition(topic, number) && view_leader(&topic->partitions[number]).node.value) {
+        number++;
+    }
+    return topic && number == topic->topic.partition_count;
+}
+
+/* Some clients do not retry LEADER_NOT_AVAILABLE, so wait until the new topics accept writes. */
+static void await_leaders(struct kafka_call *call)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct lookup *lookup = call->state;
+
+    for (; lookup->awaited < lookup->topic_count; lookup->awaited++) {
+        const struct wanted *wanted = &lookup->topics[lookup->awaited];
+        if (wanted->is_new && !has_leaders(view_topic_by_name(view, wanted->name)) &&
+            kafka_remaining_ms(call, KAFKA_AUTO_CREATE_MS) > 0) {
+            kafka_sleep(call, POLL_MS, await_leaders);
+            return;
+        }
+    }
+    kafka_run_large(call, respond);
+}
+
+static void on_created(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct wanted *wanted = ctx;
+    enum pyr_err err = status_error(op->status);
+    (void)call;
+
+    wanted->is_new = err == PYR_OK || err == PYR_ERR_EXISTS;
+    if (!wanted->is_new) {
+        bool is_final = err == PYR_ERR_INVALID || err == PYR_ERR_TOO_LARGE;
+        wanted->error = is_final ? kafka_error_of(op->status) : (int16_t)KAFKA_LEADER_NOT_AVAILABLE;
+    }
+}
+
+static void create_missing(struct kafka_call *call, const struct metadata_view *view)
+{
+    const struct lookup *lookup = call->state;
+    uint32_t count = 0;
+
+    for (uint32_t index = 0; index < lookup->topic_count; index++) {
+        struct wanted *wanted = &lookup->topics[index];
+        if (!wanted->name.data || view_topic_by_name(view, wanted->name) ||
+            !is_creatable(wanted->name)) {
+            continue;
+        }
+        if (count++ >= KAFKA_AUTO_CREATE_TOPICS_MAX) {
+            wanted->error = KAFKA_LEADER_NOT_AVAILABLE; /* The client's retry creates it. */
+            continue;
+        }
+        struct topic_op *create = KAFKA_NEW(call, struct topic_op, 1);
+        create->op.kind = OP_TOPIC_CREATE;
+        create->op.timeout_ms = kafka_remaining_ms(call, KAFKA_AUTO_CREATE_MS);
+        create->name = wanted->name;
+        create->partition_count = (int32_t)broker_node_of(call->broker)->topic_partitions;
+        kafka_submit(call, &create->op, on_created, wanted);
+    }
+}
+
+/* -- Requests -- */
+
+static int wanted_compare(const void *left, const void *right)
+{
+    const struct wanted *one = left;
+    const struct wanted *other = right;
+    size_t count = one->name.count < other->name.count ? one->name.count : other->name.count;
+    int order = count > 0 ? memcmp(one->name.data, other->name.data, count) : 0;
+
+    order = order != 0
+                ? order
+                : (one->name.count > other->name.count) - (one->name.count < other->name.count);
+    return order != 0 ? order : memcmp(&one->id, &other->id, sizeof one->id);
+}
+
+static bool has_id(const struct kafka_metadata_request_topic *topic)
+{
+    return memcmp(&topic->topic_id, &(struct kafka_uuid){0}, sizeof topic->topic_id) != 0;
+}
+
+/* Turn ids into names, and list each topic only once, so that a small request cannot ask for a
+ * response that is larger than the whole cluster's. */
+static void resolve(struct kafka_call *call)
+{
+    const struct kafka_metadata_request *request = &call->request.metadata;
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct lookup *lookup = call->state = KAFKA_NEW(call, struct lookup, 1);
+    struct wanted *topics = lookup->topics = KAFKA_NEW(call, struct wanted, request->topics_count);
+
+    lookup->is_all = !request->topics || (call->version == 0 && request->topics_count == 0);
+    for (uint32_t index = 0; request->topics && index < request->topics_count; index++) {
+        const struct kafka_metadata_request_topic *named = &request->topics[index];
+        struct topic_id id;
+        memcpy(id.value, named->topic_id.value, TOPIC_ID_BYTES);
+        const struct view_topic *topic = has_id(named) ? view_topic_by_id(view, &id) : NULL;
+        topics[index] = topic           ? (struct wanted){.name = kafka_copy(call, topic->name)}
+                        : has_id(named) ? (struct wanted){.id = named->topic_id}
+                                        : (struct wanted){.name = named->name};
+    }
+    qsort(topics, request->topics_count, sizeof *topics, wanted_compare);
+    for (uint32_t index = 0; index < request->topics_count; index++) {
+        if (index == 0 || wanted_compare(&topics[lookup->topic_count - 1], &topics[index]) != 0) {
+            topics[lookup->topic_count++] = topics[index];
+        }
+    }
+    if (request->allow_auto_topic_creation && broker_node_of(call->broker)->auto_create_topics &&
+        view->is_current) {
+        create_missing(call, view);
+    }
+    kafka_then(call, await_leaders);
+}
+
+void kafka_handle_metadata(struct kafka_call *call)
+{
+    const struct kafka_metadata_request *request = &call->request.metadata;
+    bool is_valid = true;
+
+    /* Versions 10 and 11 have a field for the topic id, but must not use it. */
+    for (uint32_t index = 0; index < request->topics_count; index++) {
+        is_valid &= call->version >= FIRST_VERSION_WITH_IDS ||
+                    (request->topics[index].name.data && !has_id(&request->topics[index]));
+    }
+    if (is_valid) {
+        kafka_await_metadata(call, resolve);
+        return;
+    }
+    struct kafka_metadata_response_topic *rows =
+        KAFKA_ROWS(call, &call->response.metadata, topics, request->topics_count);
+    for (uint32_t index = 0; index < request->topics_count; index++) {
+        rows[index].error_code = KAFKA_INVALID_REQUEST;
+        rows[index].name = request->topics[index].name;
+        rows[index].topic_id = request->topics[index].topic_id;
+    }
+}
+
+static void describe_cluster(struct kafka_call *call)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct kafka_describe_cluster_response *response = &call->response.describe_cluster;
+    struct kafka_metadata_response cluster = {0};
+
+    if (!may_respond(call, view, false)) {
+        return;
+    }
+    brokers_fill(call, view, &cluster);
+    response->cluster_id = cluster.cluster_id;
+    response->controller_id = cluster.controller_id;
+    struct kafka_describe_cluster_response_broker *rows =
+        KAFKA_ROWS(call, response, brokers, cluster.brokers_count);
+    for (uint32_t index = 0; index < cluster.brokers_count; index++) {
+        const struct kafka_metadata_response_broker *broker = &cluster.brokers[index];
+        rows[index] = (struct kafka_describe_cluster_response_broker){broker->node_id, broker->host,
+                                                                      broker->port, broker->rack};
+    }
+    if (call->request.describe_cluster.include_cluster_authorized_operations) {
+        response->cluster_authorized_operations = CLUSTER_OPERATIONS;
+    }
+}
+
+void kafka_handle_describe_cluster(struct kafka_call *call)
+{
+    struct kafka_describe_cluster_response *response = &call->response.describe_cluster;
+    int8_t type = call->request.describe_cluster.endpoint_type;
+
+    if (type == ENDPOINT_BROKER) {
+        kafka_await_metadata(call, describe_cluster);
+        return;
+    }
+    response->error_code = type == ENDPOINT_CONTROLLER ? KAFKA_MISMATCHED_ENDPOINT_TYPE
+                                                       : KAFKA_UNSUPPORTED_ENDPOINT_TYPE;
+    response->error_message = kafka_format(
+        call, "endpoint type %d is not supported: every node is a broker, so use bootstrap.servers",
+        type);
+}
