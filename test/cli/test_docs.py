@@ -124,6 +124,10 @@ class Docs(unittest.TestCase):
         """docs: the concepts guide matches the actual output"""
         self.follow("docs/guides/concepts.md")
 
+    def test_coming_from_kafka(self):
+        """docs: the guide for Kafka users matches the actual output"""
+        self.follow("docs/guides/coming-from-kafka.md")
+
     def test_operations(self):
         """docs: every command in the operations guide succeeds, and its configuration is valid"""
         text = (harness.ROOT / "docs" / "guides" / "operations.md").read_text()
@@ -140,7 +144,7 @@ class Docs(unittest.TestCase):
     def test_first_steps(self):
         """docs: the commands in the README and the tables guide succeed"""
         text = (harness.ROOT / "README.md").read_text() + (harness.ROOT / "docs" / "guides" / "tables.md").read_text()
-        named = re.findall(r"^    ((?:echo .*)?pyralog.*)$", text, re.M) + re.findall(r"`(pyralog-sim -[^`]*)`", text)
+        named = re.findall(r"^    ((?:echo .*)?(?:pyralog|kcat).*)$", text, re.M) + re.findall(r"`(pyralog-sim -[^`]*)`", text)
         self.assertGreater(len(named), 5)
         with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
             for command in ("pyralog dev", *named):
