@@ -35,8 +35,6 @@ static const int16_t errors[STATUS_COUNT] = {
     [STATUS_UNEXPECTED_END] = KAFKA_POLICY_VIOLATION,
 
     /* Consumer groups. */
-
-    /* Administration. */
 };
 
 int16_t kafka_error_of(enum status status)

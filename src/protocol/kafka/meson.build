@@ -24,6 +24,10 @@ kafka_lib = static_library('kafka',
   # Consumer groups.
 
   # Administration.
+  'admin.c',
+  'configs.c',
+  'replicas.c',
+  'topics.c',
 
   include_directories: includes, implicit_include_directories: false, dependencies: [kafka_codec_dep, node_dep],
   gnu_symbol_visibility: 'hidden')

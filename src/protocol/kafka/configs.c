@@ -1,0 +1,370 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. The topic configurations are those of
+ * metadata/topic_config.h. A broker's configurations are read-only.
+ */
+#include <inttypes.h>
+
+#include "base/time_units.h"
+#include "node/broker_shard.h"
+#include "protocol/kafka/admin.h"
+
+enum {
+    RESOURCE_TOPIC = 2,
+    RESOURCE_BROKER = 4,
+    RESOURCE_BROKER_LOGGER = 8,
+    BROKER_CONFIGS_MAX = TOPIC_CONFIG_COUNT + 24,
+    ALTER_TIMEOUT_MS = 25000, /* These requests have no timeout. Java's client waits for 30 s. */
+};
+
+/* Return whether @name, the name of a broker resource, means this node or all nodes. */
+static bool check_broker(struct kafka_call *call, struct bytes name, struct kafka_outcome outcome)
+{
+    int32_t self = broker_node_of(call->broker)->self.node.value;
+
+    if (name.count == 0 || bytes_equal(name, kafka_format(call, "%" PRId32, self))) {
+        return true;
+    }
+    *outcome.code = KAFKA_INVALID_REQUEST;
+    *outcome.message = kafka_format(
+        call, "this is broker %" PRId32 "; send the request to the broker that it names", self);
+    return false;
+}
+
+static void reject_resource_type(struct kafka_outcome outcome)
+{
+    kafka_reject(outcome, KAFKA_INVALID_REQUEST,
+                 "Pyralog has configurations only for topics and brokers");
+}
+
+/* -- DescribeConfigs -- */
+
+bool kafka_config_source(const struct cluster_topic *topic,
+                         enum topic_config key,
+                         int8_t *ret_source)
+{
+    const struct topic_config_info *info = topic_config_info(key);
+    bool is_built_in = info->standard
+                           ? strcmp(topic_config_value(topic, key).text, info->standard) == 0
+                           : topic_config_number(topic, key) == topic->rules.voter_count / 2 + 1;
+
+    *ret_source = (int8_t)(topic_config_override(topic, key) ? KAFKA_SOURCE_TOPIC
+                           : is_built_in                     ? KAFKA_SOURCE_BUILT_IN
+                                                             : KAFKA_SOURCE_NODE);
+    return info->use != TOPIC_CONFIG_USE_OBSOLETE || *ret_source == KAFKA_SOURCE_TOPIC;
+}
+
+/* One resource that is being described. */
+struct description {
+    struct kafka_call *call;
+    const struct kafka_describe_configs_resource *resource;
+    struct kafka_describe_configs_result *result;
+};
+
+/* Add the configuration @name with a copy of @value, and return its row. Return NULL if the client
+ * did not ask for it. */
+static struct kafka_describe_configs_config *add_config(const struct description *description,
+                                                        const char *name,
+                                                        struct bytes value,
+                                                        enum topic_config_type type)
+{
+    const struct kafka_describe_configs_resource *resource = description->resource;
+    struct kafka_describe_configs_result *result = description->result;
+    bool is_wanted = resource->configuration_keys_count == 0;
+
+    for (uint32_t index = 0; !is_wanted && index < resource->configuration_keys_count; index++) {
+        is_wanted = bytes_equal(resource->configuration_keys[index], bytes_of_text(name));
+    }
+    if (!is_wanted) {
+        return NULL;
+    }
+    ASSERT(result->configs_count < BROKER_CONFIGS_MAX);
+    struct kafka_describe_configs_config *config = &result->configs[result->configs_count++];
+    config->name = bytes_of_text(name);
+    config->value = kafka_copy(description->call, value);
+    config->config_type = (int8_t)type;
+    config->config_source = KAFKA_SOURCE_NODE;
+    config->read_only = resource->resource_type != RESOURCE_TOPIC;
+    return config;
+}
+
+/* List the values that @config would fall back to, starting with the one in use. */
+static void add_synonyms(struct kafka_call *call,
+                         struct kafka_describe_configs_config *config,
+                         const struct topic_config_info *info)
+{
+    struct kafka_describe_configs_synonym *rows = KAFKA_ROWS(call, config, synonyms, 2);
+    struct bytes broker_name = bytes_of_text(info->broker_name ? info->broker_name : info->name);
+
+    rows[0].name = config->config_source == KAFKA_SOURCE_TOPIC ? config->name : broker_name;
+    rows[0].value = config->value;
+    rows[0].source = config->config_source;
+    rows[1].name = broker_name;
+    rows[1].value = bytes_of_text(info->standard ? info->standard : "");
+    rows[1].source = KAFKA_SOURCE_BUILT_IN;
+    config->synonyms_count = info->standard && rows[0].source != KAFKA_SOURCE_BUILT_IN ? 2 : 1;
+}
+
+/* Add the configurations of @topic. For a broker, @topic has the node's defaults. */
+static void describe_topic(const struct description *description, const struct cluster_topic *topic)
+{
+    const struct kafka_describe_configs_request *request =
+        &description->call->request.describe_configs;
+    bool is_broker = description->resource->resource_type == RESOURCE_BROKER;
+
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const struct topic_config_info *info = topic_config_info(key);
+        const char *name = is_broker ? info->broker_name : info->name;
+        int8_t source = 0;
+        struct kafka_describe_configs_config *config =
+            name && kafka_config_source(topic, key, &source)
+                ? add_config(description, name, bytes_of_text(topic_config_value(topic, key).text),
+                             info->type)
+                : NULL;
+        if (!config) {
+            continue;
+        }
+        config->config_source = source;
+        if (request->include_synonyms) {
+            add_synonyms(description->call, config, info);
+        }
+        if (request->include_documentation) {
+            config->documentation = kafka_format(
+                description->call, "%s%s",
+                info->use == TOPIC_CONFIG_USE_EFFECTIVE ? "" : "Has no effect in Pyralog. ",
+                info->help);
+        }
+    }
+}
+
+static void describe_broker(const struct description *description)
+{
+    struct kafka_call *call = description->call;
+    const struct broker_node *node = broker_node_of(call->broker);
+    const struct cluster_topic defaults = cluster_topic_defaults(
+        &node->topic_rules, &node->topic_settings, service_metadata(call->broker)->node_count);
+
+    const struct {
+        const char *name;
+        int64_t value;
+    } numbers[] = {
+        {"broker.id", node->self.node.value},
+        {"node.id", node->self.node.value},
+        {"num.partitions", node->topic_partitions},
+        {"default.replication.factor", defaults.rules.voter_count},
+        {"socket.request.max.bytes", KAFKA_REQUEST_BYTES_MAX},
+        {"connections.max.idle.ms", KAFKA_IDLE_MS},
+        {"group.min.session.timeout.ms", GROUP_SESSION_MS_MIN},
+        {"group.max.session.timeout.ms", GROUP_SESSION_MS_MAX},
+        {"group.max.size", GROUP_MEMBERS_MAX},
+        {"group.initial.rebalance.delay.ms", GROUP_DELAY_NS / NS_PER_MS},
+        {"offset.metadata.max.bytes", WIRE_METADATA_BYTES_MAX},
+        {"producer.id.expiration.ms", PRODUCER_EXPIRY_MS},
+    };
+
+    describe_topic(description, &defaults);
+    for (size_t index = 0; index < sizeof numbers / sizeof *numbers; index++) {
+        add_config(description, numbers[index].name,
+                   kafka_format(call, "%" PRId64, numbers[index].value), TOPIC_CONFIG_TYPE_INT);
+    }
+    add_config(description, "auto.create.topics.enable",
+               bytes_of_text(node->auto_create_topics ? "true" : "false"),
+               TOPIC_CONFIG_TYPE_BOOLEAN);
+    add_config(description, "delete.topic.enable", bytes_of_text("true"),
+               TOPIC_CONFIG_TYPE_BOOLEAN);
+    add_config(description, "broker.rack",
+               node->rack[0] ? bytes_of_text(node->rack) : (struct bytes){0},
+               TOPIC_CONFIG_TYPE_STRING);
+    add_config(description, "advertised.listeners",
+               kafka_format(call, "PLAINTEXT://%s", node->kafka_address), TOPIC_CONFIG_TYPE_LIST);
+    add_config(description, "log.dirs", bytes_of_text(node->dir->path), TOPIC_CONFIG_TYPE_LIST);
+    /* Web consoles read this to decide which requests they can send. */
+    add_config(description, "inter.broker.protocol.version", bytes_of_text("3.9-IV0"),
+               TOPIC_CONFIG_TYPE_STRING);
+}
+
+static void describe_resource(const struct description *description)
+{
+    struct kafka_call *call = description->call;
+    struct kafka_outcome outcome = KAFKA_OUTCOME(description->result);
+    struct bytes name = description->resource->resource_name;
+    int8_t type = description->resource->resource_type;
+    const struct view_topic *topic =
+        type == RESOURCE_TOPIC ? view_topic_by_name(service_metadata(call->broker), name) : NULL;
+    bool is_this_node =
+        type == RESOURCE_BROKER && check_broker(call, name, outcome) && name.count > 0;
+
+    if (topic || is_this_node) {
+        KAFKA_ROWS(call, description->result, configs,
+                   topic ? TOPIC_CONFIG_COUNT : BROKER_CONFIGS_MAX);
+        description->result->configs_count = 0;
+    }
+    if (topic) {
+        describe_topic(description, &topic->topic);
+    } else if (is_this_node) {
+        describe_broker(description);
+    } else if (type == RESOURCE_TOPIC) {
+        if (cluster_topic_is_internal(name) || kafka_check_name(call, name, outcome)) {
+            kafka_report_missing(call, outcome);
+        }
+    } else if (type != RESOURCE_BROKER && type != RESOURCE_BROKER_LOGGER) {
+        reject_resource_type(outcome);
+    }
+}
+
+static void describe_resources(struct kafka_call *call)
+{
+    const struct kafka_describe_configs_request *request = &call->request.describe_configs;
+    struct kafka_describe_configs_result *results =
+        KAFKA_ROWS(call, &call->response.describe_configs, results, request->resources_count);
+
+    for (uint32_t index = 0; index < request->resources_count; index++) {
+        results[index].resource_type = request->resources[index].resource_type;
+        results[index].resource_name = request->resources[index].resource_name;
+        describe_resource(&(struct description){call, &request->resources[index], &results[index]});
+    }
+}
+
+void kafka_handle_describe_configs(struct kafka_call *call)
+{
+    kafka_await_metadata(call, describe_resources);
+}
+
+/* -- AlterConfigs and IncrementalAlterConfigs -- */
+
+static bool check_changes(struct kafka_call *call,
+                          const struct topic_config_changes *changes,
+                          struct kafka_outcome outcome)
+{
+    struct bytes *names = KAFKA_NEW(call, struct bytes, changes->count);
+
+    for (uint32_t index = 0; index < changes->count; index++) {
+        const struct topic_config_change *item = &changes->items[index];
+        names[index] = item->name;
+        if (item->action > TOPIC_CONFIG_ACTION_SUBTRACT) {
+            return kafka_reject(outcome, KAFKA_INVALID_REQUEST, "unknown configuration operation");
+        }
+        if (!item->value.data && item->action != TOPIC_CONFIG_ACTION_DELETE) {
+            return kafka_reject(outcome, KAFKA_INVALID_REQUEST,
+                                "the value of a configuration must not be null");
+        }
+    }
+    const uint32_t *counts = kafka_count_keys(call, names, changes->count);
+    for (uint32_t index = 0; index < changes->count; index++) {
+        if (counts[index] != 1) {
+            return kafka_reject(outcome, KAFKA_INVALID_REQUEST,
+                                "the request names a configuration more than once");
+        }
+    }
+    return true;
+}
+
+/* Accept and ignore the throttles that kafka-reassign-partitions sets. Reject anything else. */
+static void alter_broker(const struct topic_config_changes *changes, struct kafka_outcome outcome)
+{
+    for (uint32_t index = 0; index < changes->count; index++) {
+        struct bytes name = changes->items[index].name;
+        if (changes->items[index].action != TOPIC_CONFIG_ACTION_DELETE &&
+            !bytes_equal(name, bytes_of_text("leader.replication.throttled.rate")) &&
+            !bytes_equal(name, bytes_of_text("follower.replication.throttled.rate")) &&
+            !bytes_equal(name, bytes_of_text("replica.alter.log.dirs.io.max.bytes.per.second"))) {
+            kafka_reject(outcome, KAFKA_INVALID_REQUEST,
+                         "Pyralog cannot change a broker's configuration while it runs; edit the "
+                         "node's configuration file and restart the node");
+        }
+    }
+}
+
+static void on_altered(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct kafka_alter_configs_result *result = ctx;
+
+    (void)call;
+    kafka_report(KAFKA_OUTCOME(result), (const struct topic_op *)op);
+}
+
+/* Apply changes[i] to the resource that results[i] names, for each of the @count resources. */
+static void alter_resources(struct kafka_call *call,
+                            struct kafka_alter_configs_result *results,
+                            const struct topic_config_changes *changes,
+                            uint32_t count,
+                            bool is_dry_run)
+{
+    struct bytes *keys = KAFKA_NEW(call, struct bytes, count);
+
+    for (uint32_t index = 0; index < count; index++) {
+        struct bytes name = results[index].resource_name;
+        keys[index] = kafka_format(call, "%d %.*s", results[index].resource_type, (int)name.count,
+                                   (const char *)name.data);
+    }
+    const uint32_t *counts = kafka_count_keys(call, keys, count);
+    for (uint32_t index = 0; index < count; index++) {
+        struct kafka_alter_configs_result *result = &results[index];
+        struct kafka_outcome outcome = KAFKA_OUTCOME(result);
+        if (counts[index] != 1) {
+            kafka_reject(outcome, KAFKA_INVALID_REQUEST,
+                         "the request names the resource more than once");
+        } else if (!check_changes(call, &changes[index], outcome)) {
+            continue;
+        } else if (result->resource_type == RESOURCE_BROKER) {
+            alter_broker(&changes[index], outcome);
+        } else if (result->resource_type != RESOURCE_TOPIC) {
+            reject_resource_type(outcome);
+        } else if (kafka_check_name(call, result->resource_name, outcome)) {
+            struct topic_op *op =
+                kafka_topic_op(call, OP_TOPIC_ALTER, result->resource_name, ALTER_TIMEOUT_MS);
+            op->configs = changes[index];
+            op->is_dry_run = is_dry_run;
+            kafka_submit(call, &op->op, on_altered, result);
+        }
+    }
+}
+
+void kafka_handle_alter_configs(struct kafka_call *call)
+{
+    const struct kafka_alter_configs_request *request = &call->request.alter_configs;
+    uint32_t count = request->resources_count;
+    struct kafka_alter_configs_result *results =
+        KAFKA_ROWS(call, &call->response.alter_configs, responses, count);
+    struct topic_config_changes *changes = KAFKA_NEW(call, struct topic_config_changes, count);
+
+    for (uint32_t index = 0; index < count; index++) {
+        const struct kafka_alter_configs_resource *resource = &request->resources[index];
+        struct topic_config_change *items =
+            KAFKA_NEW(call, struct topic_config_change, resource->configs_count);
+        for (uint32_t item = 0; item < resource->configs_count; item++) {
+            items[item].name = resource->configs[item].name;
+            items[item].value = resource->configs[item].value;
+        }
+        changes[index] = (struct topic_config_changes){items, resource->configs_count, true};
+        results[index].resource_type = resource->resource_type;
+        results[index].resource_name = resource->resource_name;
+    }
+    alter_resources(call, results, changes, count, request->validate_only);
+}
+
+void kafka_handle_incremental_alter_configs(struct kafka_call *call)
+{
+    const struct kafka_incremental_alter_configs_request *request =
+        &call->request.incremental_alter_configs;
+    uint32_t count = request->resources_count;
+    struct kafka_alter_configs_result *results =
+        KAFKA_ROWS(call, &call->response.incremental_alter_configs, responses, count);
+    struct topic_config_changes *changes = KAFKA_NEW(call, struct topic_config_changes, count);
+
+    for (uint32_t index = 0; index < count; index++) {
+        const struct kafka_incremental_alter_configs_resource *resource =
+            &request->resources[index];
+        struct topic_config_change *items =
+            KAFKA_NEW(call, struct topic_config_change, resource->configs_count);
+        for (uint32_t item = 0; item < resource->configs_count; item++) {
+            const struct kafka_incremental_alter_configs_config *row = &resource->configs[item];
+            items[item] = (struct topic_config_change){
+                row->name, row->value, (enum topic_config_action)(uint8_t)row->config_operation};
+        }
+        changes[index] = (struct topic_config_changes){items, resource->configs_count, false};
+        results[index].resource_type = resource->resource_type;
+        results[index].resource_name = resource->resource_name;
+    }
+    alter_resources(call, results, changes, count, request->validate_only);
+}

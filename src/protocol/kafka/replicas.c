@@ -1,0 +1,435 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The APIs about a partition's replicas: AlterPartitionReassignments, ListPartitionReassignments,
+ * ElectLeaders and DescribeLogDirs.
+ */
+#include <stdlib.h>
+
+#include "node/broker_shard.h"
+#include "protocol/kafka/admin.h"
+
+enum {
+    ELECTION_PREFERRED = 0,
+    ELECTION_UNCLEAN = 1,
+    ELECTION_POLL_MS = 20,
+    ELECTION_POLLS_PER_REQUEST = 50, /* A leader is asked again after this many polls. */
+    ELECTION_WAIT_MS_MAX = 10000,
+};
+
+/* The topics and partitions that a request is about. */
+struct selection {
+    const struct kafka_topic_partitions *topics;
+    uint32_t count;
+};
+
+/* Return the @count @topics of a request, or all partitions of the cluster if @topics is null. */
+static struct selection select_partitions(struct kafka_call *call,
+                                          const struct kafka_topic_partitions *topics,
+                                          uint32_t count)
+{
+    if (topics) {
+        return (struct selection){topics, count};
+    }
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct kafka_topic_partitions *all =
+        kafka_alloc_rows(call, KAFKA_STRUCT_topic_partitions, view->topic_count);
+    int32_t *numbers = KAFKA_NEW(call, int32_t, TOPIC_PARTITIONS_MAX);
+    for (int32_t number = 0; number < TOPIC_PARTITIONS_MAX; number++) {
+        numbers[number] = number;
+    }
+    for (uint32_t index = 0; index < view->topic_count; index++) {
+        all[index].name = kafka_copy(call, view->topics[index]->name);
+        all[index].partition_indexes = numbers;
+        all[index].partition_indexes_count = (uint32_t)view->topics[index]->topic.partition_count;
+    }
+    return (struct selection){all, view->topic_count};
+}
+
+/* -- AlterPartitionReassignments -- */
+
+static void on_reassigned(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct kafka_reassignable_partition_response *row = ctx;
+
+    (void)call;
+    kafka_report(KAFKA_OUTCOME(row), (const struct topic_op *)op);
+}
+
+static void on_resized(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct kafka_reassignable_topic_response *topic = ctx;
+
+    for (uint32_t index = 0; index < topic->partitions_count; index++) {
+        on_reassigned(call, op, &topic->partitions[index]);
+    }
+}
+
+/* If @wanted gives every partition of @topic the same new number of replicas, submit that as one
+ * change of the replication factor, and return true. */
+static bool try_resize(struct kafka_call *call,
+                       const struct view_topic *topic,
+                       const struct kafka_reassignable_topic *wanted,
+                       struct kafka_reassignable_topic_response *response)
+{
+    uint32_t count = (uint32_t)topic->topic.partition_count;
+    if (wanted->partitions_count != count ||
+        wanted->partitions[0].replicas_count == (uint32_t)topic->topic.rules.voter_count) {
+        return false;
+    }
+    struct topic_op *op = kafka_topic_op(call, OP_TOPIC_ALTER, wanted->name,
+                                         call->request.alter_partition_reassignments.timeout_ms);
+    bool *is_seen = KAFKA_NEW(call, bool, count);
+    struct kafka_reassignable_partition_response ignored = {0};
+    op->assignment.partition_count = count;
+    for (uint32_t index = 0; index < count; index++) {
+        const struct kafka_reassignable_partition *row = &wanted->partitions[index];
+        uint32_t number = (uint32_t)row->partition_index;
+        if (number >= count || is_seen[number] ||
+            !kafka_assign(call, op, number, row->replicas, row->replicas_count,
+                          KAFKA_OUTCOME(&ignored))) {
+            return false;
+        }
+        is_seen[number] = true;
+    }
+    op->topic = topic->topic.id;
+    op->rules.voter_count = (int32_t)op->assignment.replica_count;
+    kafka_submit(call, &op->op, on_resized, response);
+    return true;
+}
+
+/* Store the replicas that @partition had before its reassignment in @ret_ids, and return their
+ * number. If the reassignment was redirected, its earlier targets are among the removed replicas,
+ * ahead of the original ones. */
+static uint32_t previous_replicas(const struct view_partition *partition, int32_t *ret_ids)
+{
+    uint32_t count = 0;
+
+    for (int index = 0; index < partition->replica_count; index++) {
+        if ((partition->adding >> index & 1) == 0) {
+            ret_ids[count++] = partition->replicas[index].value;
+        }
+    }
+    uint32_t added = partition->replica_count - count;
+    bool was_redirected = added > 0 && partition->removing_count > added;
+    for (uint32_t index = was_redirected ? partition->removing_count - added : 0;
+         index < partition->removing_count; index++) {
+        ret_ids[count++] = partition->replicas[partition->replica_count + index].value;
+    }
+    return count;
+}
+
+static void reassign_partition(struct kafka_call *call,
+                               const struct view_partition *partition,
+                               const struct kafka_reassignable_partition *wanted,
+                               struct kafka_reassignable_partition_response *row)
+{
+    int32_t previous[VIEW_REPLICAS_MAX];
+    const int32_t *ids = wanted->replicas ? wanted->replicas : previous;
+    uint32_t count =
+        wanted->replicas ? wanted->replicas_count : previous_replicas(partition, previous);
+    struct topic_op *op = kafka_topic_op(call, OP_REASSIGN, (struct bytes){0},
+                                         call->request.alter_partition_reassignments.timeout_ms);
+
+    op->op.log = partition->log;
+    op->reassignments = partition->reassignments;
+    op->assignment.partition_count = 1;
+    if (!wanted->replicas && !partition->is_reassigning) {
+        kafka_reject(KAFKA_OUTCOME(row), KAFKA_NO_REASSIGNMENT_IN_PROGRESS,
+                     "the partition is not being reassigned");
+    } else if (count > 0 && count != partition->replica_count) {
+        kafka_reject(KAFKA_OUTCOME(row), KAFKA_INVALID_REPLICATION_FACTOR,
+                     "all partitions of a topic have the same replication factor; to change it, "
+                     "reassign all of them in one request");
+    } else if (kafka_assign(call, op, 0, ids, count, KAFKA_OUTCOME(row))) {
+        kafka_submit(call, &op->op, on_reassigned, row);
+    }
+}
+
+static void reassign_topics(struct kafka_call *call)
+{
+    const struct kafka_alter_partition_reassignments_request *request =
+        &call->request.alter_partition_reassignments;
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct kafka_reassignable_topic_response *responses = KAFKA_ROWS(
+        call, &call->response.alter_partition_reassignments, responses, request->topics_count);
+
+    for (uint32_t index = 0; index < request->topics_count; index++) {
+        const struct kafka_reassignable_topic *wanted = &request->topics[index];
+        const struct view_topic *topic = view_topic_by_name(view, wanted->name);
+        struct kafka_reassignable_partition_response *rows =
+            KAFKA_ROWS(call, &responses[index], partitions, wanted->partitions_count);
+        bool is_resize = topic && try_resize(call, topic, wanted, &responses[index]);
+        responses[index].name = wanted->name;
+        for (uint32_t at = 0; at < wanted->partitions_count; at++) {
+            rows[at].partition_index = wanted->partitions[at].partition_index;
+            const struct view_partition *partition =
+                view_partition(topic, rows[at].partition_index);
+            if (!partition) {
+                kafka_report_missing(call, KAFKA_OUTCOME(&rows[at]));
+            } else if (!is_resize) {
+                reassign_partition(call, partition, &wanted->partitions[at], &rows[at]);
+            }
+        }
+    }
+}
+
+void kafka_handle_alter_partition_reassignments(struct kafka_call *call)
+{
+    kafka_await_metadata(call, reassign_topics);
+}
+
+/* -- ListPartitionReassignments -- */
+
+static void describe_reassignment(struct kafka_call *call,
+                                  const struct view_partition *partition,
+                                  struct kafka_ongoing_partition_reassignment *row)
+{
+    int32_t *replicas = KAFKA_NEW(call, int32_t, VIEW_REPLICAS_MAX);
+    int32_t *adding = KAFKA_NEW(call, int32_t, REPLICATION_FACTOR_MAX);
+
+    row->replicas = replicas;
+    row->replicas_count = (uint32_t)partition->replica_count + partition->removing_count;
+    row->adding_replicas = adding;
+    row->removing_replicas = replicas + partition->replica_count;
+    row->removing_replicas_count = partition->removing_count;
+    for (uint32_t index = 0; index < row->replicas_count; index++) {
+        replicas[index] = partition->replicas[index].value;
+        if (partition->adding >> index & 1) {
+            adding[row->adding_replicas_count++] = replicas[index];
+        }
+    }
+}
+
+static void list_reassignments(struct kafka_call *call)
+{
+    const struct kafka_list_partition_reassignments_request *request =
+        &call->request.list_partition_reassignments;
+    struct kafka_list_partition_reassignments_response *response =
+        &call->response.list_partition_reassignments;
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct selection wanted = select_partitions(call, request->topics, request->topics_count);
+
+    if (!view_is_ready(view) || !view->is_current) {
+        kafka_report_missing(call, KAFKA_OUTCOME(response));
+        return;
+    }
+    KAFKA_ROWS(call, response, topics, wanted.count);
+    response->topics_count = 0;
+    for (const struct kafka_topic_partitions *one = wanted.topics;
+         one < wanted.topics + wanted.count; one++) {
+        const struct view_topic *topic = view_topic_by_name(view, one->name);
+        struct kafka_ongoing_topic_reassignment *row = &response->topics[response->topics_count];
+        row->name = one->name;
+        KAFKA_ROWS(call, row, partitions, one->partition_indexes_count);
+        row->partitions_count = 0;
+        for (uint32_t at = 0; at < one->partition_indexes_count; at++) {
+            const struct view_partition *partition =
+                view_partition(topic, one->partition_indexes[at]);
+            if (partition && partition->is_reassigning) {
+                row->partitions[row->partitions_count].partition_index = one->partition_indexes[at];
+                describe_reassignment(call, partition, &row->partitions[row->partitions_count++]);
+            }
+        }
+        response->topics_count += row->partitions_count > 0;
+    }
+}
+
+void kafka_handle_list_partition_reassignments(struct kafka_call *call)
+{
+    kafka_await_metadata(call, list_reassignments);
+}
+
+/* -- ElectLeaders -- */
+
+/* A partition whose leadership is being transferred. */
+struct election {
+    struct election *next;
+    struct log_id log;
+    struct kafka_elect_leaders_response_partition *row;
+    uint32_t polls;
+};
+
+/* Ask the leaders to transfer their leadership, until they all have or the time is up. */
+static void poll_elections(struct kafka_call *call)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+    int32_t timeout_ms = call->request.elect_leaders.timeout_ms;
+    bool is_waiting = false;
+
+    for (struct election *election = call->state; election; election = election->next) {
+        const struct view_partition *partition = view_partition_by_log(view, &election->log);
+        if (!partition || election->row->error_code == KAFKA_NONE) {
+            continue;
+        }
+        if (node_id_equal(view_leader(partition).node, partition->replicas[0])) {
+            election->row->error_code = KAFKA_NONE;
+            election->row->error_message = (struct bytes){0};
+            continue;
+        }
+        is_waiting = true;
+        if (election->polls++ % ELECTION_POLLS_PER_REQUEST == 0) {
+            struct node_op *op = KAFKA_NEW(call, struct node_op, 1);
+            op->op.kind = OP_LEADER_REQUEST;
+            op->op.log = partition->log;
+            op->op.shard_key = partition->shard_key;
+            op->node = partition->replicas[0];
+            kafka_submit(call, &op->op, NULL, NULL);
+        }
+    }
+    timeout_ms =
+        timeout_ms > 0 && timeout_ms < ELECTION_WAIT_MS_MAX ? timeout_ms : ELECTION_WAIT_MS_MAX;
+    if (is_waiting && kafka_remaining_ms(call, timeout_ms) > 0) {
+        kafka_sleep(call, ELECTION_POLL_MS, poll_elections);
+    }
+}
+
+static void start_election(struct kafka_call *call,
+                           const struct view_partition *partition,
+                           struct kafka_elect_leaders_response_partition *row)
+{
+    struct view_leader leader = view_leader(partition);
+    bool is_unclean = call->request.elect_leaders.election_type == ELECTION_UNCLEAN;
+
+    if (is_unclean ? leader.node.value != 0 : node_id_equal(leader.node, partition->replicas[0])) {
+        kafka_reject(KAFKA_OUTCOME(row), KAFKA_ELECTION_NOT_NEEDED,
+                     is_unclean ? "the partition has a leader"
+                                : "the preferred replica already leads");
+    } else if (is_unclean) {
+        kafka_reject(
+            KAFKA_OUTCOME(row), KAFKA_ELIGIBLE_LEADERS_NOT_AVAILABLE,
+            "too few replicas are up to elect a leader; 'pyralog why' explains the options");
+    } else if (leader.node.value == 0 || (leader.in_sync & 1) == 0) {
+        kafka_reject(KAFKA_OUTCOME(row), KAFKA_PREFERRED_LEADER_NOT_AVAILABLE,
+                     "the preferred replica is not in sync");
+    } else {
+        struct election *election = KAFKA_NEW(call, struct election, 1);
+        *election = (struct election){.next = call->state, .log = partition->log, .row = row};
+        call->state = election;
+        kafka_reject(KAFKA_OUTCOME(row), KAFKA_PREFERRED_LEADER_NOT_AVAILABLE,
+                     "the preferred replica did not take over in time");
+    }
+}
+
+static void start_elections(struct kafka_call *call)
+{
+    const struct kafka_elect_leaders_request *request = &call->request.elect_leaders;
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct selection wanted =
+        select_partitions(call, request->topic_partitions, request->topic_partitions_count);
+    struct kafka_elect_leaders_response_topic *results =
+        KAFKA_ROWS(call, &call->response.elect_leaders, replica_election_results, wanted.count);
+
+    for (uint32_t index = 0; index < wanted.count; index++) {
+        const struct kafka_topic_partitions *one = &wanted.topics[index];
+        const struct view_topic *topic = view_topic_by_name(view, one->name);
+        struct kafka_elect_leaders_response_topic *result = &results[index];
+        result->topic = one->name;
+        KAFKA_ROWS(call, result, partition_result, one->partition_indexes_count);
+        result->partition_result_count = 0;
+        for (uint32_t at = 0; at < one->partition_indexes_count; at++) {
+            struct kafka_elect_leaders_response_partition *row =
+                &result->partition_result[result->partition_result_count];
+            const struct view_partition *partition =
+                view_partition(topic, one->partition_indexes[at]);
+            row->partition_id = one->partition_indexes[at];
+            if (partition) {
+                start_election(call, partition, row);
+            } else {
+                kafka_report_missing(call, KAFKA_OUTCOME(row));
+            }
+            /* A response about all partitions leaves out those that need no election. */
+            result->partition_result_count +=
+                request->topic_partitions || row->error_code != KAFKA_ELECTION_NOT_NEEDED;
+        }
+    }
+    poll_elections(call);
+}
+
+void kafka_handle_elect_leaders(struct kafka_call *call)
+{
+    int8_t type = call->request.elect_leaders.election_type;
+
+    if (type == ELECTION_PREFERRED || type == ELECTION_UNCLEAN) {
+        kafka_await_metadata(call, start_elections);
+    } else {
+        call->response.elect_leaders.error_code = KAFKA_INVALID_REQUEST;
+    }
+}
+
+/* -- DescribeLogDirs -- */
+
+static int compare_logs(const void *left, const void *right)
+{
+    return memcmp(&((const struct log_usage *)left)->log, &((const struct log_usage *)right)->log,
+                  sizeof(struct log_id));
+}
+
+/* Return the size of this node's replica of @partition, or NULL if @partition is NULL or the node
+ * has no replica. */
+static const struct log_usage *find_usage(const struct kafka_call *call,
+                                          const struct view_partition *partition)
+{
+    const struct log_usage_op *ops = call->state;
+    const struct log_usage_op *op =
+        partition ? &ops[partition->shard_key % broker_node_of(call->broker)->dir->shards] : NULL;
+
+    return op && op->count > 0 ? bsearch(&(struct log_usage){.log = partition->log}, op->logs,
+                                         op->count, sizeof *op->logs, compare_logs)
+                               : NULL;
+}
+
+static void describe_log_dir(struct kafka_call *call)
+{
+    const struct kafka_describe_log_dirs_request *request = &call->request.describe_log_dirs;
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct selection wanted = select_partitions(call, request->topics, request->topics_count);
+    struct kafka_describe_log_dirs_result *result = call->response.describe_log_dirs.results;
+
+    KAFKA_ROWS(call, result, topics, wanted.count);
+    result->topics_count = 0;
+    for (const struct kafka_topic_partitions *one = wanted.topics;
+         one < wanted.topics + wanted.count; one++) {
+        const struct view_topic *topic = view_topic_by_name(view, one->name);
+        struct kafka_describe_log_dirs_topic *row = &result->topics[result->topics_count];
+        row->name = one->name;
+        KAFKA_ROWS(call, row, partitions, one->partition_indexes_count);
+        row->partitions_count = 0;
+        for (uint32_t at = 0; at < one->partition_indexes_count; at++) {
+            const struct log_usage *usage =
+                find_usage(call, view_partition(topic, one->partition_indexes[at]));
+            if (usage) {
+                row->partitions[row->partitions_count].partition_index = one->partition_indexes[at];
+                row->partitions[row->partitions_count++].partition_size = (int64_t)usage->bytes;
+            }
+        }
+        result->topics_count += row->partitions_count > 0;
+    }
+}
+
+static void on_usage(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct log_usage_op *usage = (struct log_usage_op *)op;
+
+    (void)ctx;
+    if (op->status != STATUS_OK) {
+        call->response.describe_log_dirs.results->error_code = KAFKA_KAFKA_STORAGE_ERROR;
+    } else if (usage->count > 0) {
+        qsort(usage->logs, usage->count, sizeof *usage->logs, compare_logs);
+    }
+}
+
+void kafka_handle_describe_log_dirs(struct kafka_call *call)
+{
+    const struct dir *dir = broker_node_of(call->broker)->dir;
+    struct log_usage_op *ops = KAFKA_NEW(call, struct log_usage_op, dir->shards);
+
+    KAFKA_ROWS(call, &call->response.describe_log_dirs, results, 1)->log_dir =
+        bytes_of_text(dir->path);
+    call->state = ops;
+    for (uint32_t shard = 0; shard < dir->shards; shard++) {
+        ops[shard].op.kind = OP_LOG_USAGE;
+        ops[shard].op.shard_key = shard;
+        kafka_submit(call, &ops[shard].op, on_usage, NULL);
+    }
+    kafka_then(call, describe_log_dir);
+}
