@@ -12,7 +12,6 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "base/limits.h"
-#include "base/mutant.h"
 
 ASSERT_STATIC(BATCH_BYTES_MAX <= INT32_MAX, "the batch length must fit in its signed 32-bit field");
 
@@ -278,22 +277,4 @@ int64_t batch_internal_count(const uint8_t *header)
     }
     bool is_placeholder = get_be32(header + BATCH_RECORD_COUNT_POSITION) == 0;
     return is_placeholder ? (uint32_t)get_be64(header + BATCH_BASE_TIMESTAMP_POSITION) : 1;
-}
-
-size_t batches_export(struct bytes batches, int64_t internal_count, uint8_t *to)
-{
-    size_t exported = 0;
-    for (size_t position = 0; position < batches.count;) {
-        const uint8_t *batch = batches.data + position;
-        size_t bytes = BATCH_LENGTH_END + (size_t)get_be32(batch + BATCH_LENGTH_POSITION);
-        int64_t skipped = batch_internal_count(batch); /* OFS-2 */
-        if (skipped == 0 && to) {
-            memcpy(to + exported, batch, bytes);
-            put_be64(to + exported, get_be64(batch) - (uint64_t)internal_count);
-        }
-        internal_count += MUTANT(export_forgets_internal) ? 0 : skipped;
-        exported += skipped == 0 ? bytes : 0;
-        position += bytes;
-    }
-    return exported;
 }

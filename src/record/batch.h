@@ -204,12 +204,6 @@ struct bytes batch_records(struct bytes data, const struct batch_header *header)
  * transaction marker counts as 0, because it has a record offset, as in Kafka. */
 int64_t batch_internal_count(const uint8_t *header);
 
-/** Copy the stored @batches to @to for a consumer: leave out internal entries, and change raw
- * offsets to record offsets (partition/log/offsets.h). @internal_count is the number of internal
- * entries before @batches in the log. Returns the size of the copy; if @to is NULL, copies
- * nothing. */
-size_t batches_export(struct bytes batches, int64_t internal_count, uint8_t *to);
-
 /** Set the base offset and leader epoch of the batch @data in place. The CRC stays valid. */
 void batch_set_offset_and_epoch(struct bytes_mut data, int64_t base_offset, int32_t epoch);
 

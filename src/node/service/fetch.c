@@ -53,6 +53,9 @@ static void fetch_complete(struct hosted_partition *hosted,
 {
     quorum_read_finish(hosted, fetch);
     fetch->bounds = partition_record_bounds(hosted->partition);
+    if (fetch->offset_next == fetch->offset) {
+        fetch->cleaned_to = fetch->cleaned_to_given;
+    }
     if (status != STATUS_OK) {
         fetch->op.leader = hosted_leader(hosted);
     }
@@ -289,9 +292,11 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
      * make the consumer reset its position. */
     *ret_raw = offset < bounds.committed ? partition_raw_floor(partition, offset)
                                          : partition->offset_committed;
-    if (fetch->cleaned_to <= 0 && offset == bounds.start) {
-        fetch->cleaned_to = INT64_MAX; /* A consumer at the log start cannot miss a tombstone. */
+    if (fetch->cleaned_to_given <= 0 && offset == bounds.start) {
+        /* A consumer at the log start cannot miss a tombstone. */
+        fetch->cleaned_to_given = INT64_MAX;
     }
+    fetch->cleaned_to = fetch->cleaned_to_given; /* An earlier attempt has returned nothing. */
     return partition_view_continue(partition, *ret_raw, NULL, &fetch->cleaned_to, ret_view, reterr);
 }
 
@@ -392,6 +397,7 @@ void fetch_start(struct hosted_partition *hosted, struct op *op)
     struct fetch_op *fetch = (struct fetch_op *)op;
 
     fetch->offset_next = fetch->offset;
+    fetch->cleaned_to_given = fetch->cleaned_to;
     fetch->relaxed_ack_end = replica_relaxed_ack_end(hosted->replica);
     if (fetch_run(hosted, fetch) == FETCH_RETRIES) {
         hosted_wake(hosted);

@@ -102,6 +102,7 @@ struct fetch_op {
     struct replica_read *read;   /* The pending quorum read, if any. */
     uint64_t repair_deadline_ns; /* When to stop waiting for the repair of corrupt data, or 0. */
     int64_t relaxed_ack_end;     /* The end of what was acknowledged before the fetch arrived. */
+    int64_t cleaned_to_given;    /* The argument, which holds until the fetch returns something. */
     size_t bytes_granted;        /* The size limit after the budget and the fetch memory. */
     bool may_exceed;             /* The first batch may be larger than that. */
     bool is_allowed;             /* The consistency level is satisfied. */

@@ -557,6 +557,18 @@ static void node_step(struct cluster_sim_node *node)
     node_end(node);
 }
 
+void cluster_sim_wake(struct cluster_sim *cluster, int32_t number)
+{
+    sim_set_now(cluster->nodes[number].sim, cluster->now_ns);
+    cluster->nodes[number].is_stale = true;
+}
+
+void cluster_sim_step_shard(struct cluster_sim *cluster, int32_t number, uint32_t index)
+{
+    cluster->nodes[number].next = index;
+    node_step(&cluster->nodes[number]);
+}
+
 bool cluster_sim_step(struct cluster_sim *cluster, uint64_t end_ns)
 {
     uint64_t node_ns = 0;

@@ -197,6 +197,13 @@ bool cluster_sim_has_ended(const struct cluster_sim_connection *connection);
  * which every replica on a running node is in sync (LTB-1). */
 const char *cluster_sim_views_differ(struct cluster_sim *cluster);
 
+/** Call this before and after using a broker of node @number directly. It updates the node's clock,
+ * and makes the simulator look for the node's next event again. */
+void cluster_sim_wake(struct cluster_sim *cluster, int32_t number);
+
+/** Run one event loop iteration of shard @index on node @number, out of turn. */
+void cluster_sim_step_shard(struct cluster_sim *cluster, int32_t number, uint32_t index);
+
 /** Return the number of shards of node @number. */
 uint32_t cluster_sim_shard_count(const struct cluster_sim *cluster, int32_t number);
 

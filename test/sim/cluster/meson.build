@@ -29,6 +29,8 @@ if dep_cmocka.found()
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('admin', executable('test_admin', 'client.c', 'test_admin.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
+  test('service', executable('test_service', 'client.c', 'test_service.c', dependencies: [cluster_sim_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
   test('cluster_fuzz', executable('test_cluster_fuzz', 'test_fuzz.c', dependencies: [cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
 endif

@@ -12,3 +12,4 @@ foreach implementation, extra : backend_tests_of
     backend_tests, extra, dependencies: [base_dep, io_dep, sim_dep, case_dep, dep_threads, dep_uring]),
     protocol: 'tap', suite: implementation == 'sim' ? ['unit'] : ['unit', 'threads'])
 endforeach
+test('region', executable('test_region', 'test_region.c', dependencies: [sim_dep, case_dep]), protocol: 'tap', suite: 'unit')

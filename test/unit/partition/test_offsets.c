@@ -66,10 +66,9 @@ static void fill(struct partition *log, int batches)
 }
 
 /* Fetch at @record_offset, and check that the response starts with the batch that holds this record
- * and continues without a gap or an internal entry (OFS-1, OFS-2). */
+ * and continues without a gap (OFS-1). */
 static void check_fetch(struct partition *log, int64_t record_offset)
 {
-    static uint8_t exported[1 << 20];
     struct log_reader reader = {.buffer_bytes_min = 4096};
     struct partition_view view;
     int64_t raw = partition_raw_floor(log, record_offset);
@@ -84,18 +83,21 @@ static void check_fetch(struct partition *log, int64_t record_offset)
         assert_int_equal(log_reader_read(&reader, &view.segment, want, NULL), PYR_OK);
         run = reader.run;
     }
-    struct bytes rest = {exported, batches_export(run.data, run.internal_count, exported)};
-    assert_true(rest.count > 0);
-    for (int64_t next = record_offset; rest.count > 0;) {
+    int64_t next = record_offset;
+    for (struct bytes rest = run.data; rest.count > 0;) {
         struct batch_header header;
         assert_int_equal(batch_header_read(rest, &header, NULL), PYR_OK);
         assert_int_equal(batch_verify(rest, &header, NULL), PYR_OK);
-        assert_false(batch_is_control(&header));
-        assert_int_equal(header.base_offset, header.base_timestamp);
-        assert_in_range(next, header.base_offset, batch_offset_last(&header));
-        next = batch_offset_end(&header);
+        run.internal_count += batch_internal_count(rest.data);
+        if (!batch_is_control(&header)) {
+            header.base_offset -= run.internal_count;
+            assert_int_equal(header.base_offset, header.base_timestamp);
+            assert_in_range(next, header.base_offset, batch_offset_last(&header));
+            next = batch_offset_end(&header);
+        }
         rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
     }
+    assert_true(next > record_offset);
     log_reader_deinit(&reader);
     partition_view_release(log, &view);
 }
