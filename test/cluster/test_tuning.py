@@ -85,7 +85,7 @@ class Tuning(unittest.TestCase):
         harness.wait_for("the cluster", lambda: process.poll() is not None or "Ctrl-C" in output.read_text())
         printed = output.read_text()
         self.assertIsNone(process.poll(), printed)
-        return printed, "--server=" + ",".join(re.findall(r"^  \d +(\S+) +http", printed, re.M))
+        return printed, "--server=" + ",".join(re.findall(r"^  \d +(\S+) +\S+ +http", printed, re.M))
 
     def start(self, count, settings):
         cluster = harness.Cluster(count, settings, with_proxy=False)
