@@ -21,7 +21,7 @@ static const enum op_kind actions[] = {OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC
 
 ASSERT_STATIC(sizeof(struct topic_op) <= OP_BLOCK_BYTES, "a copy fits into an operation's block");
 ASSERT_STATIC(TOPIC_CONFIG_CHANGES_MAX * sizeof(struct wire_config_change) +
-                      WIRE_ASSIGNED_MAX * sizeof(struct wire_replica_node) <=
+                      (size_t)WIRE_ASSIGNED_MAX * sizeof(struct wire_replica_node) <=
                   BROKER_ROWS_BYTES,
               "the arrays of an ADMIN message fit into the shard's buffer");
 
@@ -190,7 +190,8 @@ static enum pyr_err build_request(struct broker_shard *broker,
         topic->op.deadline_ns > broker->now_ns ? topic->op.deadline_ns - broker->now_ns : 0;
     struct wire_admin *request = &ret_message->as.admin;
 
-    if (topic->configs.count > TOPIC_CONFIG_CHANGES_MAX || node_count > WIRE_ASSIGNED_MAX) {
+    if (topic->configs.count > TOPIC_CONFIG_CHANGES_MAX ||
+        node_count > (uint64_t)WIRE_ASSIGNED_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "a request can change at most %d configurations and assign at most %d "
                        "replicas of a topic",

@@ -225,9 +225,14 @@ static void describe_resources(struct kafka_call *call)
     }
 }
 
+static void describe_in_turn(struct kafka_call *call)
+{
+    kafka_run_large(call, describe_resources);
+}
+
 void kafka_handle_describe_configs(struct kafka_call *call)
 {
-    kafka_await_metadata(call, describe_resources);
+    kafka_await_metadata(call, describe_in_turn);
 }
 
 /* -- AlterConfigs and IncrementalAlterConfigs -- */

@@ -145,31 +145,37 @@ static void reassign_partition(struct kafka_call *call,
     }
 }
 
+static void reassign_topic(struct kafka_call *call,
+                           const struct kafka_reassignable_topic *wanted,
+                           struct kafka_reassignable_topic_response *response)
+{
+    const struct view_topic *topic =
+        view_topic_by_name(service_metadata(call->broker), wanted->name);
+    struct kafka_reassignable_partition_response *rows =
+        KAFKA_ROWS(call, response, partitions, wanted->partitions_count);
+    bool is_resize = topic && try_resize(call, topic, wanted, response);
+
+    response->name = wanted->name;
+    for (uint32_t at = 0; at < wanted->partitions_count; at++) {
+        rows[at].partition_index = wanted->partitions[at].partition_index;
+        const struct view_partition *partition = view_partition(topic, rows[at].partition_index);
+        if (!partition) {
+            kafka_report_missing(call, KAFKA_OUTCOME(&rows[at]));
+        } else if (!is_resize) {
+            reassign_partition(call, partition, &wanted->partitions[at], &rows[at]);
+        }
+    }
+}
+
 static void reassign_topics(struct kafka_call *call)
 {
     const struct kafka_alter_partition_reassignments_request *request =
         &call->request.alter_partition_reassignments;
-    const struct metadata_view *view = service_metadata(call->broker);
     struct kafka_reassignable_topic_response *responses = KAFKA_ROWS(
         call, &call->response.alter_partition_reassignments, responses, request->topics_count);
 
     for (uint32_t index = 0; index < request->topics_count; index++) {
-        const struct kafka_reassignable_topic *wanted = &request->topics[index];
-        const struct view_topic *topic = view_topic_by_name(view, wanted->name);
-        struct kafka_reassignable_partition_response *rows =
-            KAFKA_ROWS(call, &responses[index], partitions, wanted->partitions_count);
-        bool is_resize = topic && try_resize(call, topic, wanted, &responses[index]);
-        responses[index].name = wanted->name;
-        for (uint32_t at = 0; at < wanted->partitions_count; at++) {
-            rows[at].partition_index = wanted->partitions[at].partition_index;
-            const struct view_partition *partition =
-                view_partition(topic, rows[at].partition_index);
-            if (!partition) {
-                kafka_report_missing(call, KAFKA_OUTCOME(&rows[at]));
-            } else if (!is_resize) {
-                reassign_partition(call, partition, &wanted->partitions[at], &rows[at]);
-            }
-        }
+        reassign_topic(call, &request->topics[index], &responses[index]);
     }
 }
 
@@ -184,7 +190,7 @@ static void describe_reassignment(struct kafka_call *call,
                                   const struct view_partition *partition,
                                   struct kafka_ongoing_partition_reassignment *row)
 {
-    int32_t *replicas = KAFKA_NEW(call, int32_t, VIEW_REPLICAS_MAX);
+    int32_t *replicas = KAFKA_NEW(call, int32_t, (size_t)VIEW_REPLICAS_MAX);
     int32_t *adding = KAFKA_NEW(call, int32_t, REPLICATION_FACTOR_MAX);
 
     row->replicas = replicas;
@@ -196,6 +202,26 @@ static void describe_reassignment(struct kafka_call *call,
         replicas[index] = partition->replicas[index].value;
         if (partition->adding >> index & 1) {
             adding[row->adding_replicas_count++] = replicas[index];
+        }
+    }
+}
+
+static void list_topic(struct kafka_call *call,
+                       const struct kafka_topic_partitions *wanted,
+                       struct kafka_ongoing_topic_reassignment *row)
+{
+    const struct view_topic *topic =
+        view_topic_by_name(service_metadata(call->broker), wanted->name);
+
+    row->name = wanted->name;
+    KAFKA_ROWS(call, row, partitions, wanted->partition_indexes_count);
+    row->partitions_count = 0;
+    for (uint32_t at = 0; at < wanted->partition_indexes_count; at++) {
+        const struct view_partition *partition =
+            view_partition(topic, wanted->partition_indexes[at]);
+        if (partition && partition->is_reassigning) {
+            row->partitions[row->partitions_count].partition_index = wanted->partition_indexes[at];
+            describe_reassignment(call, partition, &row->partitions[row->partitions_count++]);
         }
     }
 }
@@ -215,21 +241,9 @@ static void list_reassignments(struct kafka_call *call)
     }
     KAFKA_ROWS(call, response, topics, wanted.count);
     response->topics_count = 0;
-    for (const struct kafka_topic_partitions *one = wanted.topics;
-         one < wanted.topics + wanted.count; one++) {
-        const struct view_topic *topic = view_topic_by_name(view, one->name);
+    for (uint32_t index = 0; index < wanted.count; index++) {
         struct kafka_ongoing_topic_reassignment *row = &response->topics[response->topics_count];
-        row->name = one->name;
-        KAFKA_ROWS(call, row, partitions, one->partition_indexes_count);
-        row->partitions_count = 0;
-        for (uint32_t at = 0; at < one->partition_indexes_count; at++) {
-            const struct view_partition *partition =
-                view_partition(topic, one->partition_indexes[at]);
-            if (partition && partition->is_reassigning) {
-                row->partitions[row->partitions_count].partition_index = one->partition_indexes[at];
-                describe_reassignment(call, partition, &row->partitions[row->partitions_count++]);
-            }
-        }
+        list_topic(call, &wanted.topics[index], row);
         response->topics_count += row->partitions_count > 0;
     }
 }
@@ -310,37 +324,44 @@ static void start_election(struct kafka_call *call,
     }
 }
 
+static void start_topic_elections(struct kafka_call *call,
+                                  const struct kafka_topic_partitions *wanted,
+                                  struct kafka_elect_leaders_response_topic *result)
+{
+    const struct view_topic *topic =
+        view_topic_by_name(service_metadata(call->broker), wanted->name);
+    bool is_for_all = !call->request.elect_leaders.topic_partitions;
+
+    result->topic = wanted->name;
+    KAFKA_ROWS(call, result, partition_result, wanted->partition_indexes_count);
+    result->partition_result_count = 0;
+    for (uint32_t at = 0; at < wanted->partition_indexes_count; at++) {
+        struct kafka_elect_leaders_response_partition *row =
+            &result->partition_result[result->partition_result_count];
+        const struct view_partition *partition =
+            view_partition(topic, wanted->partition_indexes[at]);
+        row->partition_id = wanted->partition_indexes[at];
+        if (partition) {
+            start_election(call, partition, row);
+        } else {
+            kafka_report_missing(call, KAFKA_OUTCOME(row));
+        }
+        /* A response about all partitions leaves out those that need no election. */
+        result->partition_result_count +=
+            !is_for_all || row->error_code != KAFKA_ELECTION_NOT_NEEDED;
+    }
+}
+
 static void start_elections(struct kafka_call *call)
 {
     const struct kafka_elect_leaders_request *request = &call->request.elect_leaders;
-    const struct metadata_view *view = service_metadata(call->broker);
     struct selection wanted =
         select_partitions(call, request->topic_partitions, request->topic_partitions_count);
     struct kafka_elect_leaders_response_topic *results =
         KAFKA_ROWS(call, &call->response.elect_leaders, replica_election_results, wanted.count);
 
     for (uint32_t index = 0; index < wanted.count; index++) {
-        const struct kafka_topic_partitions *one = &wanted.topics[index];
-        const struct view_topic *topic = view_topic_by_name(view, one->name);
-        struct kafka_elect_leaders_response_topic *result = &results[index];
-        result->topic = one->name;
-        KAFKA_ROWS(call, result, partition_result, one->partition_indexes_count);
-        result->partition_result_count = 0;
-        for (uint32_t at = 0; at < one->partition_indexes_count; at++) {
-            struct kafka_elect_leaders_response_partition *row =
-                &result->partition_result[result->partition_result_count];
-            const struct view_partition *partition =
-                view_partition(topic, one->partition_indexes[at]);
-            row->partition_id = one->partition_indexes[at];
-            if (partition) {
-                start_election(call, partition, row);
-            } else {
-                kafka_report_missing(call, KAFKA_OUTCOME(row));
-            }
-            /* A response about all partitions leaves out those that need no election. */
-            result->partition_result_count +=
-                request->topic_partitions || row->error_code != KAFKA_ELECTION_NOT_NEEDED;
-        }
+        start_topic_elections(call, &wanted.topics[index], &results[index]);
     }
     poll_elections(call);
 }
@@ -378,30 +399,37 @@ static const struct log_usage *find_usage(const struct kafka_call *call,
                                : NULL;
 }
 
+static void describe_topic_usage(struct kafka_call *call,
+                                 const struct kafka_topic_partitions *wanted,
+                                 struct kafka_describe_log_dirs_topic *row)
+{
+    const struct view_topic *topic =
+        view_topic_by_name(service_metadata(call->broker), wanted->name);
+
+    row->name = wanted->name;
+    KAFKA_ROWS(call, row, partitions, wanted->partition_indexes_count);
+    row->partitions_count = 0;
+    for (uint32_t at = 0; at < wanted->partition_indexes_count; at++) {
+        int32_t number = wanted->partition_indexes[at];
+        const struct log_usage *usage = find_usage(call, view_partition(topic, number));
+        if (usage) {
+            row->partitions[row->partitions_count].partition_index = number;
+            row->partitions[row->partitions_count++].partition_size = (int64_t)usage->bytes;
+        }
+    }
+}
+
 static void describe_log_dir(struct kafka_call *call)
 {
     const struct kafka_describe_log_dirs_request *request = &call->request.describe_log_dirs;
-    const struct metadata_view *view = service_metadata(call->broker);
     struct selection wanted = select_partitions(call, request->topics, request->topics_count);
     struct kafka_describe_log_dirs_result *result = call->response.describe_log_dirs.results;
 
     KAFKA_ROWS(call, result, topics, wanted.count);
     result->topics_count = 0;
-    for (const struct kafka_topic_partitions *one = wanted.topics;
-         one < wanted.topics + wanted.count; one++) {
-        const struct view_topic *topic = view_topic_by_name(view, one->name);
+    for (uint32_t index = 0; index < wanted.count; index++) {
         struct kafka_describe_log_dirs_topic *row = &result->topics[result->topics_count];
-        row->name = one->name;
-        KAFKA_ROWS(call, row, partitions, one->partition_indexes_count);
-        row->partitions_count = 0;
-        for (uint32_t at = 0; at < one->partition_indexes_count; at++) {
-            const struct log_usage *usage =
-                find_usage(call, view_partition(topic, one->partition_indexes[at]));
-            if (usage) {
-                row->partitions[row->partitions_count].partition_index = one->partition_indexes[at];
-                row->partitions[row->partitions_count++].partition_size = (int64_t)usage->bytes;
-            }
-        }
+        describe_topic_usage(call, &wanted.topics[index], row);
         result->topics_count += row->partitions_count > 0;
     }
 }

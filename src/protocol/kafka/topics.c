@@ -235,7 +235,8 @@ static void grow_topic(struct kafka_call *call,
         is_valid = kafka_reject(KAFKA_OUTCOME(row), KAFKA_INVALID_REPLICA_ASSIGNMENT,
                                 "the replica assignment is empty");
     }
-    for (uint32_t index = 0; is_valid && index < wanted->assignments_count; index++) {
+    for (uint32_t index = 0; is_valid && wanted->assignments && index < wanted->assignments_count;
+         index++) {
         const struct kafka_create_partitions_request_assignment *one = &wanted->assignments[index];
         is_valid = kafka_assign(call, op, index, one->broker_ids, one->broker_ids_count,
                                 KAFKA_OUTCOME(row));

@@ -173,6 +173,7 @@ static int64_t produce(struct cluster_sim *cluster,
     uint8_t memory[256];
     struct builder builder;
 
+    ASSERT(partition);
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     CHECK_INT(
         builder_add(&builder, &(struct record){.timestamp = io_now_wall_ms(broker->io)}, NULL),
