@@ -9,6 +9,7 @@ record_sources = files(
   'control.c',
   'public_record.c',
   'partitioner.c',
+  'consumer_protocol.c',
   'iterator.c',
   'validate.c')
 record_dependencies = [base_dep, dep_lz4, dep_zlib]

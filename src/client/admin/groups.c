@@ -8,8 +8,8 @@
 #include "client/api.h"
 #include "client/consumer/fetcher.h"
 #include "client/consumer/internal.h"
-#include "client/consumer/protocol.h"
 #include "client/result_arena.h"
+#include "record/consumer_protocol.h"
 
 /* Return the group status code in @response, or success (WIRE_VERDICT_DONE) if it has none. */
 static enum wire_verdict group_status_of(const struct wire_message *response)

@@ -45,8 +45,10 @@ struct client_group {
     /* Used only by the thread that calls client_group_step. */
     enum group_phase phase;
     char id[MEMBER_ID_BYTES];
-    bool is_new;    /* True until the coordinator has answered a join with this member ID. */
-    bool is_leader; /* This member computes the assignment. */
+    bool is_new; /* True until a join with this member ID has completed. */
+    /* The member rejoins when a topic gains partitions, because it is the group leader or was
+     * assigned a partition that it does not know yet. */
+    bool watches_growth;
     /* The join request. Its response holds the member IDs that the `computed` assignments use. */
     struct client_call join;
     struct group_assignments computed;

@@ -5,14 +5,21 @@
 #include <string.h>
 
 #include "client/consumer/assignors.h"
-#include "client/consumer/protocol.h"
 #include "io/io.h"
+#include "record/consumer_protocol.h"
 
 enum { TOPIC_WAIT_MS = 1000 };
 
 /* One group member; points into the coordinator's join response. */
 struct row {
     const struct wire_group_member *member;
+};
+
+/* The previous owner of a partition. If two members claim it, the later generation wins. */
+struct claim {
+    bool is_claimed;
+    uint32_t member;
+    int32_t generation;
 };
 
 /* The assignor's input, built from the members' subscriptions. */
@@ -23,9 +30,7 @@ struct table {
     struct assign assign;
     struct assign_topic *topics; /* Sorted by name. */
     bool *subscribes;            /* Subscription matrix: member by topic. */
-    /* Per partition: the generation in which its previous owner got it. If two members claim a
-     * partition, the later generation wins. */
-    int32_t *claim_generations;
+    struct claim *claims;        /* Per partition. */
 };
 
 static int bytes_order(struct bytes left, struct bytes right)
@@ -148,10 +153,9 @@ static void member_fill(struct table *table, uint32_t member, const struct wire_
         }
         uint32_t place = table->topics[topic].first + part.number;
         ASSERT(place < table->assign.partition_count);
-        if (table->assign.owners[place] == ASSIGN_UNOWNED ||
-            table->claim_generations[place] < generation) {
+        if (!table->claims[place].is_claimed || table->claims[place].generation < generation) {
             table->assign.owners[place] = member;
-            table->claim_generations[place] = generation;
+            table->claims[place] = (struct claim){true, member, generation};
         }
     }
 }
@@ -184,15 +188,14 @@ static enum pyr_err table_fill(struct table *table,
     }
     size_t cells = (size_t)assign->member_count * assign->topic_count;
     table->subscribes = io_alloc(table->io, cells + 1, 1);
-    table->claim_generations =
-        io_alloc(table->io, (assign->partition_count + 1) * sizeof *table->claim_generations,
-                 _Alignof(max_align_t));
+    table->claims = io_alloc(table->io, (assign->partition_count + 1) * sizeof *table->claims,
+                             _Alignof(max_align_t));
     assign->owners = io_alloc(table->io, (assign->partition_count + 1) * sizeof *assign->owners,
                               _Alignof(max_align_t));
     assign->members =
         io_alloc(table->io, assign->member_count * sizeof *assign->members, _Alignof(max_align_t));
     assign->topics = table->topics;
-    if (!table->subscribes || !table->claim_generations || !assign->owners || !assign->members) {
+    if (!table->subscribes || !table->claims || !assign->owners || !assign->members) {
         return no_memory(reterr);
     }
     ASSERT(assign->topic_count <= CLIENT_GROUP_TOPICS_MAX);
@@ -208,9 +211,22 @@ static void table_free(struct table *table)
     io_free(table->io, table->rows);
     io_free(table->io, table->topics);
     io_free(table->io, table->subscribes);
-    io_free(table->io, table->claim_generations);
+    io_free(table->io, table->claims);
     io_free(table->io, table->assign.owners);
     io_free(table->io, table->assign.members);
+}
+
+/* In a cooperative rebalance, members are still reading the partitions that they claim, so a
+ * partition that moves gets no owner in this generation. Its previous owner then revokes it and
+ * rejoins, and the next generation assigns it. */
+static void withhold_moved_partitions(struct table *table)
+{
+    for (uint32_t index = 0; index < table->assign.partition_count; index++) {
+        const struct claim *claim = &table->claims[index];
+        if (claim->is_claimed && claim->member != table->assign.owners[index]) {
+            table->assign.owners[index] = ASSIGN_UNOWNED;
+        }
+    }
 }
 
 /* Collect the partitions assigned to @member in @parts, and return their count. */
@@ -274,7 +290,8 @@ enum pyr_err group_assignments_compute(struct client *client,
         void (*run)(struct assign *assign);
     } assignors[] = {{"sticky", assign_sticky},
                      {"range", assign_range},
-                     {"roundrobin", assign_round_robin}};
+                     {"roundrobin", assign_round_robin},
+                     {ASSIGNOR_COOPERATIVE, assign_sticky}};
 
     size_t chosen = 0;
     while (chosen < sizeof assignors / sizeof *assignors &&
@@ -290,6 +307,9 @@ enum pyr_err group_assignments_compute(struct client *client,
     enum pyr_err err = table_fill(&table, response, reterr);
     if (err == PYR_OK) {
         assignors[chosen].run(&table.assign);
+        if (bytes_equal(response->protocol, bytes_of_text(ASSIGNOR_COOPERATIVE))) {
+            withhold_moved_partitions(&table);
+        }
         err = assignments_encode(&table, &assignments) ? PYR_OK : no_memory(reterr);
     }
     table_free(&table);

@@ -11,6 +11,9 @@
 
 #include "client/client.h"
 
+/* Kafka's name of the sticky assignor for members that keep their partitions during a rebalance. */
+#define ASSIGNOR_COOPERATIVE "cooperative-sticky"
+
 /* The assignments for a GROUP_SYNC request. */
 struct group_assignments {
     struct wire_group_assignment *rows; /* One per member. The IDs point into the join response. */

@@ -16,8 +16,8 @@
 
 #include "base/assert.h"
 #include "client/consumer/group_internal.h"
-#include "client/consumer/protocol.h"
 #include "io/io.h"
+#include "record/consumer_protocol.h"
 
 /* Kafka's assignor names, in the order of enum client_assignor. */
 static const char *const protocol_names[] = {"sticky", "range", "roundrobin"};
@@ -60,19 +60,22 @@ static bool has_grown(const struct client_group *group)
 
 /* -- Joining -- */
 
-/* Encode the member's subscription into new memory. Return NULL if out of memory. */
-static uint8_t *subscription_make(struct client_group *group, size_t *ret_bytes)
+/* Encode the member's subscription into new memory, and claim the first @owned_count partitions of
+ * its last assignment. Return NULL if out of memory. */
+static uint8_t *subscription_make(struct client_group *group,
+                                  uint32_t owned_count,
+                                  size_t *ret_bytes)
 {
     uint32_t topics = group->options.topic_count;
     struct bytes *names = io_alloc(group->io, topics * sizeof *names, _Alignof(struct bytes));
     struct subscription_part *parts =
-        io_alloc(group->io, (group->owned_count + 1) * sizeof *parts, _Alignof(max_align_t));
+        io_alloc(group->io, (owned_count + 1) * sizeof *parts, _Alignof(max_align_t));
     uint8_t *data = NULL;
     if (names && parts) {
         for (uint32_t index = 0; index < topics; index++) {
             names[index] = bytes_of_text(group->topics[index].name);
         }
-        for (uint32_t index = 0; index < group->owned_count; index++) {
+        for (uint32_t index = 0; index < owned_count; index++) {
             parts[index] = (struct subscription_part){
                 .topic = bytes_of_text(group->topics[group->owned[index].topic].name),
                 .number = group->owned[index].number};
@@ -80,7 +83,7 @@ static uint8_t *subscription_make(struct client_group *group, size_t *ret_bytes)
         const struct subscription subscription = {.topics = names,
                                                   .topic_count = topics,
                                                   .parts = parts,
-                                                  .part_count = group->owned_count,
+                                                  .part_count = owned_count,
                                                   .generation = group->owned_generation};
         *ret_bytes = subscription_put(&subscription, NULL);
         data = io_alloc(group->io, *ret_bytes, 1);
@@ -121,7 +124,7 @@ static enum pyr_err on_joined(struct client_group *group, struct pyr_error *rete
         topic->partitions = client_topic_partitions(group->client, topic->topic);
     }
     bool is_leader = bytes_equal(response->group_leader, bytes_of_text(group->id));
-    group->is_leader = is_leader;
+    group->watches_growth = is_leader;
     enum pyr_err err =
         is_leader && !response->has_assignment && response->member_count > 0
             ? group_assignments_compute(group->client, response, &group->computed, reterr)
@@ -139,11 +142,19 @@ static enum pyr_err join_send(struct client_group *group,
                               struct pyr_error *reterr)
 {
     size_t bytes = 0;
-    uint8_t *data = subscription_make(group, &bytes);
-    if (!data) {
+    size_t bare_bytes = 0;
+    uint8_t *data = subscription_make(group, group->owned_count, &bytes);
+    uint8_t *bare = data ? subscription_make(group, 0, &bare_bytes) : NULL;
+    if (!bare) {
+        io_free(group->io, data);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while joining a group");
     }
-    struct wire_group_protocol protocols[PROTOCOLS];
+    /* The cooperative protocol is the last choice, for groups with Kafka clients that support no
+     * other. In it, a claimed partition is one that the member is still reading, and this member
+     * has revoked all of its partitions. */
+    struct wire_group_protocol protocols[PROTOCOLS + 1] = {
+        [PROTOCOLS] = {.name = bytes_of_text(ASSIGNOR_COOPERATIVE),
+                       .metadata = {bare, bare_bytes}}};
     for (uint32_t index = 0; index < PROTOCOLS; index++) { /* Preferred assignor first. */
         uint32_t which = (group->options.assignor + index) % PROTOCOLS;
         protocols[index] =
@@ -164,12 +175,13 @@ static enum pyr_err join_send(struct client_group *group,
                           .wait_ms = wait_ms,
                           .type = bytes_of_text("consumer"),
                           .protocols = protocols,
-                          .protocol_count = PROTOCOLS}};
+                          .protocol_count = PROTOCOLS + 1}};
     ASSERT(group->phase == GROUP_PHASE_JOINING);
     client_call_release(group->client, &group->join);
     enum pyr_err err = group_call_coordinator(group, &group->join, &message,
                                               wait_ms + CLIENT_STEP_MS_MORE, reterr);
     io_free(group->io, data);
+    io_free(group->io, bare);
     return err;
 }
 
@@ -219,9 +231,11 @@ static enum pyr_err join_step(struct client_group *group,
         return err;
     }
     ASSERT(group->join.response.kind == WIRE_GROUP_JOIN_RESPONSE);
-    group->is_new = false;
     enum wire_verdict verdict =
         (enum wire_verdict)group->join.response.as.group_join_response.verdict;
+    /* The coordinator stores the ID only when the join completes. Until then, its successor after a
+     * failover would take a restarted static member for the previous process, and fence it. */
+    group->is_new = group->is_new && verdict == WIRE_VERDICT_WAIT;
     return verdict == WIRE_VERDICT_DONE ? on_joined(group, reterr)
                                         : on_rejected(group, verdict, reterr);
 }
@@ -256,7 +270,8 @@ static uint32_t assignment_read(struct client_group *group,
             index < group->options.topic_count ? group->topics[index].topic : NULL;
         if (!topic || part.number >= client_topic_partitions(group->client, topic)) {
             /* Skip a partition that this client does not know, because its metadata is older than
-             * the group leader's. A later rebalance assigns the partition again. */
+             * the group leader's. The member rejoins when its metadata has caught up. */
+            group->watches_growth = true;
             continue;
         }
         if (assignments && owned) {
@@ -351,7 +366,7 @@ static void revoke_if_needed(struct client_group *group, uint64_t now_ns)
     if (group->phase != GROUP_PHASE_STABLE) {
         return;
     }
-    if (must_join || (group->is_leader && has_grown(group))) {
+    if (must_join || (group->watches_growth && has_grown(group))) {
         group_revoke(group, is_lost);
         /* Keep the member ID. If the ID has expired, the coordinator's join response says so. */
         group->phase = GROUP_PHASE_JOINING;

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests client/consumer/protocol.c and client/consumer/group_leader.c: the encoding matches
+ * Tests record/consumer_protocol.c and client/consumer/group_leader.c: the encoding matches
  * Kafka's, and malformed input is safe.
  */
 #include "base/prng.h"
 #include "client/consumer/group_leader.h"
-#include "client/consumer/protocol.h"
 #include "lib/case.h"
+#include "record/consumer_protocol.h"
 #include "unit/client/fake_node.h"
 
 enum { BYTES = 256 };
@@ -145,6 +145,58 @@ TEST(group_leader, fails_without_topic_metadata)
     fake_kill(cluster, 2);
     CHECK(group_assignments_compute(client, &response, &assignments, NULL) != PYR_OK);
     CHECK(assignments.rows == NULL);
+    client_close(client);
+    fake_stop(cluster);
+    free(cluster);
+}
+
+/* Return the number of partitions in @assignment. */
+static uint32_t assigned_count(struct bytes assignment)
+{
+    struct subscription_walk walk;
+    struct subscription_part part;
+    uint32_t count = 0;
+    assignment_begin(&walk, assignment);
+    while (subscription_part(&walk, &part)) {
+        count++;
+    }
+    return count;
+}
+
+/* A cooperative member is still reading what it claims, so the partition that it must give up has
+ * no owner until it has rejoined without it. */
+TEST(group_leader, withholds_a_partition_from_a_cooperative_member)
+{
+    struct fake_cluster *cluster = calloc(1, sizeof *cluster);
+    struct client *client = NULL;
+    uint8_t data[2][BYTES];
+    CHECK(cluster != NULL);
+    fake_start(cluster);
+    cluster->partition_count = 2;
+    const struct client_options options = {.io = cluster->io,
+                                           .addresses = cluster->nodes[0].address};
+    CHECK_INT(client_open(&options, &client, NULL), PYR_OK);
+    const struct bytes topic = bytes_of_text("orders");
+    const struct subscription_part owned[] = {{topic, 1}, {topic, 0}};
+    const struct subscription newcomer = {.topics = &topic, .topic_count = 1, .generation = -1};
+
+    for (uint32_t claimed = 2; claimed > 0; claimed--) {
+        const struct subscription owner = {&topic, 1, owned, claimed, 1};
+        const struct wire_group_member members[] = {
+            {.member = bytes_of_text("a"),
+             .metadata = {data[0], subscription_put(&owner, data[0])}},
+            {.member = bytes_of_text("b"),
+             .metadata = {data[1], subscription_put(&newcomer, data[1])}}};
+        const struct wire_group_join_response response = {.protocol =
+                                                              bytes_of_text(ASSIGNOR_COOPERATIVE),
+                                                          .members = members,
+                                                          .member_count = 2};
+        struct group_assignments assignments = {0};
+        CHECK_INT(group_assignments_compute(client, &response, &assignments, NULL), PYR_OK);
+        CHECK_INT(assigned_count(assignments.rows[0].assignment), 1);
+        CHECK_INT(assigned_count(assignments.rows[1].assignment), 2 - claimed);
+        group_assignments_free(client, &assignments);
+    }
     client_close(client);
     fake_stop(cluster);
     free(cluster);

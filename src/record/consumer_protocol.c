@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "client/consumer/protocol.h"
+#include "record/consumer_protocol.h"
 
 #include <string.h>
 

@@ -13,8 +13,8 @@
  *
  * The functions are pure and do not allocate.
  */
-#ifndef CONSUMER_PROTOCOL_H
-#define CONSUMER_PROTOCOL_H
+#ifndef RECORD_CONSUMER_PROTOCOL_H
+#define RECORD_CONSUMER_PROTOCOL_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -72,4 +72,4 @@ void assignment_begin(struct subscription_walk *walk, struct bytes data);
 /** Read the next partition. Return false at the end. */
 bool subscription_part(struct subscription_walk *walk, struct subscription_part *ret_part);
 
-#endif /* CONSUMER_PROTOCOL_H */
+#endif /* RECORD_CONSUMER_PROTOCOL_H */
