@@ -128,21 +128,21 @@ static void row_print(const struct pyr_group *group,
                       bool is_first)
 {
     char name[LOG_NAME_BYTES_MAX];
-    bool has_end = row->offset_end >= 0;
+    bool has_lag = row->lag >= 0;
     (void)snprintf(name, sizeof name, "%s-%" PRIu32, row->topic, row->partition);
-    ASSERT(row->offset >= 0);
     if (is_json) {
         (void)printf("%s{", is_first ? "" : ",");
         json_field(false, "log", name);
         (void)printf(",\"offset\":%" PRId64 ",\"end\":%" PRId64 ",\"lag\":%" PRId64, row->offset,
-                     row->offset_end, has_end ? row->lag : 0);
+                     row->offset_end, has_lag ? row->lag : 0);
         json_field(true, "member", row->member ? row->member->id : "");
         (void)printf("}");
         return;
     }
-    (void)printf("%-32s %13s %13s %11s %7s\n", name, format_count((uint64_t)row->offset).text,
-                 has_end ? format_count((uint64_t)row->offset_end).text : "-",
-                 has_end ? format_count((uint64_t)row->lag).text : "-",
+    (void)printf("%-32s %13s %13s %11s %7s\n", name,
+                 row->offset >= 0 ? format_count((uint64_t)row->offset).text : "-",
+                 row->offset_end >= 0 ? format_count((uint64_t)row->offset_end).text : "-",
+                 has_lag ? format_count((uint64_t)row->lag).text : "-",
                  row->member ? format_count((uint64_t)(row->member - group->members) + 1).text
                              : "-");
 }
@@ -168,7 +168,6 @@ static void members_print(const struct pyr_group *group, bool is_json)
 
 static void group_print(const char *name, const struct pyr_group *group, bool is_json)
 {
-    bool is_first = true;
     if (is_json) {
         (void)printf("{");
         json_field(false, "group", name);
@@ -186,10 +185,7 @@ static void group_print(const char *name, const struct pyr_group *group, bool is
                      "MEMBER");
     }
     for (size_t index = 0; index < group->partition_count; index++) {
-        if (group->partitions[index].offset >= 0) {
-            row_print(group, &group->partitions[index], is_json, is_first);
-            is_first = false;
-        }
+        row_print(group, &group->partitions[index], is_json, index == 0);
     }
     (void)printf("%s", is_json ? "]}\n" : "");
 }
