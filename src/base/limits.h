@@ -619,7 +619,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* -- Consumer groups -- */
 
-/* Maximum group name (as in Kafka), metadata per committed offset, and partitions per group. All of
+/* Maximum group name, metadata per committed offset (as in Kafka), and partitions per group. All of
  * a group's offsets must be deletable in one batch. */
 #define GROUP_NAME_BYTES_MAX       255
 #define OFFSETS_METADATA_BYTES_MAX 4096
@@ -633,23 +633,28 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define OFFSETS_PARTITIONS 16
 
 /* Members per group, and the size of the single record that stores their subscriptions and
- * assignments. */
+ * assignments. Kafka allows 1 MiB, but stores only one of a member's subscriptions; clients send
+ * up to four, one per protocol. */
 #define GROUP_MEMBERS_MAX 1024
-#define GROUP_BYTES_MAX   ((size_t)(1 * MIB))
+#define GROUP_BYTES_MAX   (4 * MIB)
 
 /* The length of a member's ids and of a protocol's name, and the protocols per member. */
 #define GROUP_ID_BYTES_MAX  256
 #define GROUP_PROTOCOLS_MAX 16
 
-/* Bounds on a member's session timeout, as in Kafka, and on its rebalance timeout. */
+/* Bounds on a member's session timeout, and on its rebalance timeout, which Kafka's consumers set
+ * to max.poll.interval.ms. */
 #define GROUP_SESSION_MS_MIN   1000
 #define GROUP_SESSION_MS_MAX   1800000
-#define GROUP_REBALANCE_MS_MAX 3600000
+#define GROUP_REBALANCE_MS_MAX INT32_MAX
 
 /* An empty consumer group waits GROUP_DELAY_NS before its first rebalance, so that members that
  * start together rebalance only once. Timeouts are checked every GROUP_POLL_NS. */
 #define GROUP_DELAY_NS UINT64_C(200000000)
 #define GROUP_POLL_NS  UINT64_C(50000000)
+
+/* How long a rebalance waits for a client that has been given a member id to join with it. */
+#define GROUP_PENDING_NS UINT64_C(3000000000)
 
 /* A consumer group without members expires GROUP_IDLE_MS after its last commit. Expiry is checked
  * every GROUP_EXPIRY_CHECK_NS. */
@@ -744,7 +749,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* Consumer group messages: bytes per subscription or assignment, members, protocols, and groups per
  * response. */
-#define WIRE_GROUP_BYTES_MAX (256 * KIB)
+#define WIRE_GROUP_BYTES_MAX (4 * MIB)
 #define WIRE_MEMBERS_MAX     GROUP_MEMBERS_MAX
 #define WIRE_PROTOCOLS_MAX   GROUP_PROTOCOLS_MAX
 #define WIRE_GROUPS_MAX      4096
@@ -982,6 +987,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 ASSERT_STATIC(BLOCK_BYTES % SECTOR_BYTES == 0, "a block is a whole number of sectors");
 ASSERT_STATIC(STORE_SHARDS_MAX <= DIR_SHARDS_MAX,
               "a data directory can hold all shards of a store");
+ASSERT_STATIC(GROUP_BYTES_MAX <= WIRE_GROUP_BYTES_MAX && GROUP_ID_BYTES_MAX <= WIRE_NAME_BYTES_MAX,
+              "the native protocol can describe every member that a Kafka client has added");
 ASSERT_STATIC(BATCH_BYTES_MAX <= SEGMENT_BYTES_MAX, "every batch fits into some segment");
 ASSERT_STATIC(REPLICATION_FACTOR_MAX <= QUORUM_VOTERS_MAX,
               "every replica of a topic can be a voter");

@@ -65,6 +65,7 @@ struct group *group_create(struct coordinator *coordinator, struct bytes name, u
     group->name_bytes = name.count;
     memcpy(group->name, name.data, name.count);
     list_init(&group->members);
+    list_init(&group->reserved_ids);
     list_push_back(&coordinator->groups, &group->node);
     coordinator->bytes += sizeof *group + name.count;
     group_schedule(group, now_ns);
@@ -81,6 +82,9 @@ void group_destroy(struct group *group)
         member->syncing = NULL;
         group_member_remove(member, GROUP_UNKNOWN_MEMBER);
     }
+    LIST_FOREACH (node, &group->reserved_ids) {
+        group_release_id(group, container_of(node, struct reserved_id, node));
+    }
     ASSERT(group->bytes == 0);
     if (list_is_linked(&group->unsaved)) {
         list_remove(&group->unsaved);
@@ -89,6 +93,12 @@ void group_destroy(struct group *group)
     (void)kv_map_delete(&coordinator->names, group_name(group));
     coordinator->bytes -= sizeof *group + group->name_bytes;
     io_free(coordinator->io, group);
+}
+
+/* Return whether @group can be freed, because its record in `__offsets` holds all of its state. */
+static bool group_is_unused(const struct group *group)
+{
+    return !group->is_saving && group->state == GROUP_STATE_EMPTY && group->reserved_count == 0;
 }
 
 void coordinator_clear(struct coordinator *coordinator)
@@ -138,27 +148,45 @@ static struct group_member *instance_find(const struct group *group, struct byte
     return NULL;
 }
 
-/* Find the sender of a request in @group, which may be NULL. Returns GROUP_OK if the
- * sender is a member of the current generation. */
+/* Find the member of @group, which may be NULL, that has the ids of @caller. */
+static enum group_result member_identify(const struct group *group,
+                                         const struct group_caller *caller,
+                                         struct group_member **ret_member)
+{
+    if (!group) {
+        return GROUP_UNKNOWN_MEMBER;
+    }
+    struct group_member *member = caller->instance.count > 0
+                                      ? instance_find(group, caller->instance)
+                                      : member_find(group, caller->member);
+    if (!member) {
+        return GROUP_UNKNOWN_MEMBER;
+    }
+    if (!bytes_equal(member->id, caller->member)) {
+        return GROUP_FENCED;
+    }
+    *ret_member = member;
+    return GROUP_OK;
+}
+
+/* Find the sender of a request in @group, which may be NULL. Returns GROUP_OK if the sender is a
+ * member of the current generation. */
 static enum group_result caller_find(const struct group *group,
                                      const struct group_caller *caller,
                                      struct group_member **ret_member)
 {
-    struct group_member *member = group ? member_find(group, caller->member) : NULL;
-    const struct group_member *static_member =
-        group ? instance_find(group, caller->instance) : NULL;
-    if (static_member && static_member != member) {
-        return GROUP_FENCED;
-    }
-    if (!member) {
-        return GROUP_UNKNOWN_MEMBER;
+    enum group_result result = member_identify(group, caller, ret_member);
+    if (result != GROUP_OK) {
+        return result;
     }
     bool is_newest = caller->generation > 0 && caller->generation == group->generation;
     if (!is_newest && !MUTANT(old_generation_accepted)) { /* GRP-4 */
         return GROUP_STALE_GENERATION;
     }
-    *ret_member = member;
-    return GROUP_OK;
+    const struct group_view view = group_get_description(group);
+    bool agrees = (!caller->type.data || bytes_equal(caller->type, view.type)) &&
+                  (!caller->protocol.data || bytes_equal(caller->protocol, view.protocol));
+    return agrees ? GROUP_OK : GROUP_NO_COMMON_PROTOCOL;
 }
 
 /* -- Joining -- */
@@ -170,11 +198,20 @@ static enum group_result validate_join(const struct group_join_request *request)
         request->rebalance_ms > GROUP_REBALANCE_MS_MAX) {
         return GROUP_INVALID_TIMEOUT;
     }
-    if (request->type.count == 0 || request->protocol_count == 0 ||
-        request->protocol_count > GROUP_PROTOCOLS_MAX) {
+    bool is_valid = request->type.count > 0 && request->type.count <= GROUP_ID_BYTES_MAX &&
+                    request->protocol_count > 0 && request->protocol_count <= GROUP_PROTOCOLS_MAX;
+    for (uint32_t index = 0; index < request->protocol_count && is_valid; index++) {
+        is_valid = request->protocols[index].name.count <= GROUP_ID_BYTES_MAX;
+    }
+    if (!is_valid) {
         return GROUP_NO_COMMON_PROTOCOL;
     }
-    return request->caller.member.count == 0 ? GROUP_UNKNOWN_MEMBER : GROUP_OK;
+    const struct group_caller *caller = &request->caller;
+    ASSERT(request->client.count <= GROUP_ID_BYTES_MAX &&
+           request->host.count <= GROUP_ID_BYTES_MAX);
+    is_valid = caller->member.count > 0 && caller->member.count <= GROUP_ID_BYTES_MAX &&
+               caller->instance.count <= GROUP_ID_BYTES_MAX;
+    return is_valid ? GROUP_OK : GROUP_UNKNOWN_MEMBER;
 }
 
 /* Return GROUP_OK if @group can accept @request, or else the reason why not. @member is
@@ -237,44 +274,54 @@ static void join_new_member(struct group *group,
     }
     if (group->state == GROUP_STATE_PREPARING_REBALANCE && group->join_delay_ns > now_ns) {
         /* Delay the rebalance, because more members may be about to join. */
-        uint64_t wait_ns = now_ns + GROUP_DELAY_NS;
-        group->join_delay_ns =
-            wait_ns < group->rebalance_deadline_ns ? wait_ns : group->rebalance_deadline_ns;
+        group->join_delay_ns = now_ns + GROUP_DELAY_NS;
     }
     join_rebalance(member, request, wait);
 }
 
-/* Handle a join from a known @member: a retry, a rejoin, or a restarted static member. */
+/* Handle a join from a static @member that has restarted with a new id. Its metadata usually
+ * differs, because the new process owns no partitions. As in Kafka, that alone does not cause a
+ * rebalance. Unlike in Kafka, a change of the subscribed topics does. */
+static void join_restarted_member(struct group_member *member,
+                                  const struct group_join_request *request,
+                                  struct group_wait *wait)
+{
+    struct group *group = member->group;
+    const struct group_view view = group_get_description(group);
+    uint64_t topics_hash = group_member_topics_hash(member);
+
+    group_wait_complete(&member->joining, GROUP_FENCED);
+    group_wait_complete(&member->syncing, GROUP_FENCED);
+    if (!group_member_update(member, request)) {
+        wait->result = GROUP_FULL;
+    } else if (view.state == GROUP_STATE_STABLE && bytes_equal(view.type, request->type) &&
+               bytes_equal(view.protocol, group_elect_protocol(group)) &&
+               topics_hash == group_member_topics_hash(member)) {
+        park_join(member, wait, request->caller.now_ns);
+        group_save(group); /* GRP-5: persist the member's new id. */
+    } else {
+        join_rebalance(member, request, wait);
+    }
+}
+
+/* Handle a join from a known @member, which is a retry or asks for a rebalance. */
 static void join_known_member(struct group_member *member,
                               const struct group_join_request *request,
                               struct group_wait *wait)
 {
-    struct group *group = member->group;
-    bool is_same = group_member_has_same_protocols(member, request);
-    bool is_restarted = !bytes_equal(member->id, request->caller.member);
-    bool is_leader = group->leader == member;
-    ASSERT(!group->is_saving);
-    if (is_restarted) {
-        group_wait_complete(&member->joining, GROUP_FENCED);
-        group_wait_complete(&member->syncing, GROUP_FENCED);
-    }
+    const struct group *group = member->group;
+    bool is_retry = group_member_has_same_protocols(member, request) &&
+                    (group->state == GROUP_STATE_COMPLETING_REBALANCE ||
+                     (group->state == GROUP_STATE_STABLE && group->leader != member));
+
     if (!group_member_update(member, request)) {
         wait->result = GROUP_FULL;
-        return;
-    }
-    bool is_stable = group->state == GROUP_STATE_STABLE && (is_restarted || !is_leader);
-    if (is_same && is_stable && is_restarted) {
-        park_join(member, wait, request->caller.now_ns);
-        group_save(group); /* GRP-5: persist the restarted static member's new id. */
-        return;
-    }
-    if (is_same &&
-        (is_stable || (group->state == GROUP_STATE_COMPLETING_REBALANCE && !is_restarted))) {
+    } else if (is_retry) {
         group_member_touch(member, request->caller.now_ns);
-        wait->result = GROUP_OK; /* A retry: the member missed the earlier response. */
-        return;
+        wait->result = GROUP_OK;
+    } else {
+        join_rebalance(member, request, wait);
     }
-    join_rebalance(member, request, wait);
 }
 
 bool coordinator_join(struct coordinator *coordinator,
@@ -290,26 +337,33 @@ bool coordinator_join(struct coordinator *coordinator,
     if (group && group->is_saving) {
         return false;
     }
-    struct group_member *member = group ? member_find(group, caller->member) : NULL;
-    struct group_member *static_member = group ? instance_find(group, caller->instance) : NULL;
-    if (static_member && static_member != member && !request->is_new) {
-        wait->result = GROUP_FENCED;
+    struct group_member *member = NULL;
+    wait->result = member_identify(group, caller, &member);
+    struct reserved_id *reserved = group_find_reserved_id(group, caller->member);
+    bool is_unused_id = request->is_new ? !group || !member_find(group, caller->member)
+                                        : reserved && wait->result == GROUP_UNKNOWN_MEMBER;
+    if (wait->result != GROUP_OK && !is_unused_id) {
         return true;
     }
-    member = static_member ? static_member : member;
-    if (!member && !request->is_new) {
-        wait->result = GROUP_UNKNOWN_MEMBER;
-        return true;
-    }
+    bool is_restarted = wait->result == GROUP_FENCED;
+    member = is_restarted ? instance_find(group, caller->instance) : member;
     group = group ? group : group_create(coordinator, caller->group, caller->now_ns);
     wait->result = group ? group_admits(group, request, member) : GROUP_FULL;
-    if (wait->result == GROUP_OK) {
-        wait->result = GROUP_PENDING;
-        if (member) {
-            join_known_member(member, request, wait);
-        } else {
-            join_new_member(group, request, wait);
-        }
+    if (wait->result != GROUP_OK) {
+        return true;
+    }
+    if (reserved) {
+        group_release_id(group, reserved);
+    }
+    wait->result = GROUP_PENDING;
+    if (is_restarted) {
+        join_restarted_member(member, request, wait);
+    } else if (member) {
+        join_known_member(member, request, wait);
+    } else if (request->only_reserves_id) {
+        wait->result = group_reserve_id(group, request) ? GROUP_ID_RESERVED : GROUP_FULL;
+    } else {
+        join_new_member(group, request, wait);
     }
     return true;
 }
@@ -409,19 +463,19 @@ bool coordinator_leave(struct coordinator *coordinator,
     if (group->is_saving) {
         return false;
     }
-    struct group_member *static_member = instance_find(group, caller->instance);
+    struct reserved_id *reserved = group_find_reserved_id(group, caller->member);
     struct group_member *member =
-        caller->member.count > 0 ? member_find(group, caller->member) : static_member;
-    if (static_member && static_member != member) {
-        wait->result = GROUP_FENCED;
+        caller->member.count == 0 ? instance_find(group, caller->instance) : NULL;
+    wait->result = member || reserved ? GROUP_OK : member_identify(group, caller, &member);
+    if (reserved) {
+        group_release_id(group, reserved);
     } else if (member) {
-        wait->result = GROUP_OK;
         group_member_remove(member, GROUP_UNKNOWN_MEMBER);
         if (group->state != GROUP_STATE_PREPARING_REBALANCE) {
             group_rebalance_start(group, caller->now_ns);
         }
-        group_rebalance_try_complete(group, caller->now_ns);
     }
+    group_rebalance_try_complete(group, caller->now_ns);
     return true;
 }
 
@@ -435,9 +489,12 @@ bool coordinator_validate_commit(struct coordinator *coordinator,
         return false;
     }
     *wait = (struct group_wait){.result = GROUP_OK};
-    if (caller->member.count == 0) {
-        bool has_members = group && group->member_count > 0;
-        wait->result = has_members ? GROUP_NOT_EMPTY : GROUP_OK;
+    bool is_anonymous = caller->member.count == 0 && caller->generation <= 0;
+    if ((!group || group->member_count == 0) && (is_anonymous || caller->generation < 0)) {
+        return true;
+    }
+    if (is_anonymous) {
+        wait->result = GROUP_NOT_EMPTY;
         return true;
     }
     wait->result = caller_find(group, caller, &member); /* GRP-4 */
@@ -474,14 +531,12 @@ uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns)
         if (group->is_saving) {
             continue;
         }
-        /* An empty group can be freed, because it can be reloaded from its membership record in
-         * `__offsets`. */
-        if (group->state == GROUP_STATE_EMPTY) {
-            group_destroy(group);
-            continue;
-        }
         if (group->deadline_ns <= now_ns) {
             group_expire_members(group, now_ns);
+        }
+        if (group_is_unused(group)) {
+            group_destroy(group);
+            continue;
         }
         next_ns = group->deadline_ns < next_ns ? group->deadline_ns : next_ns;
     }
@@ -518,7 +573,7 @@ void coordinator_saved(struct coordinator *coordinator, struct group *group, uin
     ASSERT(group->coordinator == coordinator);
     ASSERT(group->is_saving);
     group->is_saving = false;
-    if (group->state == GROUP_STATE_EMPTY) {
+    if (group_is_unused(group)) {
         group_destroy(group);
         return;
     }
@@ -552,7 +607,8 @@ struct group_view group_get_description(const struct group *group)
                                .type = {group->type, group->type_bytes},
                                .protocol = {group->protocol, group->protocol_bytes},
                                .leader = group->leader ? group->leader->id : (struct bytes){0},
-                               .member_count = group->member_count};
+                               .member_count = group->member_count,
+                               .is_saving = group->is_saving};
 }
 
 static struct group_member_view member_describe(const struct group_member *member)
@@ -564,6 +620,7 @@ static struct group_member_view member_describe(const struct group_member *membe
     return (struct group_member_view){.member = member->id,
                                       .instance = member->instance,
                                       .client = member->client,
+                                      .host = member->host,
                                       .metadata = metadata,
                                       .assignment = member->assignment};
 }

@@ -2,8 +2,10 @@
 /*
  * The group coordinator: tracks the members of consumer groups and runs their rebalances.
  *
- * This is Kafka's classic group protocol. Member metadata and assignments are opaque bytes; one
- * member, the group leader, computes the assignments. The states are:
+ * This is Kafka's classic group protocol. One member, the group leader, computes the assignments,
+ * so eager and cooperative rebalancing differ only in the clients. Assignments and member metadata
+ * are opaque bytes, except that the coordinator reads which topics a consumer subscribes to. The
+ * states are:
  *
  *     EMPTY                 no members; the first join starts a rebalance
  *     PREPARING_REBALANCE   waiting for all members to join, or for the rebalance timeout
@@ -66,6 +68,7 @@ enum group_result {
     GROUP_FULL,
     GROUP_NOT_EMPTY,
     GROUP_NOT_FOUND,
+    GROUP_ID_RESERVED, /* The client must join again with its new member id. */
 };
 
 /* An assignment protocol that a member supports. */
@@ -87,6 +90,9 @@ struct group_caller {
     /* The static membership id, which survives a restart; empty for a dynamic member. */
     struct bytes instance;
     int32_t generation;
+    /* The protocol that the sender of a sync request expects. NULL pointers skip the check. */
+    struct bytes type;
+    struct bytes protocol;
     uint64_t now_ns;
 };
 
@@ -94,10 +100,13 @@ struct group_caller {
 struct group_join_request {
     struct group_caller caller;
     /* True if the member id was just generated, so the coordinator accepts it although it is
-     * unknown. A Kafka protocol front end would have to track the ids that it has issued, to set
-     * this flag. */
+     * unknown. */
     bool is_new;
-    struct bytes client;
+    /* With `is_new`: only reserve the id, and add the member when it joins again with it. A client
+     * that never receives the response then leaves no member behind. */
+    bool only_reserves_id;
+    struct bytes client; /* The client's name and host, for display. */
+    struct bytes host;
     uint32_t session_ms;
     uint32_t rebalance_ms;
     struct bytes type;
@@ -148,13 +157,15 @@ bool coordinator_heartbeat(struct coordinator *coordinator,
                            const struct group_caller *caller,
                            struct group_wait *wait);
 
-/** Remove a member, identified by its member id or by its instance id alone. */
+/** Remove a member, identified by its member id or by its instance id alone, or release a reserved
+ * member id. */
 bool coordinator_leave(struct coordinator *coordinator,
                        const struct group_caller *caller,
                        struct group_wait *wait);
 
 /** Check whether @caller may commit offsets. It must be a member of the current generation or, if
- * the group has no members, have an empty member id. */
+ * the group has no members, claim no membership: it has a negative generation, or neither a
+ * generation nor a member id. */
 bool coordinator_validate_commit(struct coordinator *coordinator,
                                  const struct group_caller *caller,
                                  struct group_wait *wait);
@@ -189,7 +200,7 @@ size_t group_record_bytes(const struct group *group);
 void group_record_put(const struct group *group, uint8_t *data);
 
 /** Report that the record of @group is committed and applied, which completes its members' pending
- * requests. An empty group is freed. */
+ * requests. A group without members or reserved ids is freed. */
 void coordinator_saved(struct coordinator *coordinator, struct group *group, uint64_t now_ns);
 
 /** Load the group @name from @record, unless it is already loaded. All sessions restart at @now_ns.
@@ -210,6 +221,7 @@ struct group_view {
     struct bytes protocol; /* The protocol chosen for this generation. */
     struct bytes leader;   /* The member id of the group leader. */
     uint32_t member_count;
+    bool is_saving; /* The group's record is being written. */
 };
 
 /* A summary of a member. */
@@ -217,11 +229,12 @@ struct group_member_view {
     struct bytes member;
     struct bytes instance;
     struct bytes client;
+    struct bytes host;
     struct bytes metadata; /* For the protocol that the group has chosen. */
     struct bytes assignment;
 };
 
-/** Return the group @name, or NULL if it has no members. */
+/** Return the group @name, or NULL if it is not loaded. A group with members always is. */
 const struct group *coordinator_find(const struct coordinator *coordinator, struct bytes name);
 
 /** Return a summary of @group. */
@@ -234,6 +247,12 @@ void group_members(const struct group *group, struct group_member_view *ret_memb
 bool group_member_find(const struct group *group,
                        struct bytes id,
                        struct group_member_view *ret_member);
+
+/** Return whether the members of @group are consumers, whose subscriptions can be read. */
+bool group_has_consumers(const struct group *group);
+
+/** Return whether a consumer in @group subscribes to @topic. */
+bool group_subscribes_to(const struct group *group, struct bytes topic);
 
 /** Return the number of loaded groups. */
 uint32_t coordinator_group_count(const struct coordinator *coordinator);

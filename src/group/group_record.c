@@ -16,7 +16,7 @@
 #include "group/internal.h"
 
 enum {
-    VERSION = 1,
+    VERSION = 2, /* Version 1 has no client hosts. */
     /* Size of the header: version, state, generation, member count and leader index. */
     HEAD_BYTES = GROUP_RECORD_HEAD_BYTES,
     AT_STATE = 1,
@@ -24,8 +24,8 @@ enum {
     AT_MEMBERS = 6,
     AT_LEADER = 10,
     MEMBER_HEAD_BYTES = 8, /* Session timeout and rebalance timeout. */
-    STRINGS_PER_MEMBER =
-        5, /* Strings per member: id, instance id, client id, protocols and assignment. */
+    /* The member id, instance id, client id, client host, protocols and assignment. */
+    STRINGS_PER_MEMBER = 6,
 };
 
 /* -- Writing -- */
@@ -65,6 +65,7 @@ void group_record_put(const struct group *group, uint8_t *data)
         put_string(&cursor, member->id);
         put_string(&cursor, member->instance);
         put_string(&cursor, member->client);
+        put_string(&cursor, member->host);
         put_string(&cursor, member->protocols);
         put_string(&cursor, member->assignment);
     }
@@ -107,7 +108,8 @@ enum pyr_err group_record_head(struct bytes record,
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed group record of %zu bytes",
                        record.count);
     }
-    struct group_record_head head = {.state = record.data[AT_STATE],
+    struct group_record_head head = {.version = record.data[0],
+                                     .state = record.data[AT_STATE],
                                      .generation = (int32_t)get_le32(record.data + AT_GENERATION),
                                      .members = get_le32(record.data + AT_MEMBERS),
                                      .leader = get_le32(record.data + AT_LEADER)};
@@ -143,7 +145,10 @@ static bool protocols_get(struct bytes text,
 }
 
 /* Consume the next member from @rest and add it to @group. */
-static enum pyr_err member_get(struct group *group, struct bytes *rest, uint64_t now_ns)
+static enum pyr_err member_get(struct group *group,
+                               uint8_t version,
+                               struct bytes *rest,
+                               uint64_t now_ns)
 {
     struct group_protocol rows[GROUP_PROTOCOLS_MAX];
     struct group_join_request request = {0};
@@ -160,6 +165,7 @@ static enum pyr_err member_get(struct group *group, struct bytes *rest, uint64_t
     bool is_read = get_string(rest, GROUP_ID_BYTES_MAX, &request.caller.member) &&
                    get_string(rest, GROUP_ID_BYTES_MAX, &request.caller.instance) &&
                    get_string(rest, GROUP_ID_BYTES_MAX, &request.client) &&
+                   (version < 2 || get_string(rest, GROUP_ID_BYTES_MAX, &request.host)) &&
                    get_string(rest, GROUP_BYTES_MAX, &protocols) &&
                    get_string(rest, GROUP_BYTES_MAX, &assignment) &&
                    protocols_get(protocols, chosen, rows, &request);
@@ -193,7 +199,7 @@ static enum pyr_err body_get(struct group *group,
     group->protocol_bytes = protocol.count;
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < head->members && err == PYR_OK; index++) {
-        err = member_get(group, &rest, now_ns);
+        err = member_get(group, head->version, &rest, now_ns);
         if (index == head->leader && err == PYR_OK) {
             group->leader = container_of(list_last(&group->members), struct group_member, node);
         }

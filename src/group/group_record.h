@@ -15,6 +15,7 @@
 #define GROUP_RECORD_HEAD_BYTES 14
 
 struct group_record_head {
+    uint8_t version;
     uint8_t state; /* An enum group_state. */
     int32_t generation;
     uint32_t members;

@@ -14,10 +14,11 @@
 struct group_member {
     struct list_node node; /* In join order. */
     struct group *group;
-    uint8_t *join_data; /* One allocation for `id`, `instance`, `client` and `protocols`. */
+    uint8_t *join_data; /* One allocation for the fields from `id` to `protocols`. */
     struct bytes id;
     struct bytes instance;
     struct bytes client;
+    struct bytes host;
     /* For each protocol: name length (2 bytes), name, metadata length (4 bytes), metadata. */
     struct bytes protocols;
     uint8_t *assignment_data; /* The allocation that holds `assignment`. */
@@ -31,6 +32,17 @@ struct group_member {
     struct group_wait *syncing;
 };
 
+/* A member id that was given to a client, which has not joined with it yet. Kafka calls this a
+ * pending member. Reserved ids are not written to `__offsets`; after a failover, the client is told
+ * that its id is unknown, and asks for a new one. */
+struct reserved_id {
+    struct list_node node; /* Oldest first. */
+    uint64_t issued_ns;
+    uint64_t deadline_ns;
+    size_t id_bytes;
+    uint8_t id[];
+};
+
 struct group {
     struct coordinator *coordinator;
     struct list_node node;
@@ -42,6 +54,8 @@ struct group {
     int32_t generation;
     struct list members;
     uint32_t member_count;
+    struct list reserved_ids;
+    uint32_t reserved_count;
     struct group_member *leader; /* NULL if the group is empty or its leader has left. */
     size_t bytes;                /* Total size of the members' metadata and assignments. */
     uint64_t join_delay_ns; /* The join phase waits for more members until at least this time. */
@@ -111,6 +125,16 @@ void group_wait_complete(struct group_wait **wait, enum group_result result);
 /** Restart the session timeout of @member at @now_ns. */
 void group_member_touch(struct group_member *member, uint64_t now_ns);
 
+/** Reserve the member id of @request until its session timeout. Returns false if there is no
+ * space. */
+bool group_reserve_id(struct group *group, const struct group_join_request *request);
+
+/** Return the reservation of @id in @group, which may be NULL, or NULL if there is none. */
+struct reserved_id *group_find_reserved_id(const struct group *group, struct bytes id);
+
+/** Free @reserved, which belongs to @group. */
+void group_release_id(struct group *group, struct reserved_id *reserved);
+
 /* -- Protocols -- */
 
 /** Consume the next protocol from @rest. Returns false at the end, or if the data is malformed, in
@@ -127,7 +151,13 @@ bool protocol_is_common(const struct group *group,
                         const struct group_join_request *request,
                         const struct group_member *except);
 
+/** Return a hash of the set of topics that @member subscribes to; 0 unless it is a consumer. */
+uint64_t group_member_topics_hash(const struct group_member *member);
+
 /* -- rebalance.c -- */
+
+/** Return the protocol that wins the members' vote among those that all of them support. */
+struct bytes group_elect_protocol(const struct group *group);
 
 /** Return the longest rebalance timeout of any member of @group. */
 uint64_t group_rebalance_timeout_ns(const struct group *group);
@@ -138,7 +168,8 @@ void group_rebalance_start(struct group *group, uint64_t now_ns);
 /** Start the next generation if all members have joined or the rebalance has timed out. */
 void group_rebalance_try_complete(struct group *group, uint64_t now_ns);
 
-/** Remove the members that have timed out by @now_ns, and start or continue the rebalance. */
+/** Remove the members and reserved ids that have timed out by @now_ns, and start or continue the
+ * rebalance. */
 void group_expire_members(struct group *group, uint64_t now_ns);
 
 /** Schedule a timeout check for @group no later than @due_ns. */

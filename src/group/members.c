@@ -6,8 +6,10 @@
  */
 #include <string.h>
 
+#include "base/checksum.h"
 #include "base/endian.h"
 #include "group/internal.h"
+#include "record/consumer_protocol.h"
 
 /* -- Pending requests -- */
 
@@ -147,6 +149,53 @@ bool group_member_has_same_protocols(const struct group_member *member,
     return rest.count == 0;
 }
 
+/* -- Subscriptions -- */
+
+bool group_has_consumers(const struct group *group)
+{
+    return bytes_equal((struct bytes){group->type, group->type_bytes}, bytes_of_text("consumer"));
+}
+
+/* Start reading the topics of @member. They are the same in all of its protocols. */
+static void subscription_open(const struct group_member *member, struct subscription_walk *ret_walk)
+{
+    struct bytes rest = member->protocols;
+    struct group_protocol first = {0};
+
+    if (group_has_consumers(member->group)) {
+        (void)protocol_next(&rest, &first);
+    }
+    subscription_begin(ret_walk, first.metadata);
+}
+
+uint64_t group_member_topics_hash(const struct group_member *member)
+{
+    struct subscription_walk walk;
+    struct bytes topic;
+    uint64_t sum = 0;
+
+    subscription_open(member, &walk);
+    while (subscription_topic(&walk, &topic)) {
+        sum += checksum_hash64(0, topic);
+    }
+    return sum;
+}
+
+bool group_subscribes_to(const struct group *group, struct bytes topic)
+{
+    LIST_FOREACH (node, &group->members) {
+        struct subscription_walk walk;
+        struct bytes name;
+        subscription_open(container_of(node, struct group_member, node), &walk);
+        while (subscription_topic(&walk, &name)) {
+            if (bytes_equal(name, topic)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 /* -- Members -- */
 
 bool group_has_space(const struct group *group, size_t added, size_t freed)
@@ -168,14 +217,14 @@ static void count_bytes(struct group_member *member, size_t added, size_t remove
 
 size_t group_member_join_bytes(const struct group_member *member)
 {
-    return member->id.count + member->instance.count + member->client.count +
+    return member->id.count + member->instance.count + member->client.count + member->host.count +
            member->protocols.count;
 }
 
 size_t group_join_request_bytes(const struct group_join_request *request)
 {
     return request->caller.member.count + request->caller.instance.count + request->client.count +
-           protocols_bytes(request);
+           request->host.count + protocols_bytes(request);
 }
 
 bool group_member_update(struct group_member *member, const struct group_join_request *request)
@@ -191,6 +240,7 @@ bool group_member_update(struct group_member *member, const struct group_join_re
     member->id = put_bytes(&cursor, request->caller.member);
     member->instance = put_bytes(&cursor, request->caller.instance);
     member->client = put_bytes(&cursor, request->client);
+    member->host = put_bytes(&cursor, request->host);
     protocols_put(request, cursor);
     member->protocols = (struct bytes){cursor, bytes - (size_t)(cursor - data)};
     member->session_ms = request->session_ms;
@@ -255,4 +305,56 @@ void group_member_remove(struct group_member *member, enum group_result result)
     io_free(io, member->join_data);
     io_free(io, member->assignment_data);
     io_free(io, member);
+}
+
+/* -- Reserved member ids -- */
+
+bool group_reserve_id(struct group *group, const struct group_join_request *request)
+{
+    const struct group_caller *caller = &request->caller;
+    size_t bytes = sizeof(struct reserved_id) + caller->member.count;
+    struct reserved_id *reserved =
+        group_has_space(group, bytes, 0)
+            ? io_alloc(group->coordinator->io, bytes, _Alignof(struct reserved_id))
+            : NULL;
+    if (!reserved) {
+        return false;
+    }
+    if (group->reserved_count == GROUP_MEMBERS_MAX) {
+        /* Drop the oldest id instead of failing: its client, if it still exists, asks again. */
+        group_release_id(group,
+                         container_of(list_first(&group->reserved_ids), struct reserved_id, node));
+    }
+    reserved->issued_ns = caller->now_ns;
+    reserved->deadline_ns = caller->now_ns + request->session_ms * NS_PER_MS;
+    reserved->id_bytes = caller->member.count;
+    memcpy(reserved->id, caller->member.data, caller->member.count);
+    list_push_back(&group->reserved_ids, &reserved->node);
+    group->reserved_count++;
+    group->coordinator->bytes += bytes;
+    group_schedule(group, reserved->deadline_ns);
+    return true;
+}
+
+struct reserved_id *group_find_reserved_id(const struct group *group, struct bytes id)
+{
+    if (!group) {
+        return NULL;
+    }
+    LIST_FOREACH (node, &group->reserved_ids) {
+        struct reserved_id *reserved = container_of(node, struct reserved_id, node);
+        if (bytes_equal((struct bytes){reserved->id, reserved->id_bytes}, id)) {
+            return reserved;
+        }
+    }
+    return NULL;
+}
+
+void group_release_id(struct group *group, struct reserved_id *reserved)
+{
+    ASSERT(group->reserved_count > 0);
+    list_remove(&reserved->node);
+    group->reserved_count--;
+    group->coordinator->bytes -= sizeof *reserved + reserved->id_bytes;
+    io_free(group->coordinator->io, reserved);
 }

@@ -355,7 +355,7 @@ static enum pyr_err check_commit(const struct offsets *offsets,
     bool grows = false;
     for (size_t index = 0; index < commit->row_count; index++) {
         struct group_offset row = commit->rows[index];
-        if (row.partition < 0 || row.offset < 0 ||
+        if (row.partition < 0 || row.offset < -1 ||
             row.metadata.count > OFFSETS_METADATA_BYTES_MAX) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "invalid offset commit: partition %" PRId32 ", offset %" PRId64
@@ -411,6 +411,33 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
     return err;
 }
 
+enum pyr_err offsets_delete(const struct offsets *offsets,
+                            const struct group_commit *commit,
+                            struct bytes_mut memory,
+                            struct offsets_batch *ret_batch,
+                            struct pyr_error *reterr)
+{
+    struct builder builder;
+    builder_init(&builder, memory);
+    for (size_t index = 0; index < commit->row_count; index++) {
+        struct group_offset row = commit->rows[index];
+        if (!offsets_find(offsets, commit->group, &row)) {
+            continue;
+        }
+        struct row_key key = make_key(commit->group, &row);
+        struct record record = {.timestamp = commit->now_ms, .key = key_bytes(&key)};
+        enum pyr_err err = builder_add(&builder, &record, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+    }
+    *ret_batch = (struct offsets_batch){.expected_end = -1};
+    if (builder.record_count > 0) {
+        ret_batch->batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
+    }
+    return PYR_OK;
+}
+
 bool offsets_members(const struct offsets *offsets, struct bytes group, struct bytes *ret_record)
 {
     if (!is_group_name(group)) {
@@ -442,6 +469,11 @@ enum pyr_err offsets_group_check(struct bytes group, struct pyr_error *reterr)
                : err_set(reterr, PYR_ERR_INVALID,
                          "a group name must be 1 to %d bytes long and contain no NUL",
                          GROUP_NAME_BYTES_MAX);
+}
+
+bool offsets_has_group(const struct offsets *offsets, struct bytes group)
+{
+    return find_group(offsets, group).rows > 0;
 }
 
 bool offsets_is_full(const struct offsets *offsets)

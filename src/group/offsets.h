@@ -43,7 +43,7 @@ struct group_offset {
     struct topic_id topic;
     int32_t partition;
     int32_t epoch;         /* Leader epoch of the record before `offset`; 0 if unknown. */
-    int64_t offset;        /* The next offset to read. */
+    int64_t offset;        /* The next offset to read; -1 for none. */
     struct bytes metadata; /* Opaque client data, at most OFFSETS_METADATA_BYTES_MAX bytes. */
 };
 
@@ -124,6 +124,14 @@ MUST_CHECK enum pyr_err offsets_commit(const struct offsets *offsets,
                                        struct offsets_batch *ret_batch,
                                        struct pyr_error *reterr);
 
+/** Build the batch that deletes the offsets of the partitions in @commit. It is empty if the group
+ * has none of them. PYR_ERR_TOO_LARGE: @memory is too small. */
+MUST_CHECK enum pyr_err offsets_delete(const struct offsets *offsets,
+                                       const struct group_commit *commit,
+                                       struct bytes_mut memory,
+                                       struct offsets_batch *ret_batch,
+                                       struct pyr_error *reterr);
+
 /** Build the batch that deletes the longest-idle group, if it has been idle for @idle_ms at
  * @now_ms. If that group still has members, the batch instead rewrites the group's membership
  * record, which restarts the idle time. @memory should hold OFFSETS_BATCH_BYTES_MAX bytes. The
@@ -149,6 +157,9 @@ MUST_CHECK enum pyr_err offsets_delete_group(const struct offsets *offsets,
 
 /** Validate the group name @group. Fails with PYR_ERR_INVALID. */
 MUST_CHECK enum pyr_err offsets_group_check(struct bytes group, struct pyr_error *reterr);
+
+/** Return whether @group has offsets or a membership record. */
+bool offsets_has_group(const struct offsets *offsets, struct bytes group);
 
 /** Return whether the table is too full to accept more partitions or members. */
 bool offsets_is_full(const struct offsets *offsets);

@@ -109,8 +109,7 @@ static uint32_t preferred_protocol(const struct group_member *member,
     return 0;
 }
 
-/* Choose the protocol by vote among those that all members support. */
-static void protocol_choose(struct group *group)
+struct bytes group_elect_protocol(const struct group *group)
 {
     struct list_node *node = list_first(&group->members);
     ASSERT(node);
@@ -134,10 +133,7 @@ static void protocol_choose(struct group *group)
     for (uint32_t index = 1; index < name_count; index++) {
         most = votes[index] > votes[most] ? index : most;
     }
-    struct bytes best = names[most];
-    ASSERT(best.count <= sizeof group->protocol);
-    memcpy(group->protocol, best.data, best.count);
-    group->protocol_bytes = best.count;
+    return names[most];
 }
 
 static void start_generation(struct group *group)
@@ -148,7 +144,10 @@ static void start_generation(struct group *group)
     group->state = GROUP_STATE_EMPTY;
     if (group->member_count > 0) {
         group->state = GROUP_STATE_COMPLETING_REBALANCE;
-        protocol_choose(group);
+        struct bytes protocol = group_elect_protocol(group);
+        ASSERT(protocol.count <= sizeof group->protocol);
+        memcpy(group->protocol, protocol.data, protocol.count);
+        group->protocol_bytes = protocol.count;
     }
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
@@ -161,6 +160,17 @@ static void start_generation(struct group *group)
     group_save(group); /* GRP-5 */
 }
 
+/* Return until when the join phase waits for new members, even if all known ones have joined. */
+static uint64_t newcomers_deadline_ns(const struct group *group)
+{
+    struct list_node *newest = list_last(&group->reserved_ids);
+    uint64_t until_ns =
+        newest ? container_of(newest, struct reserved_id, node)->issued_ns + GROUP_PENDING_NS : 0;
+
+    until_ns = group->join_delay_ns > until_ns ? group->join_delay_ns : until_ns;
+    return until_ns < group->rebalance_deadline_ns ? until_ns : group->rebalance_deadline_ns;
+}
+
 void group_rebalance_try_complete(struct group *group, uint64_t now_ns)
 {
     uint32_t joined = 0;
@@ -171,13 +181,13 @@ void group_rebalance_try_complete(struct group *group, uint64_t now_ns)
         joined += container_of(node, struct group_member, node)->has_joined;
     }
     bool have_all_joined = joined == group->member_count;
-    if (have_all_joined && (group->join_delay_ns <= now_ns || joined == 0)) {
+    uint64_t newcomers_ns = newcomers_deadline_ns(group);
+    if (have_all_joined && (newcomers_ns <= now_ns || joined == 0)) {
         start_generation(group);
         return;
     }
     if (group->rebalance_deadline_ns > now_ns) {
-        group_schedule(group,
-                       have_all_joined ? group->join_delay_ns : group->rebalance_deadline_ns);
+        group_schedule(group, have_all_joined ? newcomers_ns : group->rebalance_deadline_ns);
         return;
     }
     if (remove_late_members(group) || group->member_count == 0) {
@@ -216,6 +226,14 @@ void group_expire_members(struct group *group, uint64_t now_ns)
             has_removed = true;
         } else if (!member->joining && !member->syncing) {
             next_ns = member->deadline_ns < next_ns ? member->deadline_ns : next_ns;
+        }
+    }
+    LIST_FOREACH (node, &group->reserved_ids) {
+        struct reserved_id *reserved = container_of(node, struct reserved_id, node);
+        if (reserved->deadline_ns <= now_ns) {
+            group_release_id(group, reserved);
+        } else {
+            next_ns = reserved->deadline_ns < next_ns ? reserved->deadline_ns : next_ns;
         }
     }
     group->deadline_ns = next_ns > now_ns ? next_ns : now_ns + GROUP_POLL_NS;

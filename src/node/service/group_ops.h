@@ -30,9 +30,13 @@ struct group_op {
     struct bytes member;
     struct bytes instance;
     int32_t generation;
+    /* Ignore op.timeout_ms and wait as long as the rebalance takes. The coordinator limits that to
+     * the longest rebalance timeout of any member. */
+    bool waits_for_rebalance;
 
     /* Arguments of OP_GROUP_JOIN; see struct group_join_request. */
-    bool is_new;
+    bool is_new; /* If `member` is empty, the service generates an id and stores it there. */
+    bool only_reserves_id;
     struct bytes client;
     uint32_t session_ms;
     uint32_t rebalance_ms;
@@ -40,13 +44,21 @@ struct group_op {
     const struct group_protocol *protocols;
     uint32_t protocol_count;
 
-    /* Arguments of OP_GROUP_SYNC. */
+    /* Arguments of OP_GROUP_SYNC. `type` and `protocol` are checked unless they are NULL. */
+    struct bytes protocol;
     const struct group_assignment *assignments;
     uint32_t assignment_count;
 
-    /* Arguments of OP_OFFSETS_COMMIT and OP_OFFSETS_FETCH. A fetch without rows returns all. */
+    /* Arguments of the operations on offsets. A fetch without rows returns all. */
     const struct group_offset *offsets;
     uint32_t offset_count;
+
+    /* A result of OP_OFFSETS_COMMIT, even after a failure. */
+    bool group_exists;
+
+    /* The result of OP_OFFSETS_DELETE, per row: the offset was kept, because a member subscribes to
+     * its topic. */
+    bool *is_subscribed;
 
     /* The result of OP_OFFSETS_FETCH. The offset of a row is -1 if none is committed. */
     const struct group_offset *committed;

@@ -3,8 +3,13 @@
  * Runs the operations on consumer groups and offsets. Results are copied into the operation,
  * because the group may change before the front end reads them.
  */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
 #include "group/group_record.h"
 #include "node/service/group_host.h"
+#include "node/service/metadata_view.h"
 
 void group_enqueue(struct hosted_partition *hosted, struct op *op)
 {
@@ -37,7 +42,8 @@ static enum status status_of_result(enum group_result result)
                                            [GROUP_INVALID_TIMEOUT] = STATUS_GROUP_INVALID_TIMEOUT,
                                            [GROUP_FULL] = STATUS_GROUP_FULL,
                                            [GROUP_NOT_EMPTY] = STATUS_GROUP_NOT_EMPTY,
-                                           [GROUP_NOT_FOUND] = STATUS_GROUP_NOT_FOUND};
+                                           [GROUP_NOT_FOUND] = STATUS_GROUP_NOT_FOUND,
+                                           [GROUP_ID_RESERVED] = STATUS_GROUP_ID_RESERVED};
 
     return statuses[result];
 }
@@ -65,6 +71,7 @@ static void copy_members(struct group_op *op, const struct group *group)
         row->member = region_copy(results, row->member);
         row->instance = region_copy(results, row->instance);
         row->client = region_copy(results, row->client);
+        row->host = region_copy(results, row->host);
         row->metadata = region_copy(results, row->metadata);
         row->assignment = region_copy(results, row->assignment);
     }
@@ -120,34 +127,124 @@ static bool append_for(struct groups *groups,
     return err != PYR_ERR_BUSY;
 }
 
-/* Append the offsets of a validated commit to the log. Return false if the caller must retry. */
-static bool store_offsets(struct groups *groups, struct group_op *op)
+/* Return the size of a buffer for the batch that stores or deletes the rows of @commit. */
+static size_t batch_bytes(const struct group_commit *commit)
 {
-    struct broker_shard *broker = groups->hosted->broker;
     size_t bytes = OFFSETS_BATCH_HEAD_BYTES;
 
-    for (uint32_t index = 0; index < op->offset_count; index++) {
-        bytes += OFFSETS_ROW_HEAD_BYTES + op->group.count + op->offsets[index].metadata.count;
+    for (size_t index = 0; index < commit->row_count; index++) {
+        bytes += OFFSETS_ROW_HEAD_BYTES + commit->group.count + commit->rows[index].metadata.count;
     }
-    const struct group_commit commit = {.group = op->group,
-                                        .rows = op->offsets,
-                                        .row_count = op->offset_count,
-                                        .now_ms = partition_now_ms(groups->hosted->partition)};
+    return bytes < OFFSETS_BATCH_BYTES_MAX ? bytes : OFFSETS_BATCH_BYTES_MAX;
+}
+
+/* Make space in the group @name by deleting its offsets of deleted topics, which are otherwise kept
+ * in case the topic is restored. Return whether there are any; the caller then retries. */
+static bool drop_deleted_topics(struct groups *groups, struct bytes name)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+    const struct metadata_view *view = service_metadata(broker);
+    struct group_offset row = {.partition = -1};
+    struct group_offset *rows = view_is_ready(view) && view->is_current
+                                    ? io_alloc(broker->io, OFFSETS_GROUP_ROWS_MAX * sizeof row,
+                                               _Alignof(struct group_offset))
+                                    : NULL;
+    struct group_commit stale = {name, rows, 0, partition_now_ms(groups->hosted->partition)};
+
+    while (rows && stale.row_count < OFFSETS_GROUP_ROWS_MAX &&
+           offsets_next(groups->offsets, name, &row)) {
+        if (!view_topic_by_id(view, &row.topic)) {
+            rows[stale.row_count++] = row;
+        }
+    }
+    struct bytes_mut memory = {.count = batch_bytes(&stale)};
+    struct offsets_batch batch;
+    struct replica_response response;
+    memory.data = stale.row_count > 0 ? io_alloc_raw(broker->io, memory.count, 1) : NULL;
+    if (memory.data && offsets_delete(groups->offsets, &stale, memory, &batch, NULL) == PYR_OK) {
+        /* The condition keeps a retry from appending the batch again before it is applied. */
+        enum pyr_err err = hosted_append(groups->hosted, batch.batch, offsets_end(groups->offsets),
+                                         &response, NULL);
+        (void)err;
+    }
+    io_free(broker->io, memory.data);
+    io_free(broker->io, rows);
+    return stale.row_count > 0;
+}
+
+/* Append the batch that stores the @count @rows of @op, or deletes them if @op is a deletion.
+ * Return false if the caller must retry. */
+static bool write_offsets(struct groups *groups,
+                          struct group_op *op,
+                          const struct group_offset *rows,
+                          uint32_t count)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+    const struct group_commit commit = {op->group, rows, count,
+                                        partition_now_ms(groups->hosted->partition)};
+    struct bytes_mut memory = {.count = batch_bytes(&commit)};
     struct offsets_batch batch = {0};
     struct pyr_error error;
-    uint8_t *memory = io_alloc_raw(broker->io, bytes, 1);
-    enum pyr_err err = memory
-                           ? offsets_commit(groups->offsets, &commit,
-                                            (struct bytes_mut){memory, bytes}, &batch, &error)
-                           : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory committing offsets");
+    enum pyr_err err = PYR_OK;
+
+    memory.data = io_alloc_raw(broker->io, memory.count, 1);
+    if (!memory.data) {
+        err = err_set(&error, PYR_ERR_NO_MEMORY, "out of memory writing offsets");
+    } else if (op->op.kind == OP_OFFSETS_DELETE) {
+        err = offsets_delete(groups->offsets, &commit, memory, &batch, &error);
+    } else {
+        err = offsets_commit(groups->offsets, &commit, memory, &batch, &error);
+    }
     bool is_handled = true;
     if (err == PYR_OK) {
         is_handled = append_for(groups, op, &batch);
+    } else if (err == PYR_ERR_BUSY) {
+        op_complete(broker, &op->op, STATUS_OFFSETS_FULL);
+    } else if (err == PYR_ERR_TOO_LARGE && drop_deleted_topics(groups, op->group)) {
+        is_handled = false;
     } else {
         op_fail(broker, &op->op, &error, (struct node_id){0});
     }
-    io_free(broker->io, memory);
+    io_free(broker->io, memory.data);
     return is_handled;
+}
+
+/* Delete the offsets of @op, except in topics that the group is reading. Return false if the caller
+ * must retry. */
+static bool handle_offsets_delete(struct groups *groups, struct group_op *op)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+    const struct group *group = coordinator_find(groups->coordinator, op->group);
+    bool has_members = group && group_get_description(group).member_count > 0;
+
+    if (has_members ? !group_has_consumers(group)
+                    : !offsets_has_group(groups->offsets, op->group)) {
+        op->wait.result = has_members ? GROUP_NOT_EMPTY : GROUP_NOT_FOUND;
+        group_respond(groups, op);
+        return true;
+    }
+    region_clear(&op->op.results); /* An earlier attempt may have used it. */
+    op->is_subscribed = region_alloc(&op->op.results, op->offset_count, sizeof(bool));
+    struct group_offset *rows = region_alloc(&op->op.results, op->offset_count, sizeof *rows);
+    if (!op->is_subscribed || !rows) {
+        op_complete(broker, &op->op, STATUS_NO_MEMORY);
+        return true;
+    }
+    const struct view_topic *previous = NULL;
+    bool is_subscribed = false;
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < op->offset_count; index++) {
+        const struct view_topic *topic =
+            view_topic_by_id(service_metadata(broker), &op->offsets[index].topic);
+        if (topic != previous) {
+            is_subscribed = topic && has_members && group_subscribes_to(group, topic->name);
+            previous = topic;
+        }
+        op->is_subscribed[index] = is_subscribed;
+        rows[count] = op->offsets[index];
+        count += !is_subscribed;
+    }
+    return write_offsets(groups, op, rows, count);
 }
 
 /* Complete @op with the requested offsets (GRP-6). */
@@ -224,7 +321,6 @@ static void groups_list(struct groups *groups, struct group_op *op)
 static void group_describe(struct groups *groups, struct group_op *op)
 {
     const struct group *group = coordinator_find(groups->coordinator, op->group);
-    struct group_offset row = {.partition = -1};
     struct group_record_head head = {0};
     struct bytes record;
 
@@ -235,7 +331,7 @@ static void group_describe(struct groups *groups, struct group_op *op)
                group_record_head(record, &head, NULL) == PYR_OK) {
         op->view.generation = head.generation;
         op->view.type = region_copy(&op->op.results, head.type);
-    } else if (!offsets_next(groups->offsets, op->group, &row)) {
+    } else if (!offsets_has_group(groups->offsets, op->group)) {
         op->wait.result = GROUP_NOT_FOUND;
     }
     group_respond(groups, op);
@@ -247,12 +343,13 @@ static bool group_delete(struct groups *groups, struct group_op *op)
     struct hosted_partition *hosted = groups->hosted;
     struct io *io = hosted->broker->io;
     const struct group *group = coordinator_find(groups->coordinator, op->group);
+    const struct group_view view = group ? group_get_description(group) : (struct group_view){0};
 
-    if (group && group_get_description(group).member_count == 0) {
+    if (view.is_saving && view.member_count == 0) {
         /* Retry later: the last member just left, and the group's record is being written. */
         return false;
     }
-    if (group) {
+    if (view.member_count > 0) {
         op->wait.result = GROUP_NOT_EMPTY;
         group_respond(groups, op);
         return true;
@@ -300,14 +397,61 @@ static struct group_caller caller_of(const struct groups *groups, const struct g
                                  .member = op->member,
                                  .instance = op->instance,
                                  .generation = op->generation,
+                                 .type = op->type,
+                                 .protocol = op->protocol,
                                  .now_ns = groups->hosted->broker->now_ns};
+}
+
+/* Return at most @bytes_max bytes of @text, without splitting a UTF-8 character. */
+static struct bytes shorten(struct bytes text, size_t bytes_max)
+{
+    enum { CONTINUATION_MASK = 0xc0, CONTINUATION = 0x80 };
+
+    size_t count = text.count < bytes_max ? text.count : bytes_max;
+    while (count > 0 && count < text.count &&
+           (text.data[count] & CONTINUATION_MASK) == CONTINUATION) {
+        count--;
+    }
+    return (struct bytes){text.data, count};
+}
+
+/* Return the host in @address, which ends with a port. */
+static struct bytes host_of(const char *address)
+{
+    const char *colon = strrchr(address, ':');
+    size_t count = colon ? (size_t)(colon - address) : strlen(address);
+
+    return shorten((struct bytes){(const uint8_t *)address, count}, GROUP_ID_BYTES_MAX);
+}
+
+/* Give @op a member id in Kafka's form: the instance id or client id, and a random UUID. */
+static void generate_member_id(struct group_op *op, struct prng *prng)
+{
+    enum { UUID_BYTES = 37 }; /* Including the dash before it. */
+
+    struct bytes name = shorten(op->instance.count > 0 ? op->instance : op->client,
+                                GROUP_ID_BYTES_MAX - UUID_BYTES);
+    char id[GROUP_ID_BYTES_MAX + 1];
+    char hex[UUID_BYTES];
+    uint64_t high = prng_next(prng);
+
+    (void)snprintf(hex, sizeof hex, "%016" PRIx64 "%016" PRIx64, high, prng_next(prng));
+    (void)snprintf(id, sizeof id, "%.*s-%.8s-%.4s-%.4s-%.4s-%.12s", (int)name.count,
+                   name.count > 0 ? (const char *)name.data : "", hex, hex + 8, hex + 12, hex + 16,
+                   hex + 20);
+    op->member = region_copy(&op->op.results, bytes_of_text(id));
 }
 
 static bool handle_join(struct groups *groups, struct group_op *op)
 {
+    if (op->is_new && op->member.count == 0) {
+        generate_member_id(op, &groups->hosted->broker->prng);
+    }
     const struct group_join_request joining = {.caller = caller_of(groups, op),
                                                .is_new = op->is_new,
-                                               .client = op->client,
+                                               .only_reserves_id = op->only_reserves_id,
+                                               .client = shorten(op->client, GROUP_ID_BYTES_MAX),
+                                               .host = host_of(op->op.session->address),
                                                .session_ms = op->session_ms,
                                                .rebalance_ms = op->rebalance_ms,
                                                .type = op->type,
@@ -338,7 +482,8 @@ static bool handle_member_op(struct groups *groups, struct group_op *op)
         is_handled = coordinator_heartbeat(groups->coordinator, &caller, &op->wait);
     }
     if (is_handled && op->wait.result == GROUP_PENDING) {
-        op->op.deadline_ns = op_timeout_ns(&op->op);
+        bool is_unlimited = op->waits_for_rebalance && !op->op.is_canceled;
+        op->op.deadline_ns = is_unlimited ? UINT64_MAX : op_timeout_ns(&op->op);
         groups_wait(groups, op);
     } else if (is_handled) {
         group_respond(groups, op);
@@ -353,11 +498,13 @@ static bool handle_offsets_commit(struct groups *groups, struct group_op *op)
     if (!coordinator_validate_commit(groups->coordinator, &caller, &op->wait)) {
         return false;
     }
+    op->group_exists = coordinator_find(groups->coordinator, op->group) ||
+                       offsets_has_group(groups->offsets, op->group);
     if (op->wait.result != GROUP_OK) {
         group_respond(groups, op);
         return true;
     }
-    return store_offsets(groups, op);
+    return write_offsets(groups, op, op->offsets, op->offset_count);
 }
 
 bool group_process(struct groups *groups, struct group_op *op)
@@ -378,6 +525,8 @@ bool group_process(struct groups *groups, struct group_op *op)
     case OP_OFFSETS_FETCH:
         handle_offsets_fetch(groups, op);
         return true;
+    case OP_OFFSETS_DELETE:
+        return handle_offsets_delete(groups, op);
     case OP_GROUP_DESCRIBE:
         group_describe(groups, op);
         return true;

@@ -70,6 +70,7 @@ static const struct op_rules rules[OP_KIND_COUNT] = {
 
     [OP_OFFSETS_COMMIT] = {.start_on = group_enqueue},
     [OP_OFFSETS_FETCH] = {.start_on = group_enqueue},
+    [OP_OFFSETS_DELETE] = {.start_on = group_enqueue},
     [OP_GROUP_JOIN] = {WAIT_RULES},
     [OP_GROUP_SYNC] = {WAIT_RULES},
     [OP_GROUP_HEARTBEAT] = {.start_on = group_enqueue},

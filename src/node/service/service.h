@@ -54,6 +54,7 @@ enum op_kind {
     /* Declared in group_ops.h. All use struct group_op. */
     OP_OFFSETS_COMMIT,
     OP_OFFSETS_FETCH,
+    OP_OFFSETS_DELETE,
     OP_GROUP_JOIN,
     OP_GROUP_SYNC,
     OP_GROUP_HEARTBEAT,

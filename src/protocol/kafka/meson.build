@@ -22,6 +22,10 @@ kafka_lib = static_library('kafka',
   'metadata.c',
 
   # Consumer groups.
+  'groups.c',
+  'groups_admin.c',
+  'groups_members.c',
+  'groups_offsets.c',
 
   # Administration.
   'admin.c',

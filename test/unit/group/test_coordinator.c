@@ -11,6 +11,7 @@
  *     .A   heartbeat                !A  commit offsets
  *     -A   leave                    ~A  commit with the previous generation
  *     *a   restart and join         ^a  heartbeat from the process before the restart
+ *     @A   ask for a member id      #a  restart with a different subscription
  *     250  let 250 ms pass          >   coordinator failover
  *
  * In the expected trace, A:1 means that A joined generation 1, A:1* that it is the leader, and A=x
@@ -25,6 +26,7 @@
 #include "group/group_record.h"
 #include "io/testing.h"
 #include "lib/case.h"
+#include "record/consumer_protocol.h"
 
 /* -- Fixture -- */
 
@@ -51,6 +53,7 @@ struct consumer {
     int32_t generation;
     int32_t generation_old;
     bool is_leader;
+    bool reads_more; /* The member subscribes to a second topic. */
     enum pending pending;
     struct group_wait wait;
 };
@@ -104,7 +107,7 @@ static const char *reason_of(enum group_result result)
 {
     static const char *const reasons[] = {"done", "wait",    "rejoin",   "unknown",
                                           "old",  "fenced",  "protocol", "session",
-                                          "full", "members", "group"};
+                                          "full", "members", "group",    "id"};
     CHECK(result < sizeof reasons / sizeof *reasons);
     return reasons[result];
 }
@@ -222,11 +225,8 @@ static void cancel_pending(struct fixture *fixture, struct consumer *consumer)
     }
 }
 
-static void join(struct fixture *fixture, struct consumer *consumer)
+static void join(struct fixture *fixture, struct consumer *consumer, bool only_reserves_id)
 {
-    const struct group_protocol protocols[] = {
-        {bytes_of_text("sticky"), bytes_of_text(consumer->id)},
-        {bytes_of_text("range"), bytes_of_text("")}};
     if (!consumer->has_id) {
         memcpy(consumer->id_old, consumer->id, sizeof consumer->id);
         (void)snprintf(consumer->id, sizeof consumer->id, "%c%u", consumer->label,
@@ -234,9 +234,20 @@ static void join(struct fixture *fixture, struct consumer *consumer)
         consumer->has_id = true;
         consumer->is_new = true;
     }
+    /* As with real clients, the subscription of a restarted process has different bytes. */
+    const struct bytes topics[] = {bytes_of_text("orders"), bytes_of_text("bills")};
+    const struct subscription subscription = {.topics = topics,
+                                              .topic_count = 1 + consumer->reads_more,
+                                              .generation = (int32_t)consumer->ids};
+    uint8_t data[64];
+    const struct bytes metadata = {data, subscription_put(&subscription, data)};
+    const struct group_protocol protocols[] = {{bytes_of_text("sticky"), metadata},
+                                               {bytes_of_text("range"), metadata}};
     const struct group_join_request joining = {
         .caller = caller_of(fixture, consumer),
         .is_new = consumer->is_new,
+        .only_reserves_id = only_reserves_id,
+        .host = bytes_of_text("10.0.0.7"),
         .client = bytes_of_text("teller"),
         .session_ms = SESSION_MS,
         .rebalance_ms = SESSION_MS / 2,
@@ -319,11 +330,14 @@ static void run_step(struct fixture *fixture, const char *word)
     consumer->label = word[1];
     switch (word[0]) {
     case '+':
-        join(fixture, consumer);
+        join(fixture, consumer, false);
         break;
     case '*':
+    case '#':
+    case '@':
         consumer->has_id = false;
-        join(fixture, consumer);
+        consumer->reads_more = consumer->reads_more != (word[0] == '#');
+        join(fixture, consumer, word[0] == '@');
         break;
     case '=':
         sync(fixture, consumer);
@@ -375,6 +389,21 @@ static const struct {
      " A:1* B:1 A?rejoin A= A!"},
     {"A restarted static member keeps its assignment without a rebalance.",
      "+a +B 250 =B =a *a =a .B", " B:1 a:1* B=x a= a:1* a= B."},
+    {"A static member that restarts with other topics causes a rebalance.",
+     "+a +B 250 =B =a #a .B +B", " B:1 a:1* B=x a= B?rejoin B:2 a:2*"},
+    {"A static member that restarts before the assignment causes a rebalance.",
+     "+a +B 250 =B *a +B", " B:1 a:1* B?rejoin B:2 a:2*"},
+    {"A reserved id is not a member, and starts no rebalance.", "+A 250 =A @B .A .B",
+     " A:1* A=x B?id A. B?unknown"},
+    {"A rebalance waits for a client that has reserved an id.", "@A @B +A 1000 +B",
+     " A?id B?id A:1* B:1"},
+    {"A client that never uses its id delays a rebalance only briefly.", "@A @B +A 3100",
+     " A?id B?id A:1*"},
+    {"A client that leaves releases its id.", "@A @B +A 250 -B", " A?id B?id B- A:1*"},
+    {"A reserved id expires with the session.", "@A 9000 @B 2000 +A +B 250",
+     " A?id B?id A?unknown B:1*"},
+    {"A reserved id survives the last member, but not a failover.",
+     "+A 250 =A @B @C -A +B 3100 > +C", " A:1* A=x B?id C?id A- B:3* C?unknown"},
     {"The previous process of a static member is fenced.", "+a 250 =a *a ^a .a",
      " a:1* a=x a:1* a?fenced a."},
     {"A coordinator failover causes no rebalance.", "+A +B 250 =B =A > .A .B !A =B 20000",
@@ -407,12 +436,144 @@ TEST(coordinator, scenarios_produce_expected_traces)
     CHECK_INT(wrong, 0);
 }
 
+/* -- Validation -- */
+
+static void run_steps(struct fixture *fixture, const char *const *words)
+{
+    for (; *words; words++) {
+        run_step(fixture, *words);
+    }
+}
+
+static enum group_result commit_as(struct fixture *fixture,
+                                   const char *member,
+                                   const char *instance,
+                                   int32_t generation)
+{
+    const struct group_caller caller = {.group = GROUP,
+                                        .member = bytes_of_text(member),
+                                        .instance = bytes_of_text(instance),
+                                        .generation = generation,
+                                        .now_ns = fixture->now_ns};
+    struct group_wait wait;
+    CHECK(coordinator_validate_commit(fixture->coordinator, &caller, &wait));
+    return wait.result;
+}
+
+TEST(coordinator, accepts_commits_of_outsiders_only_without_members)
+{
+    static struct fixture fixture;
+    fixture_init(&fixture);
+    run_step(&fixture, "@B");
+
+    CHECK_INT(commit_as(&fixture, "", "", -1), GROUP_OK);
+    CHECK_INT(commit_as(&fixture, "", "", 0), GROUP_OK);
+    CHECK_INT(commit_as(&fixture, "former", "", -1), GROUP_OK);
+    CHECK_INT(commit_as(&fixture, "former", "", 1), GROUP_UNKNOWN_MEMBER);
+    CHECK_INT(commit_as(&fixture, "", "", 1), GROUP_UNKNOWN_MEMBER);
+    run_steps(&fixture, (const char *[]){"+a", "3100", "=a", NULL});
+    CHECK_INT(commit_as(&fixture, "", "", -1), GROUP_NOT_EMPTY);
+    CHECK_INT(commit_as(&fixture, "a0", "a", -1), GROUP_STALE_GENERATION);
+    CHECK_INT(commit_as(&fixture, "a0", "a", 1), GROUP_OK);
+    CHECK_INT(commit_as(&fixture, "a0", "", 1), GROUP_OK);
+    CHECK_INT(commit_as(&fixture, "a0", "b", 1), GROUP_UNKNOWN_MEMBER);
+    fixture_destroy(&fixture);
+}
+
+TEST(coordinator, rejects_a_sync_for_another_protocol)
+{
+    static struct fixture fixture;
+    struct group_wait wait;
+    fixture_init(&fixture);
+    run_steps(&fixture, (const char *[]){"+A", "250", "=A", NULL});
+    struct group_caller caller = caller_of(&fixture, &fixture.consumers['A']);
+    static const char *const cases[][2] = {{"consumer", "sticky"},
+                                           {"connect", "sticky"},
+                                           {"consumer", "range"}};
+
+    for (size_t index = 0; index < sizeof cases / sizeof *cases; index++) {
+        caller.type = bytes_of_text(cases[index][0]);
+        caller.protocol = bytes_of_text(cases[index][1]);
+        CHECK(coordinator_sync(fixture.coordinator, &caller, NULL, 0, &wait));
+        CHECK_INT(wait.result, index == 0 ? GROUP_OK : GROUP_NO_COMMON_PROTOCOL);
+    }
+    fixture_destroy(&fixture);
+}
+
+/* Kafka's strings can be much longer than the coordinator's buffers. */
+TEST(coordinator, rejects_oversized_names)
+{
+    static struct fixture fixture;
+    static const uint8_t text[GROUP_ID_BYTES_MAX + 1];
+    fixture_init(&fixture);
+
+    for (size_t index = 0; index < 4; index++) {
+        struct bytes names[] = {{text, 1}, {text, 1}, {text, 1}, {text, 1}};
+        names[index].count = sizeof text;
+        const struct group_protocol protocol = {.name = names[0]};
+        const struct group_join_request joining = {
+            .caller = {.group = GROUP, .member = names[2], .instance = names[3]},
+            .is_new = true,
+            .session_ms = SESSION_MS,
+            .type = names[1],
+            .protocols = &protocol,
+            .protocol_count = 1};
+        struct group_wait wait;
+        CHECK(coordinator_join(fixture.coordinator, &joining, &wait));
+        CHECK_INT(wait.result, index < 2 ? GROUP_NO_COMMON_PROTOCOL : GROUP_UNKNOWN_MEMBER);
+    }
+    fixture_destroy(&fixture);
+}
+
+TEST(coordinator, knows_hosts_and_topics_after_a_failover)
+{
+    static struct fixture fixture;
+    struct group_member_view member;
+    fixture_init(&fixture);
+    run_steps(&fixture, (const char *[]){"+A", "#B", "250", "=A", ">", NULL});
+    const struct group *group = coordinator_find(fixture.coordinator, GROUP);
+
+    CHECK(group && group_member_find(group, bytes_of_text("A0"), &member));
+    CHECK(bytes_equal(member.host, bytes_of_text("10.0.0.7")));
+    CHECK(group_subscribes_to(group, bytes_of_text("bills")));
+    CHECK(!group_subscribes_to(group, bytes_of_text("bill")));
+    fixture_destroy(&fixture);
+}
+
+/* A client that keeps asking for ids neither fills memory nor locks others out. */
+TEST(coordinator, drops_the_oldest_reserved_id)
+{
+    static struct fixture fixture;
+    fixture_init(&fixture);
+    run_steps(&fixture, (const char *[]){"@A", "@B", NULL});
+    const struct group_protocol protocol = {.name = bytes_of_text("range")};
+    for (uint32_t count = 2; count <= GROUP_MEMBERS_MAX; count++) {
+        const struct group_join_request joining = {
+            .caller = {.group = GROUP,
+                       .member = {(const uint8_t *)&count, sizeof count},
+                       .now_ns = fixture.now_ns},
+            .is_new = true,
+            .only_reserves_id = true,
+            .session_ms = SESSION_MS,
+            .type = bytes_of_text("consumer"),
+            .protocols = &protocol,
+            .protocol_count = 1};
+        struct group_wait wait;
+        CHECK(coordinator_join(fixture.coordinator, &joining, &wait));
+        CHECK_INT(wait.result, GROUP_ID_RESERVED);
+    }
+
+    run_steps(&fixture, (const char *[]){"+A", "+B", "3100", NULL});
+    CHECK_TEXT(fixture.trace, " A?id B?id A?unknown B:1*");
+    fixture_destroy(&fixture);
+}
+
 /* -- Random walks -- */
 
 static void random_step(struct fixture *fixture, struct prng *prng)
 {
     static const char labels[] = "ABCde";
-    static const char words[] = "+++===..!!~~^*-";
+    static const char words[] = "+++===..!!~~^*-@#";
     char word[8] = {words[prng_below(prng, sizeof words - 1)],
                     labels[prng_below(prng, sizeof labels - 1)]};
     uint64_t chance = prng_below(prng, 20);
@@ -605,6 +766,28 @@ TEST(group_record, survives_bit_flips_and_truncation)
                   PYR_ERR_CORRUPT);
     }
     CHECK_INT(coordinator_group_count(fixture.coordinator), 0);
+    fixture_destroy(&fixture);
+}
+
+TEST(group_record, of_version_1_has_no_hosts)
+{
+    static struct fixture fixture;
+    static const char record[] = "\1\3\7\0\0\0\1\0\0\0\0\0\0\0" /* The header. */
+                                 "\1\0\0\0t\1\0\0\0p"           /* Type and protocol. */
+                                 "\0\20\0\0\0\20\0\0"           /* Timeouts. */
+                                 "\1\0\0\0m\0\0\0\0\1\0\0\0c"   /* Ids. */
+                                 "\7\0\0\0\1\0p\0\0\0\0\1\0\0\0x";
+    struct group_member_view member;
+    fixture_init(&fixture);
+
+    CHECK_INT(coordinator_load(fixture.coordinator, GROUP,
+                               (struct bytes){(const uint8_t *)record, sizeof record - 1},
+                               fixture.now_ns, NULL),
+              PYR_OK);
+    const struct group *group = coordinator_find(fixture.coordinator, GROUP);
+    CHECK(group && group_member_find(group, bytes_of_text("m"), &member));
+    CHECK_INT(member.host.count, 0);
+    CHECK(bytes_equal(member.assignment, bytes_of_text("x")));
     fixture_destroy(&fixture);
 }
 

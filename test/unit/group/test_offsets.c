@@ -133,6 +133,29 @@ TEST(offsets, returns_the_latest_commit)
     fixture_destroy(&fixture);
 }
 
+TEST(offsets_delete, removes_only_the_named_partitions)
+{
+    struct fixture fixture;
+    struct offsets_batch batch;
+    fixture_init(&fixture);
+    commit(&fixture, "app", 1, 10);
+    commit(&fixture, "app", 2, 20);
+    const struct group_offset rows[] = {row_of(1, 0), row_of(3, 0)};
+    const struct group_commit wanted = {.group = bytes_of_text("app"),
+                                        .rows = rows,
+                                        .row_count = 2};
+    const struct bytes_mut memory = {fixture.memory, OFFSETS_BATCH_BYTES_MAX};
+
+    CHECK_INT(offsets_delete(fixture.offsets, &wanted, memory, &batch, NULL), PYR_OK);
+    CHECK(append(&fixture, &batch));
+
+    CHECK_INT(offset_of(fixture.offsets, "app", 1), -1);
+    CHECK_INT(offset_of(fixture.offsets, "app", 2), 20);
+    CHECK_INT(offsets_delete(fixture.offsets, &wanted, memory, &batch, NULL), PYR_OK);
+    CHECK_INT(batch.batch.count, 0);
+    fixture_destroy(&fixture);
+}
+
 /* An active group must not lose its offset in a partition that has been idle (GRP-2). */
 TEST(offsets, expire_only_with_their_whole_group)
 {

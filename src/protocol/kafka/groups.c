@@ -1,0 +1,213 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "protocol/kafka/groups.h"
+
+#include "node/service/admin_ops.h"
+
+enum {
+    KEY_TYPE_GROUP = 0,
+    KEY_TYPE_TRANSACTION = 1,
+    /* How long FindCoordinator waits for `__offsets` to be created and for a leader to be elected.
+     * The client's later requests on the same connection wait too. */
+    CREATE_WAIT_MS = 5000,
+    ELECTION_WAIT_MS = 1000,
+    POLL_MS = 20,
+    /* A request for many groups works on this many at a time, and starts none after the timeout. */
+    WINDOW_COUNT = 16,
+    WINDOWS_TIMEOUT_MS = 20000,
+};
+
+/* -- Routing and errors -- */
+
+const struct view_topic *kafka_offsets_topic(const struct metadata_view *view)
+{
+    return view_topic_by_name(view, bytes_of_text(OFFSETS_TOPIC));
+}
+
+/* Return the partition of `__offsets` that stores @group, or NULL if the topic does not exist. */
+static const struct view_partition *partition_of(const struct metadata_view *view,
+                                                 struct bytes group)
+{
+    const struct view_topic *topic = kafka_offsets_topic(view);
+
+    return topic ? view_partition(topic, offsets_partition(group, topic->topic.partition_count))
+                 : NULL;
+}
+
+struct group_op *kafka_group_op(struct kafka_call *call,
+                                enum op_kind kind,
+                                struct bytes group,
+                                int16_t *ret_error)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+    const struct view_partition *partition = partition_of(view, group);
+
+    if (offsets_group_check(group, NULL) != PYR_OK) {
+        *ret_error = KAFKA_INVALID_GROUP_ID;
+        return NULL;
+    }
+    /* Offsets are stored by topic id. A restarted node that does not know the latest topics yet
+     * would report that their offsets do not exist, and the consumers would start over. */
+    if (!partition || !view_is_ready(view) || !view->is_current ||
+        kafka_remaining_ms(call, WINDOWS_TIMEOUT_MS) == 0) {
+        *ret_error = KAFKA_NOT_COORDINATOR;
+        return NULL;
+    }
+    struct group_op *request = KAFKA_NEW(call, struct group_op, 1);
+    request->op.kind = kind;
+    request->op.log = partition->log;
+    request->op.shard_key = partition->shard_key;
+    request->group = group;
+    *ret_error = KAFKA_NONE;
+    return request;
+}
+
+int16_t kafka_group_error(const struct op *op)
+{
+    if (op->status == STATUS_TOO_LARGE && op->kind == OP_OFFSETS_COMMIT) {
+        return KAFKA_INVALID_COMMIT_OFFSET_SIZE;
+    }
+    bool is_final = op->status == STATUS_OK || op->status == STATUS_INVALID_REQUEST ||
+                    op->status == STATUS_TOO_LARGE ||
+                    (op->status >= STATUS_GROUP_PENDING && op->status <= STATUS_OFFSETS_FULL);
+
+    /* Every other failure may pass, or move the group to another node. NOT_COORDINATOR is the only
+     * code that all clients retry in all of these APIs. */
+    return is_final ? kafka_error_of(op->status) : (int16_t)KAFKA_NOT_COORDINATOR;
+}
+
+/* -- Requests for many groups -- */
+
+struct elements {
+    kafka_element_fn *start;
+    uint32_t next;
+    uint32_t count;
+};
+
+static void start_window(struct kafka_call *call)
+{
+    struct elements *elements = call->state;
+
+    for (uint32_t started = 0; started < WINDOW_COUNT && elements->next < elements->count;
+         started++) {
+        elements->start(call, elements->next++);
+    }
+    if (elements->next < elements->count) {
+        kafka_then(call, start_window);
+    }
+}
+
+void kafka_group_for_each(struct kafka_call *call, uint32_t count, kafka_element_fn *start)
+{
+    struct elements *elements = KAFKA_NEW(call, struct elements, 1);
+
+    *elements = (struct elements){.start = start, .count = count};
+    call->state = elements;
+    start_window(call);
+}
+
+/* -- FindCoordinator -- */
+
+/* Return the coordinator of @group if Kafka's clients can reach it, or else NULL. */
+static const struct cluster_node *coordinator_of(const struct metadata_view *view,
+                                                 struct bytes group)
+{
+    const struct view_partition *partition = view_is_ready(view) ? partition_of(view, group) : NULL;
+    const struct cluster_node *node =
+        partition ? view_node(view, view_leader(partition).node) : NULL;
+
+    return node && node->kafka_address[0] && view_node_is_alive(view, node->id) ? node : NULL;
+}
+
+/* Return why the coordinator of @group is not available. */
+static struct bytes explain_absence(struct kafka_call *call, struct bytes group)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+    const struct view_partition *partition = partition_of(view, group);
+    const struct topic_op *creation = call->state;
+
+    if (!view_is_ready(view)) {
+        return kafka_copy(call, bytes_of_text(view->not_ready));
+    }
+    if (!partition) {
+        bool has_failed = creation && creation->op.status != STATUS_OK;
+        return kafka_format(call, "the topic " OFFSETS_TOPIC " does not exist yet: %s",
+                            has_failed ? creation->op.message : "it is being created");
+    }
+    const struct cluster_node *node = view_node(view, view_leader(partition).node);
+    return bytes_of_text(node && !node->kafka_address[0]
+                             ? "the group's coordinator has no Kafka listener; enable the "
+                               "listener on all nodes"
+                             : "the group's partition of " OFFSETS_TOPIC " has no leader; retry");
+}
+
+static void fill_coordinator(struct kafka_call *call, struct kafka_find_coordinator_result *result)
+{
+    int8_t key_type = call->request.find_coordinator.key_type;
+    const struct cluster_node *node = coordinator_of(service_metadata(call->broker), result->key);
+
+    if (key_type == KEY_TYPE_TRANSACTION) {
+        /* Clients give up at once on this code. They would retry most others for a long time. */
+        result->error_code = KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+        result->error_message = bytes_of_text("Pyralog does not support transactions; remove "
+                                              "transactional.id from the client's configuration");
+    } else if (key_type != KEY_TYPE_GROUP) {
+        result->error_code = KAFKA_INVALID_REQUEST;
+        result->error_message =
+            kafka_format(call, "Pyralog has no coordinators for key type %d", key_type);
+    } else if (node) {
+        result->node_id = (int32_t)node->id.value;
+        kafka_node_address(call, node, &result->host, &result->port);
+    } else {
+        result->error_code = KAFKA_COORDINATOR_NOT_AVAILABLE;
+        result->error_message = explain_absence(call, result->key);
+    }
+}
+
+/* Respond once all requested groups have a coordinator, or the wait is over. */
+static void find_coordinators(struct kafka_call *call)
+{
+    const struct kafka_find_coordinator_request *request = &call->request.find_coordinator;
+    struct kafka_find_coordinator_response *response = &call->response.find_coordinator;
+    const struct metadata_view *view = service_metadata(call->broker);
+    bool is_single = call->version < 4;
+    const struct bytes *keys = is_single ? &request->key : request->coordinator_keys;
+    uint32_t count = is_single ? 1 : request->coordinator_keys_count;
+    bool may_wait = request->key_type == KEY_TYPE_GROUP &&
+                    kafka_remaining_ms(call, call->state ? CREATE_WAIT_MS : ELECTION_WAIT_MS) > 0;
+
+    for (uint32_t index = 0; index < count && may_wait; index++) {
+        if (!coordinator_of(view, keys[index])) {
+            kafka_sleep(call, POLL_MS, find_coordinators);
+            return;
+        }
+    }
+    struct kafka_find_coordinator_result *results = KAFKA_ROWS(call, response, coordinators, count);
+    for (uint32_t index = 0; index < count; index++) {
+        results[index].key = keys[index];
+        fill_coordinator(call, &results[index]);
+    }
+    if (is_single) {
+        response->error_code = results->error_code;
+        response->error_message = results->error_message;
+        response->node_id = results->node_id;
+        response->host = results->host;
+        response->port = results->port;
+    }
+}
+
+void kafka_handle_find_coordinator(struct kafka_call *call)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+
+    if (call->request.find_coordinator.key_type == KEY_TYPE_GROUP && view_is_ready(view) &&
+        !kafka_offsets_topic(view)) {
+        /* The controller supplies the settings of this topic. */
+        struct topic_op *creation = KAFKA_NEW(call, struct topic_op, 1);
+        creation->op.kind = OP_TOPIC_CREATE;
+        creation->op.timeout_ms = CREATE_WAIT_MS;
+        creation->name = bytes_of_text(OFFSETS_TOPIC);
+        call->state = creation;
+        kafka_submit(call, &creation->op, NULL, NULL);
+    }
+    kafka_then(call, find_coordinators);
+}

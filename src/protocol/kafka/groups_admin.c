@@ -1,0 +1,235 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * DescribeGroups, DeleteGroups and ListGroups.
+ */
+#include "protocol/kafka/groups.h"
+
+/* The bits of Kafka's ACL operations on a group: Read (3), Delete (6), Describe (8),
+ * DescribeConfigs (10) and AlterConfigs (11). Without authorization, all are allowed. */
+enum { GROUP_OPERATIONS = 0xd48 };
+
+static struct bytes state_name(enum group_state state)
+{
+    static const char *const names[] = {[GROUP_STATE_EMPTY] = "Empty",
+                                        [GROUP_STATE_PREPARING_REBALANCE] = "PreparingRebalance",
+                                        [GROUP_STATE_COMPLETING_REBALANCE] = "CompletingRebalance",
+                                        [GROUP_STATE_STABLE] = "Stable"};
+    return bytes_of_text(names[state]);
+}
+
+/* -- DescribeGroups -- */
+
+static void describe_failed(struct kafka_call *call,
+                            struct kafka_describe_groups_response_group *result,
+                            int16_t error)
+{
+    result->error_code = error;
+    if (error == KAFKA_GROUP_ID_NOT_FOUND || error == KAFKA_INVALID_GROUP_ID) {
+        result->error_code = call->version >= 6 ? KAFKA_GROUP_ID_NOT_FOUND : KAFKA_NONE;
+        result->error_message = kafka_format(call, "Group %.*s not found.",
+                                             (int)result->group_id.count, result->group_id.data);
+        result->group_state = bytes_of_text("Dead");
+    }
+}
+
+static void on_described(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct kafka_describe_groups_response_group *result = ctx;
+    const struct group_op *describe = (const struct group_op *)op;
+
+    if (op->status != STATUS_OK) {
+        describe_failed(call, result, kafka_group_error(op));
+        return;
+    }
+    /* As in Kafka, the protocol and its data are shown only while they are in effect. */
+    bool is_stable = describe->view.state == GROUP_STATE_STABLE;
+    result->group_state = state_name(describe->view.state);
+    result->protocol_type = kafka_copy(call, describe->view.type);
+    if (is_stable) {
+        result->protocol_data = kafka_copy(call, describe->view.protocol);
+    }
+    struct kafka_describe_groups_response_member *rows =
+        KAFKA_ROWS(call, result, members, describe->member_count);
+    for (uint32_t index = 0; index < describe->member_count; index++) {
+        const struct group_member_view *member = &describe->members[index];
+        rows[index].member_id = kafka_copy(call, member->member);
+        rows[index].client_id = kafka_copy(call, member->client);
+        rows[index].client_host =
+            kafka_format(call, "/%.*s", (int)member->host.count, member->host.data);
+        if (member->instance.count > 0) {
+            rows[index].group_instance_id = kafka_copy(call, member->instance);
+        }
+        if (is_stable) {
+            rows[index].member_metadata = kafka_copy(call, member->metadata);
+            rows[index].member_assignment = kafka_copy(call, member->assignment);
+        }
+    }
+    service_release(op);
+}
+
+static void start_describe(struct kafka_call *call, uint32_t index)
+{
+    const struct kafka_describe_groups_request *request = &call->request.describe_groups;
+    struct kafka_describe_groups_response_group *result =
+        &call->response.describe_groups.groups[index];
+    int16_t error = KAFKA_NONE;
+    struct group_op *describe =
+        kafka_group_op(call, OP_GROUP_DESCRIBE, request->groups[index], &error);
+
+    result->group_id = request->groups[index];
+    if (request->include_authorized_operations) {
+        result->authorized_operations = GROUP_OPERATIONS;
+    }
+    if (describe) {
+        kafka_submit(call, &describe->op, on_described, result);
+    } else {
+        describe_failed(call, result, error);
+    }
+}
+
+void kafka_handle_describe_groups(struct kafka_call *call)
+{
+    uint32_t count = call->request.describe_groups.groups_count;
+
+    KAFKA_ROWS(call, &call->response.describe_groups, groups, count);
+    kafka_group_for_each(call, count, start_describe);
+}
+
+/* -- DeleteGroups -- */
+
+static void on_deleted(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct kafka_delete_groups_result *result = ctx;
+
+    (void)call;
+    result->error_code = kafka_group_error(op);
+}
+
+static void start_delete(struct kafka_call *call, uint32_t index)
+{
+    struct kafka_delete_groups_result *result = &call->response.delete_groups.results[index];
+
+    result->group_id = call->request.delete_groups.groups_names[index];
+    struct group_op *deletion =
+        kafka_group_op(call, OP_GROUP_DELETE, result->group_id, &result->error_code);
+    if (deletion) {
+        kafka_submit(call, &deletion->op, on_deleted, result);
+    } else if (result->error_code == KAFKA_INVALID_GROUP_ID) {
+        result->error_code = KAFKA_GROUP_ID_NOT_FOUND;
+    }
+}
+
+void kafka_handle_delete_groups(struct kafka_call *call)
+{
+    uint32_t count = call->request.delete_groups.groups_names_count;
+
+    KAFKA_ROWS(call, &call->response.delete_groups, results, count);
+    kafka_group_for_each(call, count, start_delete);
+}
+
+/* -- ListGroups. Each node lists the groups that it coordinates, and clients ask all nodes. -- */
+
+/* One request for a page of groups. call->state points to the newest. */
+struct page {
+    struct group_op list;
+    struct page *previous;
+};
+
+/* Compare @text with @name, which consists of ASCII letters, ignoring case. */
+static bool is_same_name(struct bytes text, struct bytes name)
+{
+    bool is_same = text.count == name.count;
+
+    for (size_t index = 0; index < name.count && is_same; index++) {
+        is_same = ((text.data[index] ^ name.data[index]) & ~('a' - 'A')) == 0;
+    }
+    return is_same;
+}
+
+/* Return whether the filter of @count @names is empty or contains @name. */
+static bool passes_filter(const struct bytes *names, uint32_t count, struct bytes name)
+{
+    bool is_found = count == 0;
+
+    for (uint32_t index = 0; index < count && !is_found; index++) {
+        is_found = is_same_name(names[index], name);
+    }
+    return is_found;
+}
+
+static struct page *page_create(struct kafka_call *call, struct log_id log, uint32_t shard_key)
+{
+    struct page *page = KAFKA_NEW(call, struct page, 1);
+
+    page->list.op.kind = OP_GROUP_LIST;
+    page->list.op.log = log;
+    page->list.op.shard_key = shard_key;
+    page->previous = call->state;
+    call->state = page;
+    return page;
+}
+
+static void on_page(struct kafka_call *call, struct op *op, void *ctx)
+{
+    const struct group_op *list = ctx;
+
+    if (op->status == STATUS_OK && list->has_more) {
+        struct page *page = page_create(call, op->log, op->shard_key);
+        page->list.group = list->groups[list->group_count - 1].group;
+        kafka_submit(call, &page->list.op, on_page, &page->list);
+    } else if (op->status == STATUS_BUSY || op->status == STATUS_TIMEOUT ||
+               op->status == STATUS_NO_MEMORY) {
+        /* After any other failure, this node is not the coordinator of the partition. */
+        call->response.list_groups.error_code = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+    }
+}
+
+static void list_pages(struct kafka_call *call)
+{
+    const struct kafka_list_groups_request *request = &call->request.list_groups;
+    struct kafka_list_groups_response *response = &call->response.list_groups;
+    const struct bytes type = bytes_of_text("classic");
+    bool is_wanted[GROUP_STATE_STABLE + 1];
+    size_t count_max = 0;
+
+    if (response->error_code != KAFKA_NONE ||
+        !passes_filter(request->types_filter, request->types_filter_count, type)) {
+        return;
+    }
+    for (uint32_t state = 0; state <= GROUP_STATE_STABLE; state++) {
+        is_wanted[state] = passes_filter(request->states_filter, request->states_filter_count,
+                                         state_name((enum group_state)state));
+    }
+    for (const struct page *page = call->state; page; page = page->previous) {
+        count_max += page->list.group_count;
+    }
+    KAFKA_ROWS(call, response, groups, count_max);
+    response->groups_count = 0;
+    for (const struct page *page = call->state; page; page = page->previous) {
+        for (uint32_t index = 0; index < page->list.group_count; index++) {
+            const struct group_summary *group = &page->list.groups[index];
+            if (is_wanted[group->state]) {
+                response->groups[response->groups_count++] =
+                    (struct kafka_list_groups_response_group){group->group, group->type,
+                                                              state_name(group->state), type};
+            }
+        }
+    }
+}
+
+void kafka_handle_list_groups(struct kafka_call *call)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+    const struct view_topic *topic = kafka_offsets_topic(view);
+
+    if (!view_is_ready(view)) {
+        call->response.list_groups.error_code = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+        return;
+    }
+    for (int32_t number = 0; topic && number < topic->topic.partition_count; number++) {
+        const struct view_partition *partition = &topic->partitions[number];
+        struct page *page = page_create(call, partition->log, partition->shard_key);
+        kafka_submit(call, &page->list.op, on_page, &page->list);
+    }
+    kafka_then(call, list_pages);
+}

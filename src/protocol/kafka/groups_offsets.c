@@ -1,0 +1,310 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * OffsetCommit, OffsetDelete and OffsetFetch. Kafka's clients name topics, but offsets are stored
+ * by topic id. The offsets of a deleted topic therefore disappear at once, a new topic with the
+ * same name starts without offsets, and a restored topic gets its offsets back.
+ */
+#include <string.h>
+
+#include "protocol/kafka/groups.h"
+
+/* -- OffsetCommit and OffsetDelete -- */
+
+/* Address @row to partition @number of @topic, which may be NULL, and return the error code. */
+static int16_t row_init(struct group_offset *row, const struct view_topic *topic, int32_t number)
+{
+    if (!view_partition(topic, number)) {
+        return KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
+    }
+    *row = (struct group_offset){.topic = topic->topic.id, .partition = number};
+    return KAFKA_NONE;
+}
+
+/* Report @error for all partitions of an OffsetCommit, except those whose error is @kept. */
+static void fail_commit(struct kafka_call *call, int16_t error, int16_t kept)
+{
+    const struct kafka_offset_commit_response *response = &call->response.offset_commit;
+
+    for (uint32_t topic = 0; topic < response->topics_count; topic++) {
+        struct kafka_partition_error *rows = response->topics[topic].partitions;
+        for (uint32_t index = 0; index < response->topics[topic].partitions_count; index++) {
+            rows[index].error_code = rows[index].error_code == kept ? kept : error;
+        }
+    }
+}
+
+static void on_committed(struct kafka_call *call, struct op *op, void *ctx)
+{
+    const struct group_op *commit = ctx;
+    int16_t error = kafka_group_error(op);
+
+    if (op->status == STATUS_GROUP_NOT_EMPTY) {
+        error = KAFKA_UNKNOWN_MEMBER_ID;
+    } else if (op->status == STATUS_GROUP_UNKNOWN_MEMBER && !commit->group_exists) {
+        error = call->version >= 9 ? KAFKA_GROUP_ID_NOT_FOUND : KAFKA_ILLEGAL_GENERATION;
+    }
+    if (error != KAFKA_NONE) {
+        fail_commit(call, error, KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
+    }
+}
+
+/* Fill @result for @wanted, and store its valid offsets in @rows. Return their number. */
+static uint32_t add_commits(struct kafka_call *call,
+                            const struct kafka_offset_commit_request_topic *wanted,
+                            struct kafka_topic_errors *result,
+                            struct group_offset *rows)
+{
+    const struct view_topic *topic =
+        view_topic_by_name(service_metadata(call->broker), wanted->name);
+    struct kafka_partition_error *errors =
+        KAFKA_ROWS(call, result, partitions, wanted->partitions_count);
+    uint32_t count = 0;
+
+    result->name = wanted->name;
+    for (uint32_t index = 0; index < wanted->partitions_count; index++) {
+        const struct kafka_offset_commit_request_partition *given = &wanted->partitions[index];
+        int16_t error = row_init(&rows[count], topic, given->partition_index);
+        if (error == KAFKA_NONE && given->committed_metadata.count > OFFSETS_METADATA_BYTES_MAX) {
+            error = KAFKA_OFFSET_METADATA_TOO_LARGE;
+        }
+        errors[index] = (struct kafka_partition_error){given->partition_index, error};
+        rows[count].offset = given->committed_offset < 0 ? -1 : given->committed_offset;
+        rows[count].epoch = given->committed_leader_epoch < 0 ? 0 : given->committed_leader_epoch;
+        rows[count].metadata = given->committed_metadata;
+        count += error == KAFKA_NONE;
+    }
+    return count;
+}
+
+void kafka_handle_offset_commit(struct kafka_call *call)
+{
+    const struct kafka_offset_commit_request *request = &call->request.offset_commit;
+    struct kafka_topic_errors *results =
+        KAFKA_ROWS(call, &call->response.offset_commit, topics, request->topics_count);
+    size_t count_max = 0;
+    uint32_t count = 0;
+
+    for (uint32_t index = 0; index < request->topics_count; index++) {
+        count_max += request->topics[index].partitions_count;
+    }
+    struct group_offset *rows = KAFKA_NEW(call, struct group_offset, count_max);
+    for (uint32_t index = 0; index < request->topics_count; index++) {
+        count += add_commits(call, &request->topics[index], &results[index], &rows[count]);
+    }
+    int16_t error = KAFKA_NONE;
+    struct group_op *commit = kafka_group_op(call, OP_OFFSETS_COMMIT, request->group_id, &error);
+    if (!commit) {
+        fail_commit(call, error, error);
+        return;
+    }
+    commit->member = request->member_id;
+    commit->instance = request->group_instance_id;
+    commit->generation = request->generation_id_or_member_epoch;
+    commit->offsets = rows;
+    commit->offset_count = count;
+    kafka_submit(call, &commit->op, on_committed, commit);
+}
+
+static void on_offsets_deleted(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct kafka_offset_delete_response *response = &call->response.offset_delete;
+    const struct group_op *deletion = ctx;
+    const bool *is_subscribed = deletion->is_subscribed;
+
+    response->error_code = kafka_group_error(op);
+    response->topics_count = op->status == STATUS_OK ? response->topics_count : 0;
+    for (uint32_t topic = 0; topic < response->topics_count; topic++) {
+        struct kafka_partition_error *rows = response->topics[topic].partitions;
+        for (uint32_t index = 0; index < response->topics[topic].partitions_count; index++) {
+            if (rows[index].error_code == KAFKA_NONE && *is_subscribed++) {
+                rows[index].error_code = KAFKA_GROUP_SUBSCRIBED_TO_TOPIC;
+            }
+        }
+    }
+}
+
+void kafka_handle_offset_delete(struct kafka_call *call)
+{
+    const struct kafka_offset_delete_request *request = &call->request.offset_delete;
+    struct kafka_offset_delete_response *response = &call->response.offset_delete;
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct group_op *deletion =
+        kafka_group_op(call, OP_OFFSETS_DELETE, request->group_id, &response->error_code);
+    size_t count_max = 0;
+
+    if (!deletion) {
+        return;
+    }
+    for (uint32_t index = 0; index < request->topics_count; index++) {
+        count_max += request->topics[index].partitions_count;
+    }
+    struct group_offset *rows = KAFKA_NEW(call, struct group_offset, count_max);
+    struct kafka_topic_errors *results = KAFKA_ROWS(call, response, topics, request->topics_count);
+    for (uint32_t at = 0; at < request->topics_count; at++) {
+        const struct kafka_offset_delete_request_topic *wanted = &request->topics[at];
+        const struct view_topic *topic = view_topic_by_name(view, wanted->name);
+        struct kafka_partition_error *errors =
+            KAFKA_ROWS(call, &results[at], partitions, wanted->partitions_count);
+        results[at].name = wanted->name;
+        for (uint32_t index = 0; index < wanted->partitions_count; index++) {
+            int32_t number = wanted->partitions[index].partition_index;
+            errors[index].partition_index = number;
+            errors[index].error_code = row_init(&rows[deletion->offset_count], topic, number);
+            deletion->offset_count += errors[index].error_code == KAFKA_NONE;
+        }
+    }
+    deletion->offsets = rows;
+    kafka_submit(call, &deletion->op, on_offsets_deleted, deletion);
+}
+
+/* -- OffsetFetch. The single group of a request before version 8 is handled as an array. -- */
+
+/* Fill @result from @row, which is NULL if the group has no offset. */
+static void fill_offset(struct kafka_call *call,
+                        struct kafka_offset_fetch_response_partition *result,
+                        const struct group_offset *row)
+{
+    result->metadata = bytes_of_text("");
+    if (!row) {
+        return;
+    }
+    result->committed_offset = row->offset;
+    /* No leader has epoch 0, which stands for an unknown epoch in `__offsets`. */
+    result->committed_leader_epoch = row->epoch > 0 ? row->epoch : -1;
+    if (row->metadata.count > 0) {
+        result->metadata = kafka_copy(call, row->metadata);
+    }
+}
+
+/* List the partitions of @wanted with their offsets, which are @rows in the same order, or NULL. */
+static void list_requested(struct kafka_call *call,
+                           const struct kafka_offset_fetch_request_group *wanted,
+                           struct kafka_offset_fetch_response_group *result,
+                           const struct group_offset *rows)
+{
+    struct kafka_offset_fetch_response_topic *topics =
+        KAFKA_ROWS(call, result, topics, wanted->topics_count);
+
+    for (uint32_t at = 0; at < wanted->topics_count; at++) {
+        const struct kafka_topic_partitions *topic = &wanted->topics[at];
+        struct kafka_offset_fetch_response_partition *partitions =
+            KAFKA_ROWS(call, &topics[at], partitions, topic->partition_indexes_count);
+        topics[at].name = topic->name;
+        for (uint32_t index = 0; index < topic->partition_indexes_count; index++) {
+            partitions[index].partition_index = topic->partition_indexes[index];
+            partitions[index].error_code = result->error_code;
+            fill_offset(call, &partitions[index], rows ? rows++ : NULL);
+        }
+    }
+}
+
+/* List all offsets in the result of @fetch, which are sorted by topic, except those of deleted
+ * topics. */
+static void list_all(struct kafka_call *call,
+                     const struct group_op *fetch,
+                     struct kafka_offset_fetch_response_group *result)
+{
+    const struct group_offset *rows = fetch->committed;
+    uint32_t count = 0;
+
+    KAFKA_ROWS(call, result, topics, fetch->committed_count);
+    for (uint32_t first = 0, end = 0; first < fetch->committed_count; first = end) {
+        while (end < fetch->committed_count &&
+               memcmp(&rows[end].topic, &rows[first].topic, sizeof rows->topic) == 0) {
+            end++;
+        }
+        const struct view_topic *topic =
+            view_topic_by_id(service_metadata(call->broker), &rows[first].topic);
+        if (!topic) {
+            continue;
+        }
+        struct kafka_offset_fetch_response_topic *listed = &result->topics[count++];
+        listed->name = kafka_copy(call, topic->name);
+        KAFKA_ROWS(call, listed, partitions, end - first);
+        for (uint32_t index = first; index < end; index++) {
+            listed->partitions[index - first].partition_index = rows[index].partition;
+            fill_offset(call, &listed->partitions[index - first], &rows[index]);
+        }
+    }
+    result->topics_count = count;
+}
+
+/* Complete @result, whose error code is set. @fetch is NULL if there are no offsets to report. */
+static void finish_fetch(struct kafka_call *call,
+                         struct kafka_offset_fetch_response_group *result,
+                         const struct group_op *fetch)
+{
+    struct kafka_offset_fetch_response *response = &call->response.offset_fetch;
+    const struct kafka_offset_fetch_request_group *wanted =
+        &call->request.offset_fetch.groups[result - response->groups];
+
+    if (fetch && !wanted->topics) {
+        list_all(call, fetch, result);
+    } else if (result->error_code == KAFKA_NONE || call->version < 2) {
+        /* Version 1 has no field for the group's error, and reports it for each partition. */
+        list_requested(call, wanted, result, fetch ? fetch->committed : NULL);
+    }
+    if (call->version < 8) {
+        response->error_code = result->error_code;
+        response->topics = result->topics;
+        response->topics_count = result->topics_count;
+    }
+}
+
+static void on_offsets_fetched(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct kafka_offset_fetch_response_group *result = ctx;
+
+    result->error_code = kafka_group_error(op);
+    finish_fetch(call, result, op->status == STATUS_OK ? (const struct group_op *)op : NULL);
+    service_release(op);
+}
+
+static void start_fetch(struct kafka_call *call, uint32_t group)
+{
+    const struct kafka_offset_fetch_request_group *wanted =
+        &call->request.offset_fetch.groups[group];
+    struct kafka_offset_fetch_response_group *result = &call->response.offset_fetch.groups[group];
+    const struct metadata_view *view = service_metadata(call->broker);
+    int16_t error = KAFKA_NONE;
+    struct group_op *fetch = kafka_group_op(call, OP_OFFSETS_FETCH, wanted->group_id, &error);
+    size_t count = 0;
+
+    result->group_id = wanted->group_id;
+    if (!fetch) {
+        /* A group with an invalid name is like any other group that does not exist. */
+        result->error_code = error == KAFKA_INVALID_GROUP_ID ? (int16_t)KAFKA_NONE : error;
+        finish_fetch(call, result, NULL);
+        return;
+    }
+    for (uint32_t at = 0; at < wanted->topics_count; at++) {
+        count += wanted->topics[at].partition_indexes_count;
+    }
+    struct group_offset *rows = KAFKA_NEW(call, struct group_offset, count);
+    for (uint32_t at = 0; at < wanted->topics_count; at++) {
+        const struct kafka_topic_partitions *named = &wanted->topics[at];
+        const struct view_topic *topic = view_topic_by_name(view, named->name);
+        for (uint32_t index = 0; index < named->partition_indexes_count; index++) {
+            /* A group has no offset for the partition number -1. */
+            struct group_offset *row = &rows[fetch->offset_count++];
+            row->partition = -1;
+            (void)row_init(row, topic, named->partition_indexes[index]);
+        }
+    }
+    fetch->offsets = rows;
+    kafka_submit(call, &fetch->op, on_offsets_fetched, result);
+}
+
+void kafka_handle_offset_fetch(struct kafka_call *call)
+{
+    struct kafka_offset_fetch_request *request = &call->request.offset_fetch;
+
+    if (call->version < 8) {
+        KAFKA_ROWS(call, request, groups, 1);
+        request->groups->group_id = request->group_id;
+        request->groups->topics = request->topics;
+        request->groups->topics_count = request->topics_count;
+    }
+    KAFKA_ROWS(call, &call->response.offset_fetch, groups, request->groups_count);
+    kafka_group_for_each(call, request->groups_count, start_fetch);
+}
