@@ -20,13 +20,14 @@ struct view_block {
     uint64_t number; /* The view that added the allocation, and later the view that retired it. */
 };
 
-/* The part of a view that is not derived from metadata records. */
+/* The part of a view that is not derived from metadata records. It has no padding, so that it can
+ * be compared as bytes. */
 struct view_status {
-    struct cluster_id cluster;
-    struct node_id controller;
     int64_t received_end;
     int64_t applied_end;
-    bool is_current;
+    struct cluster_id cluster;
+    struct node_id controller;
+    uint32_t is_current;
     uint8_t alive[EPOCH_NODES / 8];
     char not_ready[PYR_ERROR_MESSAGE_MAX];
 };
@@ -98,7 +99,7 @@ static const struct view_topic *topic_find(const struct metadata_view *view,
 {
     const struct view_version *version = (const struct view_version *)view;
     uint32_t index = lower_bound(version, is_id, key);
-    if (index == view->topic_count) {
+    if (index >= view->topic_count) {
         return NULL;
     }
     const struct view_topic *topic = is_id ? version->by_id[index] : version->by_name[index];

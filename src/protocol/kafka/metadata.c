@@ -282,7 +282,8 @@ static void on_created(struct kafka_call *call, struct op *op, void *ctx)
     wanted->is_new = err == PYR_OK || err == PYR_ERR_EXISTS;
     if (!wanted->is_new) {
         bool is_final = err == PYR_ERR_INVALID || err == PYR_ERR_TOO_LARGE;
-        wanted->error = is_final ? kafka_error_of(op->status) : (int16_t)KAFKA_LEADER_NOT_AVAILABLE;
+        wanted->error =
+            (int16_t)(is_final ? kafka_error_of(op->status) : KAFKA_LEADER_NOT_AVAILABLE);
     }
 }
 
