@@ -13,8 +13,9 @@
 static void apply_offsets(void *ctx, struct bytes batches)
 {
     struct groups *groups = ctx;
-    ASSERT(!groups->has_failed);
-
+    if (groups->has_failed) { /* An earlier read of this step has failed. */
+        return;
+    }
     struct pyr_error error;
     if (offsets_apply(groups->offsets, batches, &error) != PYR_OK) {
         groups->has_failed = true;
