@@ -322,6 +322,11 @@ struct shard *broker_storage_shard(struct broker_shard *broker)
 
 enum pyr_err broker_health(const struct broker_shard *broker, struct pyr_error *reterr)
 {
+    if (broker->manager && broker->manager->has_partial_change) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory while applying a change to the cluster metadata; "
+                       "free some memory and restart the node");
+    }
     return shard_health(broker->shard, reterr);
 }
 

@@ -201,7 +201,7 @@ struct shard *broker_storage_shard(struct broker_shard *broker);
 /** Add this shard's replicas and peers to the statistics snapshot being built in @slot. */
 void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot);
 
-/** Return PYR_OK, or the fsync failure that requires the process to exit. */
+/** Return PYR_OK, or the failure (usually of an fsync) that requires the process to exit. */
 enum pyr_err broker_health(const struct broker_shard *broker, struct pyr_error *reterr);
 
 #endif /* NODE_BROKER_SHARD_H */

@@ -30,6 +30,7 @@ static void apply_batches(void *ctx, struct bytes batches)
     struct pyr_error error;
     if (metadata_image_apply_batches(manager->meta, batches, &error) != PYR_OK) { /* OFC-1 */
         broker_log(manager->broker, "metadata_unreadable", "%s", error.message);
+        manager->has_partial_change |= error.code == PYR_ERR_NO_MEMORY;
     }
 }
 
@@ -505,6 +506,9 @@ bool manager_step(struct metadata_manager *manager)
         return true;
     }
     applier_step(&manager->applier);
+    if (manager->has_partial_change) {
+        return false;
+    }
     /* Compaction removes intermediate records, so the in-memory metadata is inconsistent until the
      * whole compacted part of the log has been applied. */
     int64_t cleaned_end = segment_log_cleaned_end(manager->log->partition->segments);

@@ -57,6 +57,9 @@ struct metadata_manager {
     struct metadata_image *meta;
     struct hosted_partition *log; /* The replica of __meta; NULL before the cluster is formed. */
     struct applier applier;       /* Applies the metadata log to the metadata image. */
+    /* Memory ran out in the middle of a change to the image. Only a restart repairs that, so
+     * broker_health makes the process exit. */
+    bool has_partial_change;
 
     /* Progress of notifying the shards (OFC-2). */
     /* Sequence number of the next metadata change to send to the shards, after any full metadata
