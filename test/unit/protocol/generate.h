@@ -14,6 +14,7 @@ struct kafka_generator {
     /** May replace the random @value of @field, or of one of its elements. May be NULL. */
     void (*adjust)(void *ctx, const struct kafka_field *field, void *value);
     void *ctx;
+    bool is_simple; /* Every array that is not null has one element. */
 };
 
 /** Fill @message, a struct of @type. Numbers, lengths and counts are mostly small and sometimes
