@@ -1,7 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests that librdkafka can administer topics, and that each effective topic configuration takes effect.
-
-Covers protocol/kafka/admin.c, protocol/kafka/topics.c and protocol/kafka/configs.c."""
+"""Tests that librdkafka can administer topics, and that each effective topic configuration takes effect."""
 import ctypes
 import json
 import time
@@ -117,7 +115,7 @@ class KafkaAdmin(unittest.TestCase):
         harness.wait_for("the replicas are as assigned", lambda: self.replicas("placed") == [[3, 1], [2, 3], [1, 2]])
         for pattern, request in {
                 "TOPIC_ALREADY_EXISTS": lambda: self.admin.create("placed"),
-                "TOPIC_EXCEPTION.*only letters": lambda: self.admin.create("a/b"),
+                "TOPIC_EXCEPTION.*are allowed": lambda: self.admin.create("a/b"),
                 "TOPIC_EXCEPTION.*reserved": lambda: self.admin.create("__consumer_offsets"),
                 "INVALID_REPLICATION_FACTOR.*only 3": lambda: self.admin.create("wide", replicas=4),
                 "INVALID_REPLICA_ASSIGNMENT.*node 9": lambda: self.admin.create("odd", assignment=[[1, 9]]),
