@@ -5,7 +5,7 @@
  */
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "node/internal.h"
+#include "node/controller/metadata_manager.h"
 #include "record/builder.h"
 #include "sim/cluster/client.h"
 
@@ -121,14 +121,20 @@ TEST(forwarder, completes_when_the_change_is_visible)
 /* A creation that is sent again must not find its own topic and report that it already exists. */
 TEST(forwarder, survives_a_crash_of_the_controller_at_any_moment)
 {
-    for (uint64_t delay_ms = 0; delay_ms < 80; delay_ms += 4) {
+    for (uint64_t delay_ns = 0; delay_ns < 50 * NS_PER_MS; delay_ns = 2 * delay_ns + 50000) {
         int32_t controller = 0;
         struct cluster_sim *cluster = start_cluster(2, &controller);
         struct topic_op change = change_of(OP_TOPIC_CREATE, 1);
         struct pending pending;
 
         submit(cluster, (controller + 1) % NODES, &change.op, &pending);
-        cluster_sim_run(cluster, delay_ms * NS_PER_MS);
+        const struct metadata_manager *manager =
+            cluster_sim_broker(cluster, controller, 0)->manager;
+        while (!manager->pending_request) {
+            cluster_sim_run(cluster, 20000);
+            CHECK(!pending.is_done);
+        }
+        cluster_sim_run(cluster, delay_ns);
         cluster_sim_crash(cluster, controller);
 
         CHECK_INT(finish(cluster, &change.op), STATUS_OK);
