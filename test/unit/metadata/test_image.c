@@ -147,8 +147,9 @@ TEST(metadata_image, is_rebuilt_from_a_compacted_log)
     CHECK_INT(metadata_image_apply_batches(late, compacted, NULL), PYR_OK);
 
     CHECK(seen < metadata_image_changes_first(late)); /* Readers are forced to do a full scan. */
-    /* An up-to-date image sees no changes. */
-    CHECK_INT(metadata_image_changes_end(fixture->meta), changes);
+    /* An up-to-date image sees only that the topic has a new version. */
+    CHECK_INT(metadata_image_changes_end(fixture->meta), changes + 1);
+    CHECK_INT(metadata_image_change(fixture->meta, changes).kind, METADATA_RECORD_TOPIC);
     CHECK_INT(metadata_image_end(late), metadata_image_end(fixture->meta));
     CHECK_INT(metadata_image_counts(late).partitions, 2);
     CHECK_INT(metadata_image_counts(late).nodes, 3);
