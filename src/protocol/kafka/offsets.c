@@ -151,6 +151,10 @@ void kafka_handle_offset_for_leader_epoch(struct kafka_call *call)
 
 /* -- DeleteRecords -- */
 
+/* Kafka applies the request's timeout only to the wait for other replicas, so a timeout of 0 works
+ * for a single replica. Here a deletion is always a write, and it gets at least this long. */
+enum { DELETE_RECORDS_MS_MIN = 5000 };
+
 static void on_deleted(struct kafka_call *call, struct op *op, void *ctx)
 {
     struct kafka_delete_records_response_partition *row = ctx;
@@ -180,7 +184,9 @@ static void delete_records(struct kafka_call *call,
         row->error_code = KAFKA_OFFSET_OUT_OF_RANGE;
     } else {
         deletion->op.kind = OP_DELETE_RECORDS;
-        deletion->op.timeout_ms = kafka_remaining_ms(call, call->request.delete_records.timeout_ms);
+        int32_t timeout_ms = call->request.delete_records.timeout_ms;
+        deletion->op.timeout_ms = kafka_remaining_ms(
+            call, timeout_ms > DELETE_RECORDS_MS_MIN ? timeout_ms : DELETE_RECORDS_MS_MIN);
         deletion->acks = ACKS_ALL;
         deletion->token = deletion->expected_end = -1;
         deletion->delete_before = before;
