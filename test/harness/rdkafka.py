@@ -55,6 +55,9 @@ class Pointer(c_void_p):
     """A pointer result. Unlike c_void_p, ctypes does not turn it into an int, so it can be passed on as it is."""
 
 
+REBALANCE_CALLBACK = ctypes.CFUNCTYPE(None, Pointer, c_int, POINTER(PartitionList), c_void_p)
+
+
 def call(name, *arguments, returns=c_int):
     """Call rd_kafka_@name. A str is passed as a C string, and an int as a C int."""
     function = LIBRARY[f"rd_kafka_{name}"]
@@ -118,13 +121,15 @@ def offsets_of(handle):
 class Client:
     """A librdkafka handle. @settings are librdkafka's configuration properties."""
 
-    def __init__(self, kind, bootstrap, settings):
+    def __init__(self, kind, bootstrap, settings, rebalance_callback=None):
         config, problem = call("conf_new", returns=Pointer), ctypes.create_string_buffer(512)
         for name, value in ({"bootstrap.servers": bootstrap, "log.queue": True} | settings).items():
             text = str(value).lower() if isinstance(value, bool) else str(value)
             if call("conf_set", config, name, text, problem, c_size_t(len(problem))):
                 raise KafkaError(problem.value.decode())
         call("conf_set_events", config, EVENT_DELIVERY | EVENT_LOG)
+        if rebalance_callback:
+            call("conf_set_rebalance_cb", config, rebalance_callback)
         self.handle = call("new", kind, config, problem, c_size_t(len(problem)), returns=Pointer)
         if not self.handle:
             raise KafkaError(problem.value.decode())
@@ -140,6 +145,7 @@ class Client:
     def close(self):
         """Destroy the handle. A consumer first commits, if it does so automatically, and leaves its group."""
         if self.handle:
+            call("set_log_level", self.handle, 0)
             call("set_log_queue", self.handle, None)
             call("queue_destroy", self.log_queue)
             call("destroy", self.handle)
@@ -201,11 +207,20 @@ class Producer(Client):
 
 
 class Consumer(Client):
-    """Starts at the beginning of a partition that has no committed offset. It needs a group.id even for assign()."""
+    """Starts at the beginning of a partition that has no committed offset. It needs a group.id even for assign().
 
-    def __init__(self, bootstrap, settings=None):
+    With an eager assignment strategy, poll() calls @on_rebalance with the set of partitions that the consumer owns next.
+    """
+
+    def __init__(self, bootstrap, settings=None, on_rebalance=None):
+        def rebalance(handle, code, partitions, _):
+            is_assigned = error_name(code) == "_ASSIGN_PARTITIONS"
+            on_rebalance(set(offsets_of(partitions)) if is_assigned else set())
+            call("assign", handle, partitions if is_assigned else None)
+
+        self.callback = REBALANCE_CALLBACK(rebalance) if on_rebalance else None
         defaults = {"group.id": "test", "auto.offset.reset": "earliest", "enable.auto.commit": False, "check.crcs": True}
-        super().__init__(1, bootstrap, defaults | (settings or {}))
+        super().__init__(1, bootstrap, defaults | (settings or {}), self.callback)
         call("poll_set_consumer", self.handle)
 
     def subscribe(self, *topics):
