@@ -32,7 +32,7 @@ packages_test=(
     libcmocka-dev librdkafka-dev kcat mandoc cppcheck spin e2fsprogs mount util-linux procps
 )
 packages_peers=(librocksdb-dev liblmdb-dev mmdebstrap)
-packages_interop=(ca-certificates make patch dpkg-dev python3-venv openjdk-17-jdk-headless maven)
+packages_interop=(ca-certificates make patch dpkg-dev rapidjson-dev python3-venv openjdk-17-jdk-headless maven)
 # Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
 command -v go >/dev/null || packages_interop+=(golang-go)
 command -v npm >/dev/null || packages_interop+=(npm)

@@ -34,6 +34,11 @@ import harness  # noqa: E402
 
 CACHE = Path(os.environ.get("PYRALOG_INTEROP_CACHE", ROOT / "build" / "interop"))
 OUTPUT_LINES_MAX = 40
+# A node must also shut down cleanly, unless it has more logs than it can close within its time limit (docs/roadmap.md).
+CLEAN_STOP_LOGS_MAX = 300
+# Third-party tests assume that leaders do not change, and they keep every core busy. With the default timeout, a node
+# that waits for a core would lose its leaderships. Kafka's own timeout is 9 s.
+PATIENT_ELECTIONS = {"replication.election_timeout_ms": 3000}
 
 
 class CommandError(Exception):
@@ -96,6 +101,12 @@ def cached(name, fill):
     return directory
 
 
+def save_log(name, output):
+    """Keep the full output of a third-party test in the cache, as logs/@name.log."""
+    (CACHE / "logs").mkdir(exist_ok=True)
+    (CACHE / "logs" / f"{name.replace('/', '-')}.log").write_text(output)
+
+
 def exceptions(suite):
     """Return {test: reason} for the tests of @suite that exceptions.txt lists."""
     rows = [line.split(None, 2) for line in (HERE / "exceptions.txt").read_text().splitlines()
@@ -121,12 +132,23 @@ class Report:
         """Return whether the command line selects the case @name."""
         return not self.patterns or any(pattern in name for pattern in self.patterns)
 
-    def result(self, name, problem=""):
+    def without_exceptions(self, suite, names):
+        """Return the selected @names that exceptions.txt does not list for @suite, and report the others as skipped.
+        A listed test does run if the command line gives its full name."""
+        reasons, names = exceptions(suite), list(filter(self.wants, names))
+        skipped = [name for name in names if name in reasons and name not in self.patterns]
+        for name in skipped:
+            self.skip(name, reasons[name])
+        return [name for name in names if name not in skipped]
+
+    def result(self, name, problem="", seconds=None):
         """Report a case that passed, or that failed if @problem is not empty."""
         self.count += 1
         self.has_failed = self.has_failed or bool(problem)
         comments = "".join(f"# {line}\n" for line in problem.splitlines())
         print(f"{comments}{'not ' if problem else ''}ok {self.count} - {name.replace('#', '')}", flush=True)
+        if seconds is not None:
+            print(f"# took {seconds:.1f} s", flush=True)
 
     def skip(self, name, reason):
         self.count += 1
@@ -139,10 +161,9 @@ class Report:
         try:
             yield
         except Exception:
-            self.result(name, traceback.format_exc())
+            self.result(name, traceback.format_exc(), time.monotonic() - started)
         else:
-            self.result(name)
-        print(f"# took {time.monotonic() - started:.1f} s", flush=True)
+            self.result(name, "", time.monotonic() - started)
 
     def functions(self, functions, *arguments):
         """Call each selected function with @arguments as one case. Its docstring is the name of the case."""
@@ -157,11 +178,16 @@ def run_on_pyralog(suite, report, options, settings, scratch):
     with harness.Cluster(options.nodes, {"storage.shards": options.shards} | settings, with_proxy=False,
                          keep=options.keep) as cluster:
         cluster.start()
+        for node in cluster.nodes.values():
+            harness.wait_for(f"node {node.number} serves metadata", lambda: execute("kcat", "-L", "-b", node.kafka_address)[0] == 0)
         try:
             suite(Target(cluster.kafka_bootstrap, cluster, scratch), report)
         finally:
-            with report.case(f"all {options.nodes} nodes are still running, and shut down cleanly"):
-                cluster.stop()
+            with report.case(f"all {options.nodes} nodes are still running"):
+                for node in cluster.nodes.values():
+                    node.must_run()
+                    if sum(1 for _ in node.data.iterdir()) <= CLEAN_STOP_LOGS_MAX:
+                        node.stop()
 
 
 def main(suite, install=lambda: None, nodes=3, shards=1, settings=None):

@@ -1,0 +1,137 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Run librdkafka's own test suite, built from Debian's source package and linked with Debian's library.
+
+Every test that contacts a broker runs in a process of its own. A cluster given with --bootstrap
+must create topics on first use, with four partitions, and broker N must be in the rack RACKN.
+"""
+import concurrent.futures
+import os
+import re
+import shlex
+import time
+
+import apache_kafka
+import interop
+import sysroot
+
+VERSION = "2.0.2-1"
+# What the tests need to know about Debian's library. This list replaces the slow configure script.
+FEATURES = ["WITH_ZLIB", "WITH_ZSTD", "WITH_SNAPPY", "WITH_SSL", "WITH_SOCKEM", "WITH_RAPIDJSON", "WITH_PLUGINS",
+            "WITH_SASL_OAUTHBEARER", "HAVE_STRNDUP", "HAVE_STRERROR_R", "HAVE_STRCASESTR"]
+# These tests run each subtest separately, because they are long or because only some subtests are exceptions. The
+# pattern matches the functions that are subtests.
+SPLIT_BY_FUNCTION = {"0081_admin": r"do_test_(?!apis)\w+", "0113_cooperative_rebalance": r"[a-z]_\w+"}
+# The same, with texts that select subtests by their titles.
+SPLIT_BY_TITLE = {
+    "0055_producer_latency": ["standard", "linger.ms ", "no acks", "idempotence", "transactions"],
+    "0061_consumer_lag": ["without transactions", "with transactions"],
+    "0113_cooperative_rebalance/u_multiple_subscription_changes": [f"subscription_variation: {n}" for n in range(3)]}
+# This test runs in the quick mode of the suite, because it measures only speed.
+QUICK = ("0038",)
+# The tests mostly wait for timers, so many can run at once. The longest start first.
+PARALLEL_COUNT = 16
+LONGEST = ("u_multiple", "0026", "0041", "0076", "0077", "0091", "0094", "0102", "0122")
+SECONDS_MAX = 400
+SETTINGS = interop.PATIENT_ELECTIONS | {"kafka.default_partitions": 4, "node.rack": lambda node: f"RACK{node.number}"}
+
+
+def download(directory):
+    """Unpack the source package as @directory/source. apt uses its own package lists, so the system is unchanged."""
+    apt = directory / "apt"
+    (apt / "lists" / "partial").mkdir(parents=True)
+    sysroot.write_sources(apt / "sources")
+    for path in (apt / "sources").iterdir():
+        path.write_text(re.sub(r"^(Types: *)?deb\b.*?(?= \[| \w+:|$)", r"\1deb-src", path.read_text(), flags=re.M))
+    options = [f"-o{name}={value}" for name, value in {
+        "APT::Sandbox::User": "", "Acquire::Retries": 3, "Dir::State::Lists": apt / "lists", "Dir::Cache": apt,
+        "Dir::Etc::SourceList": "/dev/null", "Dir::Etc::SourceParts": apt / "sources"}.items()]
+    interop.run("apt-get", *options, "update")
+    interop.run("apt-get", *options, "source", "--download-only", f"librdkafka={VERSION}", cwd=apt)
+    interop.run("dpkg-source", "--extract", apt / f"librdkafka_{VERSION}.dsc", directory / "source")
+
+
+def build(directory):
+    download(directory)
+    (directory / "source" / "config.h").write_text("".join(f"#define {name} 1\n" for name in FEATURES))
+    tests = directory / "source" / "tests"
+    sources = [*tests.glob("[08]*-*.c*"), *(tests / f"{name}.c" for name in ("test", "rusage", "sockem", "sockem_ctrl")),
+               tests / "testcpp.cpp"]
+    objects = [f"{path.stem}.o" for path in sources] + ["tinycthread.o", "tinycthread_extra.o", "rdlist.o"]
+    interop.run("make", f"-j{len(os.sched_getaffinity(0))}", "--file=/dev/null", "VPATH=../src",
+                "CPPFLAGS=-w -I../src -I../src-cpp", *objects, cwd=tests, seconds_max=3600)
+    interop.run("g++", "-rdynamic", "-o", "test-runner", *objects, "-lrdkafka++", "-lrdkafka", "-lm", cwd=tests)
+
+
+def install():
+    return interop.cached(f"librdkafka-{VERSION}", build) / "source"
+
+
+def list_tests(source, scenario):
+    """Return {name: title} for the tests of @scenario that need a broker. A subtest is named TEST/SUBTEST, and is
+    selected by a part of its title."""
+    table = re.search(r"^struct test tests\[\] = (.*?)\{NULL\}", (source / "tests" / "test.c").read_text(), re.M | re.S)[1]
+    tests = {}
+    for entry in table.split("_TEST(")[1:]:
+        name = entry.partition(",")[0]
+        scenarios = re.search(r'\.scenario = "(.*)"', entry)
+        if re.search("TEST_F_LOCAL|TEST_F_MANUAL", entry) or scenario not in (scenarios[1] if scenarios else "default"):
+            continue
+        if name in SPLIT_BY_FUNCTION:
+            text = next((source / "tests").glob(f"{name[:4]}-*.c*")).read_text()
+            calls = text[re.search(rf"^(static void do_test_apis|int main_{name})\(", text, re.M).start():]
+            tests |= {f"{name}/{one}": f"{one}:" for one in re.findall(rf"^ +({SPLIT_BY_FUNCTION[name]})\(", calls, re.M)}
+        else:
+            tests[name] = ""
+    for name in SPLIT_BY_TITLE.keys() & tests.keys():
+        del tests[name]
+        tests |= {f"{name}/{'_'.join(title.replace(':', '').split())}": title for title in SPLIT_BY_TITLE[name]}
+    return dict(sorted(tests.items(), key=lambda item: (not any(text in item[0] for text in LONGEST), item[0])))
+
+
+def prepare(source, target):
+    """Create the working directory of the tests, and the kafka-topics.sh that some of them call."""
+    apache_kafka.install()
+    for name in ("bin", "tests"):
+        (target.directory / name).mkdir()
+    script = target.directory / "bin" / "kafka-topics.sh"
+    script.write_text(f'#!/bin/sh\nexec {shlex.join(apache_kafka.java("org.apache.kafka.tools.TopicCommand"))} "$@"\n')
+    script.chmod(0o755)
+    (target.directory / "src").symlink_to(source / "src")
+    # The runner scales its timeouts in a similar way when it runs several tests at once.
+    (target.directory / "tests" / "test.conf").write_text(
+        f"bootstrap.servers={target.bootstrap}\ntest.topic.random=true\ntest.timeout.multiplier=2\n")
+
+
+def run_test(source, target, scenario, name, title):
+    """Run one test. Return a description of the problem, which is empty if it passed, and its duration."""
+    test = name.partition("/")[0]
+    words = ["-p1", "-L", "-V", "4.2.0", "-s", scenario, *(["-Q"] if test[:4] in QUICK else [])]
+    env = {"TESTS": test[:4], "KAFKA_PATH": str(target.directory), "BROKERS": target.bootstrap}
+    started = time.monotonic()
+    # The runner skips some tests if the variable CI is set.
+    status, output = interop.execute("env", "-u", "CI", source / "tests" / "test-runner", *words, cwd=target.directory / "tests",
+                                     env=env | ({"SUBTESTS": title} if title else {}), seconds_max=SECONDS_MAX)
+    output, seconds = re.sub(r"\033\[\d+m", "", output), time.monotonic() - started
+    interop.save_log(f"librdkafka-{name}", output)
+    if skip := re.search(rf"^\[{test} *\/.*(SKIPPING TEST|: SKIP):.*", output, re.M):
+        return skip[0], seconds
+    if status == 0 and re.search(rf"^\| {test} +\| +PASSED", output, re.M) and (not title or ": PASS" in output):
+        return "", seconds
+    failure = re.search(r"^### Test .*\n.*", output, re.M)
+    return failure[0] if failure else f"exit status {status}\n{interop.tail(output)}", seconds
+
+
+def run(target, report, scenario="default"):
+    source = install()
+    prepare(source, target)
+    tests = list_tests(source, scenario)
+    with concurrent.futures.ThreadPoolExecutor(PARALLEL_COUNT) as pool:
+        futures = {pool.submit(run_test, source, target, scenario, name, tests[name]): name
+                   for name in report.without_exceptions("librdkafka", tests)}
+        for future in concurrent.futures.as_completed(futures):
+            report.result(futures[future], *future.result())
+
+
+if __name__ == "__main__":
+    interop.main(run, install, settings=SETTINGS)
