@@ -28,12 +28,18 @@ enum pyr_err coordinator_create(struct io *io,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory allocating the group coordinator");
     }
     coordinator->io = io;
+    coordinator->record_bytes_max = SIZE_MAX;
     coordinator->due_ns = UINT64_MAX;
     kv_map_init(&coordinator->names, io, seed, OFFSETS_BYTES_MAX);
     list_init(&coordinator->groups);
     list_init(&coordinator->unsaved);
     *ret_coordinator = coordinator;
     return PYR_OK;
+}
+
+void coordinator_limit_records(struct coordinator *coordinator, size_t bytes_max)
+{
+    coordinator->record_bytes_max = bytes_max;
 }
 
 static struct group *group_find(const struct coordinator *coordinator, struct bytes name)

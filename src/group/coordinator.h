@@ -131,6 +131,10 @@ MUST_CHECK enum pyr_err coordinator_create(struct io *io,
 /** Free @coordinator, which may be NULL. */
 void coordinator_destroy(struct coordinator *coordinator);
 
+/** Refuse members and assignments that would make a group's record larger than @bytes_max, which is
+ * the most that the log accepts. */
+void coordinator_limit_records(struct coordinator *coordinator, size_t bytes_max);
+
 /** Drop all groups because another node now coordinates them. Pending requests are not
  * completed. */
 void coordinator_clear(struct coordinator *coordinator);

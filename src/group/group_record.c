@@ -30,6 +30,12 @@ enum {
 
 /* -- Writing -- */
 
+size_t group_record_overhead_bytes(uint32_t member_count)
+{
+    return HEAD_BYTES + (2 * (sizeof(uint32_t) + GROUP_ID_BYTES_MAX)) +
+           (member_count * (MEMBER_HEAD_BYTES + (STRINGS_PER_MEMBER * sizeof(uint32_t))));
+}
+
 size_t group_record_bytes(const struct group *group)
 {
     size_t bytes = HEAD_BYTES + (2 * sizeof(uint32_t)) + group->type_bytes + group->protocol_bytes;

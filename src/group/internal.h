@@ -74,7 +74,8 @@ struct coordinator {
     struct kv_map names; /* Maps a group name to its struct group. */
     struct list groups;
     struct list unsaved;
-    uint64_t bytes;  /* Memory used by all groups, including their structs. */
+    uint64_t bytes; /* Memory used by all groups, including their structs. */
+    size_t record_bytes_max;
     uint64_t due_ns; /* No timeout expires before this time. */
     /* A pending request has completed since coordinator_has_completions was last called. */
     bool has_completions;
@@ -153,6 +154,11 @@ bool protocol_is_common(const struct group *group,
 
 /** Return a hash of the set of topics that @member subscribes to; 0 unless it is a consumer. */
 uint64_t group_member_topics_hash(const struct group_member *member);
+
+/* -- group_record.c -- */
+
+/** Return the most that a record of @member_count members needs besides the members' data. */
+size_t group_record_overhead_bytes(uint32_t member_count);
 
 /* -- rebalance.c -- */
 

@@ -181,16 +181,25 @@ uint64_t group_member_topics_hash(const struct group_member *member)
     return sum;
 }
 
+static bool member_subscribes_to(const struct group_member *member, struct bytes topic)
+{
+    struct subscription_walk walk;
+    struct bytes name;
+
+    subscription_open(member, &walk);
+    while (subscription_topic(&walk, &name)) {
+        if (bytes_equal(name, topic)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool group_subscribes_to(const struct group *group, struct bytes topic)
 {
     LIST_FOREACH (node, &group->members) {
-        struct subscription_walk walk;
-        struct bytes name;
-        subscription_open(container_of(node, struct group_member, node), &walk);
-        while (subscription_topic(&walk, &name)) {
-            if (bytes_equal(name, topic)) {
-                return true;
-            }
+        if (member_subscribes_to(container_of(node, struct group_member, node), topic)) {
+            return true;
         }
     }
     return false;
@@ -202,7 +211,9 @@ bool group_has_space(const struct group *group, size_t added, size_t freed)
 {
     ASSERT(group->bytes >= freed);
     ASSERT(group->coordinator->bytes >= group->bytes);
-    return group->bytes - freed + added <= GROUP_BYTES_MAX &&
+    size_t bytes = group->bytes - freed + added;
+    size_t record_bytes = bytes + group_record_overhead_bytes(group->member_count + 1);
+    return bytes <= GROUP_BYTES_MAX && record_bytes <= group->coordinator->record_bytes_max &&
            group->coordinator->bytes - freed + added <= OFFSETS_BYTES_MAX;
 }
 

@@ -170,6 +170,9 @@ static void start_coordinating(struct groups *groups, int32_t epoch)
     struct pyr_error error;
     ASSERT(coordinator_group_count(groups->coordinator) == 0);
 
+    coordinator_limit_records(groups->coordinator,
+                              shard_batch_bytes_max(broker_storage_shard(broker)) -
+                                  GROUP_NAME_BYTES_MAX - OFFSETS_BATCH_HEAD_BYTES);
     while (offsets_group_next(groups->offsets, &name)) {
         if (offsets_members(groups->offsets, name, &record) &&
             coordinator_load(groups->coordinator, name, record, broker->now_ns, &error) != PYR_OK) {

@@ -138,20 +138,22 @@ static size_t batch_bytes(const struct group_commit *commit)
     return bytes < OFFSETS_BATCH_BYTES_MAX ? bytes : OFFSETS_BATCH_BYTES_MAX;
 }
 
-/* Make space in the group @name by deleting its offsets of deleted topics, which are otherwise kept
- * in case the topic is restored. Return whether there are any; the caller then retries. */
+/* Make space in the group @name by deleting some offsets of deleted topics, which are otherwise
+ * kept in case the topic is restored. Return whether there are any; the caller then retries. */
 static bool drop_deleted_topics(struct groups *groups, struct bytes name)
 {
+    enum { DROPPED_ROWS_MAX = 512 };
+
     struct broker_shard *broker = groups->hosted->broker;
     const struct metadata_view *view = service_metadata(broker);
     struct group_offset row = {.partition = -1};
-    struct group_offset *rows = view_is_ready(view) && view->is_current
-                                    ? io_alloc(broker->io, OFFSETS_GROUP_ROWS_MAX * sizeof row,
-                                               _Alignof(struct group_offset))
-                                    : NULL;
+    struct group_offset *rows =
+        view_is_ready(view) && view->is_current
+            ? io_alloc(broker->io, DROPPED_ROWS_MAX * sizeof row, _Alignof(struct group_offset))
+            : NULL;
     struct group_commit stale = {name, rows, 0, partition_now_ms(groups->hosted->partition)};
 
-    while (rows && stale.row_count < OFFSETS_GROUP_ROWS_MAX &&
+    while (rows && stale.row_count < DROPPED_ROWS_MAX &&
            offsets_next(groups->offsets, name, &row)) {
         if (!view_topic_by_id(view, &row.topic)) {
             rows[stale.row_count++] = row;

@@ -72,7 +72,7 @@ int16_t kafka_group_error(const struct op *op)
 
     /* Every other failure may pass, or move the group to another node. NOT_COORDINATOR is the only
      * code that all clients retry in all of these APIs. */
-    return is_final ? kafka_error_of(op->status) : (int16_t)KAFKA_NOT_COORDINATOR;
+    return (int16_t)(is_final ? kafka_error_of(op->status) : KAFKA_NOT_COORDINATOR);
 }
 
 /* -- Requests for many groups -- */

@@ -208,11 +208,9 @@ static void list_pages(struct kafka_call *call)
     for (const struct page *page = call->state; page; page = page->previous) {
         for (uint32_t index = 0; index < page->list.group_count; index++) {
             const struct group_summary *group = &page->list.groups[index];
-            if (is_wanted[group->state]) {
-                response->groups[response->groups_count++] =
-                    (struct kafka_list_groups_response_group){group->group, group->type,
-                                                              state_name(group->state), type};
-            }
+            response->groups[response->groups_count] = (struct kafka_list_groups_response_group){
+                group->group, group->type, state_name(group->state), type};
+            response->groups_count += is_wanted[group->state];
         }
     }
 }

@@ -28,7 +28,7 @@ static void fail_commit(struct kafka_call *call, int16_t error, int16_t kept)
     for (uint32_t topic = 0; topic < response->topics_count; topic++) {
         struct kafka_partition_error *rows = response->topics[topic].partitions;
         for (uint32_t index = 0; index < response->topics[topic].partitions_count; index++) {
-            rows[index].error_code = rows[index].error_code == kept ? kept : error;
+            rows[index].error_code = (int16_t)(rows[index].error_code == kept ? kept : error);
         }
     }
 }
@@ -105,6 +105,18 @@ void kafka_handle_offset_commit(struct kafka_call *call)
     kafka_submit(call, &commit->op, on_committed, commit);
 }
 
+/* Report the offsets of @topic that were kept. @is_subscribed has a flag for each partition that
+ * has no error yet. Return the flags of the following topics. */
+static const bool *report_kept(struct kafka_topic_errors *topic, const bool *is_subscribed)
+{
+    for (uint32_t index = 0; index < topic->partitions_count; index++) {
+        if (topic->partitions[index].error_code == KAFKA_NONE && *is_subscribed++) {
+            topic->partitions[index].error_code = KAFKA_GROUP_SUBSCRIBED_TO_TOPIC;
+        }
+    }
+    return is_subscribed;
+}
+
 static void on_offsets_deleted(struct kafka_call *call, struct op *op, void *ctx)
 {
     struct kafka_offset_delete_response *response = &call->response.offset_delete;
@@ -113,13 +125,8 @@ static void on_offsets_deleted(struct kafka_call *call, struct op *op, void *ctx
 
     response->error_code = kafka_group_error(op);
     response->topics_count = op->status == STATUS_OK ? response->topics_count : 0;
-    for (uint32_t topic = 0; topic < response->topics_count; topic++) {
-        struct kafka_partition_error *rows = response->topics[topic].partitions;
-        for (uint32_t index = 0; index < response->topics[topic].partitions_count; index++) {
-            if (rows[index].error_code == KAFKA_NONE && *is_subscribed++) {
-                rows[index].error_code = KAFKA_GROUP_SUBSCRIBED_TO_TOPIC;
-            }
-        }
+    for (uint32_t index = 0; index < response->topics_count; index++) {
+        is_subscribed = report_kept(&response->topics[index], is_subscribed);
     }
 }
 
@@ -273,7 +280,7 @@ static void start_fetch(struct kafka_call *call, uint32_t group)
     result->group_id = wanted->group_id;
     if (!fetch) {
         /* A group with an invalid name is like any other group that does not exist. */
-        result->error_code = error == KAFKA_INVALID_GROUP_ID ? (int16_t)KAFKA_NONE : error;
+        result->error_code = (int16_t)(error == KAFKA_INVALID_GROUP_ID ? KAFKA_NONE : error);
         finish_fetch(call, result, NULL);
         return;
     }
