@@ -222,6 +222,16 @@ void batch_set_append_time(struct bytes_mut data, int64_t timestamp)
     put_be32(data.data + BATCH_CRC_POSITION, crc_compute(data.data, data.count));
 }
 
+void batch_set_max_timestamp(struct bytes_mut data, int64_t timestamp)
+{
+    ASSERT(data.count >= BATCH_HEADER_BYTES);
+
+    if (get_be64(data.data + BATCH_MAX_TIMESTAMP_POSITION) != (uint64_t)timestamp) {
+        put_be64(data.data + BATCH_MAX_TIMESTAMP_POSITION, (uint64_t)timestamp);
+        put_be32(data.data + BATCH_CRC_POSITION, crc_compute(data.data, data.count));
+    }
+}
+
 void batch_seal(struct bytes_mut data, const struct batch_header *header)
 {
     ASSERT(data.count >= BATCH_HEADER_BYTES);

@@ -211,6 +211,9 @@ void batch_set_offset_and_epoch(struct bytes_mut data, int64_t base_offset, int3
  * CRC. */
 void batch_set_append_time(struct bytes_mut data, int64_t timestamp);
 
+/** Set the max timestamp of the batch @data in place. If that changes it, recompute the CRC. */
+void batch_set_max_timestamp(struct bytes_mut data, int64_t timestamp);
+
 /**
  * Write @header into the first BATCH_HEADER_BYTES of @data, which already contains the records, and
  * compute the CRC.

@@ -206,7 +206,7 @@ enum pyr_err record_iter_end(const struct record_iter *record_iter, struct pyr_e
 
 /* This runs for every produced record. Inlining the iterator keeps its state in registers and drops
  * the unused parts of the view. */
-__attribute__((flatten)) enum pyr_err records_check_produced(const struct batch_header *header,
+__attribute__((flatten)) enum pyr_err records_check_produced(struct batch_header *header,
                                                              struct bytes records,
                                                              bool require_keys,
                                                              struct pyr_error *reterr)
@@ -241,12 +241,7 @@ __attribute__((flatten)) enum pyr_err records_check_produced(const struct batch_
                        "record %" PRId32 " (the header declares %" PRId32 "), at byte %td: %s",
                        walk.records_seen, walk.record_count, walk.next - walk.first, walk.reason);
     }
-    if (max_timestamp != header->max_timestamp) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "the header declares max timestamp %" PRId64
-                       ", but the highest timestamp of a record is %" PRId64,
-                       header->max_timestamp, max_timestamp);
-    }
+    header->max_timestamp = max_timestamp;
     return PYR_OK;
 }
 

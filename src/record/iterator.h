@@ -97,9 +97,9 @@ MUST_CHECK enum pyr_err record_iter_end(const struct record_iter *record_iter,
                                         struct pyr_error *reterr);
 
 /** Decode all the uncompressed @records of a producer's batch. Check that their offsets have no
- * gaps, that the max timestamp in @header is correct, and, if @require_keys, that each has a
- * key. */
-MUST_CHECK enum pyr_err records_check_produced(const struct batch_header *header,
+ * gaps and, if @require_keys, that each has a key. On success, set the max timestamp in @header to
+ * the highest timestamp of a record. */
+MUST_CHECK enum pyr_err records_check_produced(struct batch_header *header,
                                                struct bytes records,
                                                bool require_keys,
                                                struct pyr_error *reterr);

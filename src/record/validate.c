@@ -102,7 +102,7 @@ static enum pyr_err check_timestamps(const struct batch_validation *validation,
     return PYR_OK;
 }
 
-enum pyr_err batch_validate_records(const struct batch_validation *validation,
+enum pyr_err batch_validate_records(struct batch_validation *validation,
                                     uint8_t *scratch,
                                     struct pyr_error *reterr)
 {

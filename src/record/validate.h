@@ -12,7 +12,7 @@
  *
  * Invariants:
  *   REC-10  If a batch passes both validation steps, a reader in the same build can decompress it
- *          and decode all its records, their offsets have no gaps, and its max timestamp is true.
+ *          and decode all its records, and their offsets have no gaps.
  */
 #ifndef RECORD_VALIDATE_H
 #define RECORD_VALIDATE_H
@@ -53,11 +53,14 @@ MUST_CHECK enum pyr_err batch_validate_header(struct bytes batch,
 /**
  * Decompress the records of @validation, if needed, and check each of them.
  *
+ * Some producers leave the max timestamp unset, so it is corrected in @validation->header. The
+ * caller must store that value with batch_set_max_timestamp.
+ *
  * @scratch must hold @validation->scratch_bytes, aligned to COMPRESS_WORKSPACE_ALIGNMENT. Returns
  * PYR_ERR_INVALID with a message that identifies the first bad record, PYR_ERR_TOO_LARGE, or
  * PYR_ERR_OUT_OF_RANGE for a timestamp outside the limits.
  */
-MUST_CHECK enum pyr_err batch_validate_records(const struct batch_validation *validation,
+MUST_CHECK enum pyr_err batch_validate_records(struct batch_validation *validation,
                                                uint8_t *scratch,
                                                struct pyr_error *reterr);
 

@@ -45,6 +45,15 @@ class Offsets(unittest.TestCase):
         self.assertEqual([row["offset"] for row in rows], [int(row["value"]) for row in rows])
         return [row["offset"] for row in rows]
 
+    def test_unset_max_timestamp(self):
+        """offsets: a lookup by time finds a batch whose producer left the max timestamp unset"""
+        batch = bytearray(wire.batch_of([b"0"], timestamp_ms=5000))
+        batch[35:43] = b"\xff" * 8
+        batch[17:21] = wire.crc32c(batch[21:]).to_bytes(4, "big")
+        self.ask("PRODUCE", bytes(batch), **APPEND)
+        self.assertEqual(self.ask("FIND_OFFSET", at=2, timestamp_ms=5000)["offset"], 0)
+        self.assertEqual(self.consumed(), [0])
+
     def test_dense(self):
         """offsets: fencing tokens, rejections, elections, trims and restarts take no offset"""
         self.assertEqual(self.ask("FIND_OFFSET", at=1)["offset"], 0)

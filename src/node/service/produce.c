@@ -205,6 +205,9 @@ static enum pyr_err produce_append(struct hosted_partition *hosted,
     int64_t now_ms = hosted->limits.sets_append_time ? io_now_wall_ms(hosted->broker->io) : -1;
     if (now_ms >= 0) {
         batch_set_append_time((struct bytes_mut){buffer.data, bytes}, now_ms);
+    } else {
+        batch_set_max_timestamp((struct bytes_mut){buffer.data, bytes},
+                                produce->validation.header.max_timestamp);
     }
     const struct replica_request wanted = {
         .token = produce->token,

@@ -5,7 +5,7 @@
 
 /* Any thread may call this. */
 static enum pyr_err validate_compressed(struct io *io,
-                                        const struct batch_validation *validation,
+                                        struct batch_validation *validation,
                                         struct pyr_error *reterr)
 {
     uint8_t *scratch = io_alloc_raw(io, validation->scratch_bytes, COMPRESS_WORKSPACE_ALIGNMENT);
@@ -34,7 +34,7 @@ enum pyr_err validator_check(struct broker_shard *broker,
                              struct pyr_error *reterr)
 {
     struct validator *validator = &broker->validator;
-    const struct batch_validation *validation = &produce->validation;
+    struct batch_validation *validation = &produce->validation;
 
     if (produce->is_validated) {
         return PYR_OK;

@@ -58,6 +58,7 @@ static enum pyr_err validate(const struct sample *sample, int format, struct pyr
         uint8_t *scratch = malloc(validation.scratch_bytes + 1);
         validation.is_compacted = sample->require_keys;
         err = batch_validate_records(&validation, scratch, reterr);
+        CHECK(err != PYR_OK || validation.header.max_timestamp == (sample->count == 2 ? 105 : 100));
         free(scratch);
     }
     return err;
@@ -74,6 +75,17 @@ TEST(batch_validate, accepts_a_correct_batch_in_every_format)
     }
 }
 
+TEST(batch_validate, corrects_the_max_timestamp_in_every_format)
+{
+    static const int64_t declared[] = {-1, 104, 106};
+    for (size_t index = 0; index < sizeof declared / sizeof declared[0]; index++) {
+        const struct sample sample = {RECORDS(FIRST SECOND), 2, .max_timestamp = declared[index]};
+        for (int format = 0; format <= UNCOMPRESSED; format++) {
+            CHECK_INT(validate(&sample, format, NULL), PYR_OK);
+        }
+    }
+}
+
 TEST(batch_validate, names_the_bad_record_in_every_format)
 {
     static const struct sample samples[] = {
@@ -83,8 +95,6 @@ TEST(batch_validate, names_the_bad_record_in_every_format)
         {RECORDS(SECOND FIRST), 2, 105, .message = "record 0 has offset delta 1"},
         {RECORDS(FIRST SECOND), 1, 100, .message = "trailing bytes"},
         {RECORDS("\x1a\0\0\0\2k\x0cvalues\0"), 2, 100, .message = "only 1"},
-        {RECORDS(FIRST SECOND), 2, 104, .message = "max timestamp 104"},
-        {RECORDS(FIRST SECOND), 2, 106, .message = "max timestamp 106"},
         {RECORDS(FIRST SECOND), 2, 105, .message = "record 1 has no key", .require_keys = true},
         {RECORDS(FIRST), 1, 100, .message = "control", .attributes = BATCH_ATTRIBUTE_CONTROL},
         {RECORDS(FIRST), 1, 100, .message = "LogAppend", .attributes = BATCH_ATTRIBUTE_APPEND_TIME},
