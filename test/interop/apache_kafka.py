@@ -11,6 +11,7 @@
 Maven copies the jars that java/pom.xml lists into build/interop/kafka. Released artifacts name exact versions of their
 dependencies, and JARS_SHA256 pins the resulting set.
 """
+import contextlib
 import fcntl
 import hashlib
 import os
@@ -66,10 +67,10 @@ def install():
                                        "if you changed pom.xml, update JARS_SHA256")
 
 
-def java(main_class, *arguments, jvm=JVM_FOR_TESTS, log_level="warn"):
-    """Return the command that runs @main_class with Kafka's jars. The process dies with the thread that starts it."""
-    return ["setpriv", "--pdeathsig", "KILL", "java", *jvm, f"-Dorg.slf4j.simpleLogger.defaultLogLevel={log_level}",
-            "-Dorg.slf4j.simpleLogger.showDateTime=true", "-cp", f"{LIBS}/*:{HOME / 'classes'}", main_class, *map(str, arguments)]
+def java(main_class, *arguments, jvm=JVM_FOR_TESTS):
+    """Return the command that runs a class or a source file with Kafka's jars. The process dies with the thread that starts it."""
+    return ["setpriv", "--pdeathsig", "KILL", "java", *jvm, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+            "-Dorg.slf4j.simpleLogger.showDateTime=true", "-cp", f"{LIBS}/*", *map(str, [main_class, *arguments])]
 
 
 def write_properties(path, properties):
@@ -112,23 +113,32 @@ class Cluster:
                 "group.initial.rebalance.delay.ms": 0,
                 **(settings or {})})
 
-    def start(self):
-        """Format the data directories, start the brokers, and wait until each of them knows all others."""
+    def format(self):
         subprocess.run(java("kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_ID, "--config",
                             self.directory / "1.properties"), stdout=subprocess.DEVNULL, check=True)
-        for number in self.ports:
-            if number > 1:  # This is all that StorageTool writes for a broker that is not a controller.
-                (self.directory / f"data{number}").mkdir()
-                write_properties(self.directory / f"data{number}" / "meta.properties",
-                                 {"version": 1, "cluster.id": CLUSTER_ID, "node.id": number})
-            self.launch(number)
+        for number in list(self.ports)[1:]:  # This is all that StorageTool writes for a broker that is not a controller.
+            (self.directory / f"data{number}").mkdir()
+            write_properties(self.directory / f"data{number}" / "meta.properties",
+                             {"version": 1, "cluster.id": CLUSTER_ID, "node.id": number})
+
+    def launch(self, *numbers):
+        for number in numbers or self.ports:
+            with open(self.directory / f"{number}.log", "ab") as log:
+                words = java("kafka.Kafka", self.directory / f"{number}.properties", jvm=self.jvm)
+                self.processes[number] = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def start(self):
+        """Format the data directories, launch the brokers, and wait until each of them knows all others."""
+        self.format()
+        self.launch()
         for number in self.ports:
             harness.wait_for(f"Kafka broker {number} is ready", lambda: self.is_ready(number), START_SECONDS_MAX)
 
-    def launch(self, number):
-        with open(self.directory / f"{number}.log", "ab") as log:
-            self.processes[number] = subprocess.Popen(java("kafka.Kafka", self.directory / f"{number}.properties", jvm=self.jvm),
-                                                      stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    def kill(self, *numbers):
+        for number in numbers:
+            self.processes[number].kill()
+        for number in numbers:
+            self.processes[number].wait()
 
     def is_ready(self, number):
         if self.processes[number].poll() is not None:
@@ -143,12 +153,21 @@ class Cluster:
 
     def close(self):
         """Kill the brokers and remove their files."""
-        for process in self.processes.values():
-            process.kill()
-            process.wait()
+        self.kill(*self.processes)
         for port in (self.controller, *self.ports.values()):
             port.holder.close()
         shutil.rmtree(self.directory, ignore_errors=True)
+
+
+@contextlib.contextmanager
+def reference(count):
+    """Yield the bootstrap address of a new cluster of @count brokers, or $PYRALOG_INTEROP_KAFKA if that is set."""
+    if "PYRALOG_INTEROP_KAFKA" in os.environ:
+        yield os.environ["PYRALOG_INTEROP_KAFKA"]
+        return
+    with Cluster(count) as kafka:
+        kafka.start()
+        yield kafka.bootstrap
 
 
 def main(arguments):
