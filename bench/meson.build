@@ -17,6 +17,10 @@ executable('bench_fetch', 'bench_fetch.c', dependencies: [bench_dep, client_dep,
 executable('bench_replica', 'bench_replica.c', dependencies: [bench_dep, replication_dep])
 executable('peer_stream', 'peers/nats.c', 'peers/rabbit.c', 'peers/redis.c', 'peers/stream.c', dependencies: bench_dep,
   include_directories: include_directories('.'))
+dep_peer_rdkafka = dependency('rdkafka', required: false, include_type: 'system')
+if dep_peer_rdkafka.found()
+  executable('peer_kafka', 'peers/kafka.c', dependencies: [bench_dep, dep_peer_rdkafka], include_directories: include_directories('.'))
+endif
 contender_lib = static_library('bench_contender', 'contender.c', dependencies: [bench_dep, dep_math])
 contender_dep = declare_dependency(link_with: contender_lib, dependencies: [bench_dep, dep_math])
 executable('peer_hash', 'peer_hash.c', dependencies: contender_dep)

@@ -16,6 +16,7 @@ A row is a group of related entries; an entry is one result, with these fields:
     settings      additional node settings; the peer then runs on nodes without them
     is_warmed_up     warm the nodes up until all WAL files exist, and reuse them for all runs
     seconds       the measurement time, overriding the command line
+    experiment    for rows K1 to K8: a method of Experiments in peers/kafka.py, and its arguments
     aim           the target; empty for informational results
 
 A target is a list of conditions joined by " and ", each with a name (value, ratio, p50, p99, p999, worst), a
@@ -259,3 +260,32 @@ ROWS += table("L6", "read of values of 1 MiB", "read of values of 1 MiB", STORES
 ROWS += table("L7", "1 M keys in order", "scan", STORES, "value>10000000")
 ROWS += table("L7", "1 M keys in order", "scan backwards", STORES, "value>10000000")
 ROWS += table("L14", "mix of 100 B to 10 KB, 2 threads", "mix of 100 B to 10 KB, 2 threads", STORES)
+
+
+def kafka(row, count, case, experiment, figure, aim, against="Kafka"):
+    """Return an entry that compares @count nodes with as many Kafka brokers, which by default do not fsync."""
+    return entry(row, f"{'one node' if count == 1 else 'three nodes'}, {case}, against {against}", "peer_kafka", f"ratio{aim}",
+                 nodes=count, experiment=experiment, figure=figure, against=against)
+
+
+SYNCED = "synced Kafka"
+for count in (1, 3):
+    for load in ("1 producer", "32 producers"):
+        ROWS += [kafka("K1", count, load, ("produce", load), "rate", ">=2", SYNCED)]
+        ROWS += [kafka("K1", count, load, ("produce", load), "rate", ">=1")] * (count == 3)
+    for load, name in (("bulk, 100 B", "100 B on one partition"), ("bulk, 1 KB", "1 KB on 16 partitions")):
+        ROWS += [kafka("K2", count, name, ("produce", load), "rate", ">=1"), kafka("K2", count, name, ("produce", load), "rate", ">=2", SYNCED)]
+    for aim, against in (("<=0.5", SYNCED), ("<=1", "Kafka")):
+        ROWS += [kafka("K3", count, "p99 at 20,000 records/s of 1 KB", ("produce", "20,000 records/s"), "p99", aim, against)]
+    for source, name in (("tail", "consume the newest records"), ("cold", "consume cold segments")):
+        ROWS += [kafka("K4", count, name, ("consume", source), "rate", ">=1"),
+                 kafka("K4", count, f"{name}, server CPU", ("consume", source), "server CPU", "<=1")]
+    for load in ("1 producer", "32 producers", "bulk, 100 B", "bulk, 1 KB", "20,000 records/s"):
+        ROWS += [kafka("K5", count, f"server CPU, {load}", ("produce", load), "server CPU", "<=0.5")]
+    ROWS += [kafka("K5", count, "resident memory, idle", ("start",), "memory", "<=0.05"),
+             kafka("K5", count, "resident memory, bulk, 1 KB", ("produce", "bulk, 1 KB"), "memory", "<=0.2"),
+             kafka("K5", count, "start to first acknowledged write", ("start",), "time", "<=0.1")]
+ROWS += [kafka("K6", 3, "kill -9 of the leader to the next acknowledged write", ("failover",), "time", "<=0.1")]
+ROWS += [kafka("K7", 3, f"many partitions, {name}", ("partitions",), name, "<=1") for name in ("create", "restart", "idle CPU", "memory", "disk")]
+ROWS += [kafka("K8", 1, f"server CPU to {name} a batch of {records}", ("protocol", records), name, "<=1.15", "the native protocol")
+         for records in (1, 1000) for name in ("produce", "fetch")]

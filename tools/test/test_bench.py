@@ -99,6 +99,11 @@ class TestBench(unittest.TestCase):
         """every entry has a valid target, and names a case that exists in its program"""
         for entry in bench.ROWS:
             bench.read_aim(entry["aim"])
+            if "experiment" in entry:
+                name, *arguments = entry["experiment"]
+                self.assertTrue(name in bench.kafka.ORDER and hasattr(bench.kafka.Experiments, name), entry)
+                self.assertTrue(name != "produce" or f'"{arguments[0]}"' in source_of("peers/kafka"), entry)
+                continue
             source = source_of(entry["program"])
             case = entry.get("program_case", entry["case"])
             self.assertIn(f'"{case}"', source)
