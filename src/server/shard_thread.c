@@ -233,6 +233,9 @@ static void drain(struct worker *worker)
     processor_stop(processor);
     processor_flush(processor);
     worker->is_draining = true;
+    /* broker_halt may wait for the disk without reading the sockets. If they were watched, one
+     * event would end each of its waits at once. */
+    watch_sockets(worker, false);
     broker_halt(worker->broker);
     while (!processor_is_empty(processor) || !broker_is_drained(worker->broker)) {
         run_shard(worker);
