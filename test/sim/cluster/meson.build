@@ -27,7 +27,8 @@ if dep_cmocka.found()
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('leaders', executable('test_leaders', 'client.c', 'test_leaders.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
-  test('admin', executable('test_admin', 'client.c', 'test_admin.c', dependencies: [cluster_sim_dep, case_dep]),
+  test('admin', executable('test_admin', 'client.c', 'kafka_client.c', 'test_admin.c', 'test_kafka_admin.c',
+    dependencies: [cluster_sim_dep, kafka_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('service', executable('test_service', 'client.c', 'test_service.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
