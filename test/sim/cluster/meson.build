@@ -32,6 +32,9 @@ if dep_cmocka.found()
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('service', executable('test_service', 'client.c', 'test_service.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
+  test('kafka_metadata', executable('test_kafka_metadata', 'client.c', 'kafka_client.c', 'test_kafka_metadata.c',
+    dependencies: [cluster_sim_dep, kafka_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
   test('cluster_fuzz', executable('test_cluster_fuzz', 'test_fuzz.c', dependencies: [cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
 endif

@@ -1,0 +1,176 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Tests of Kafka's Metadata request on a simulated cluster. Covers protocol/kafka/metadata.c. */
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "node/broker_shard.h"
+#include "sim/cluster/client.h"
+#include "sim/cluster/kafka_client.h"
+
+enum { NODES = 3, TOPICS_MAX = 8, VERSION = 12 };
+
+/* What a node has answered. */
+struct answer {
+    bool has_response;
+    bool is_closed;
+    uint32_t broker_count;
+    uint32_t topic_count;
+
+    struct {
+        int16_t error;
+        struct kafka_uuid id;
+        uint32_t partition_count;
+        int32_t leader;
+        uint32_t in_sync_count;
+    } topics[TOPICS_MAX];
+};
+
+static void on_response(void *ctx,
+                        const struct kafka_header *header,
+                        union kafka_response *response)
+{
+    struct answer *answer = ctx;
+    (void)header;
+    answer->has_response = true;
+    answer->broker_count = response->metadata.brokers_count;
+    answer->topic_count = response->metadata.topics_count;
+    for (uint32_t index = 0; index < answer->topic_count && index < TOPICS_MAX; index++) {
+        const struct kafka_metadata_response_topic *topic = &response->metadata.topics[index];
+        answer->topics[index].error = topic->error_code;
+        answer->topics[index].id = topic->topic_id;
+        answer->topics[index].partition_count = topic->partitions_count;
+        if (topic->partitions_count > 0) {
+            answer->topics[index].leader = topic->partitions[0].leader_id;
+            answer->topics[index].in_sync_count = topic->partitions[0].isr_nodes_count;
+        }
+    }
+}
+
+static void on_close(void *ctx)
+{
+    ((struct answer *)ctx)->is_closed = true;
+}
+
+/* Send @request to the last shard of node @number. */
+static struct answer ask(struct cluster_sim *cluster,
+                         int32_t number,
+                         int16_t version,
+                         struct kafka_metadata_request request)
+{
+    struct answer answer = {0};
+    struct kafka_client client = {.on_response = on_response, .on_close = on_close, .ctx = &answer};
+    CHECK(kafka_client_connect(&client, cluster, number,
+                               cluster_sim_shard_count(cluster, number) - 1));
+    kafka_client_send(&client, KAFKA_API_Metadata, version,
+                      &(union kafka_request){.metadata = request});
+    for (int turn = 0; turn < 1000 && !answer.has_response && !answer.is_closed; turn++) {
+        cluster_sim_run(cluster, 10 * NS_PER_MS);
+    }
+    cluster_sim_run(cluster, 10 * NS_PER_MS);
+    kafka_client_disconnect(&client);
+    kafka_client_deinit(&client);
+    return answer;
+}
+
+static struct answer ask_for(struct cluster_sim *cluster,
+                             int32_t number,
+                             const char *name,
+                             bool may_create)
+{
+    struct kafka_metadata_request_topic topic = {.name = ask_text(name)};
+    return ask(cluster, number, VERSION,
+               (struct kafka_metadata_request){.topics = &topic,
+                                               .topics_count = 1,
+                                               .allow_auto_topic_creation = may_create});
+}
+
+static struct cluster_sim *start_cluster(void)
+{
+    struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 1);
+    CHECK_INT(ask_create(cluster, NODES, ASK_TOPIC, 1), PYR_OK);
+    cluster_sim_run(cluster, 3 * NS_PER_S);
+    return cluster;
+}
+
+TEST(kafka_metadata, selects_topics_by_name_and_id_and_lists_each_once)
+{
+    struct cluster_sim *cluster = start_cluster();
+    const struct answer all = ask(cluster, 2, VERSION, (struct kafka_metadata_request){0});
+    struct kafka_metadata_request_topic topics[] = {
+        {.name = ask_text(ASK_TOPIC)}, {.topic_id = all.topics[0].id},
+        {.topic_id = {{1}}},           {.name = ask_text("a/b")},
+        {.name = ask_text("missing")}, {.name = ask_text("missing")}};
+    const struct kafka_metadata_request empty = {.topics = topics};
+    const struct kafka_metadata_request named = {.topics = topics, .topics_count = 6};
+
+    const struct answer answer = ask(cluster, 2, VERSION, named);
+
+    CHECK_INT(all.broker_count, NODES);
+    CHECK_INT(all.topic_count, 1);
+    CHECK_INT(all.topics[0].in_sync_count, NODES);
+    CHECK_INT(answer.topic_count, 4);
+    CHECK_INT(answer.topics[0].error, KAFKA_UNKNOWN_TOPIC_ID);
+    CHECK_INT(answer.topics[1].error, KAFKA_INVALID_TOPIC_EXCEPTION);
+    CHECK_INT(answer.topics[2].error, KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
+    CHECK_INT(answer.topics[3].leader, all.topics[0].leader);
+    CHECK_INT(ask(cluster, 2, 11, named).topics[0].error, KAFKA_INVALID_REQUEST);
+    CHECK_INT(ask(cluster, 2, 0, empty).topic_count, 1);
+    CHECK_INT(ask(cluster, 2, 1, empty).topic_count, 0);
+    cluster_sim_destroy(cluster);
+}
+
+/* The followers of the metadata log learn of the commit only from the next heartbeat. */
+TEST(kafka_metadata, shows_a_topic_that_another_node_has_just_created)
+{
+    struct cluster_sim *cluster = start_cluster();
+
+    for (int32_t number = 0; number < NODES; number++) {
+        const char name[] = {(char)('a' + number), 0};
+        CHECK_INT(ask_create(cluster, NODES, name, (uint8_t)(2 + number)), PYR_OK);
+        CHECK_INT(ask_for(cluster, number, name, false).topics[0].partition_count, 1);
+    }
+    cluster_sim_destroy(cluster);
+}
+
+TEST(kafka_metadata, creates_a_topic_on_any_node_and_waits_for_its_leader)
+{
+    struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 1);
+
+    for (int32_t number = 0; number < NODES; number++) {
+        const char name[] = {(char)('a' + number), 0};
+        struct broker_node *node =
+            bytes_unconst(broker_node_of(cluster_sim_broker(cluster, number, 0)));
+        node->auto_create_topics = false;
+        CHECK_INT(ask_for(cluster, number, name, true).topics[0].error,
+                  KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
+        node->auto_create_topics = true;
+        node->topic_partitions = 4;
+
+        const struct answer answer = ask_for(cluster, number, name, true);
+
+        CHECK_INT(answer.topics[0].partition_count, 4);
+        CHECK(answer.topics[0].leader > 0);
+    }
+    CHECK_INT(ask_for(cluster, 0, "__consumer_offsets", true).topics[0].error,
+              KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
+    cluster_sim_destroy(cluster);
+}
+
+TEST(kafka_metadata, of_an_isolated_node_denies_no_topic_and_sends_the_client_away)
+{
+    struct cluster_sim *cluster = start_cluster();
+    cluster_sim_cut(cluster, 0, 2, true);
+    cluster_sim_cut(cluster, 1, 2, true);
+    cluster_sim_run(cluster, 8 * NS_PER_S);
+    CHECK_INT(ask_create(cluster, NODES - 1, "late", 2), PYR_OK);
+
+    const struct answer late = ask_for(cluster, 2, "late", false);
+    const struct answer all = ask(cluster, 2, VERSION, (struct kafka_metadata_request){0});
+
+    CHECK_INT(late.topics[0].error, KAFKA_LEADER_NOT_AVAILABLE);
+    CHECK_INT(late.broker_count, NODES);
+    CHECK(late.is_closed);
+    CHECK(all.is_closed && !all.has_response);
+    CHECK_INT(ask_for(cluster, 2, ASK_TOPIC, false).topics[0].leader, -1);
+    CHECK_INT(ask_for(cluster, 0, "late", false).broker_count, NODES - 1);
+    cluster_sim_destroy(cluster);
+}
