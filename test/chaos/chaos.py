@@ -10,7 +10,8 @@
 Each round starts a new cluster whose settings, load and faults are derived from a seed. Producers and consumers
 (harness/clients.py) record their operations while faults.py injects faults. At the end all faults are healed, and
 every partition must accept writes, every replica must serve the whole log, and every node must shut down cleanly.
-checker.py then checks the histories and the data files.
+checker.py then checks the histories and the data files. Kafka clients run alongside, and have their own checks
+(kafka_load.py).
 
 The files of a failed round are kept in build/chaos/SEED/. Timing is not deterministic, so a seed reproduces a bug
 often but not always.
@@ -33,6 +34,7 @@ import clients  # noqa: E402
 import disk_faults  # noqa: E402
 import faults  # noqa: E402
 import harness  # noqa: E402
+import kafka_load  # noqa: E402
 import reassigner  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
@@ -63,9 +65,9 @@ class Round:
         self.directory = options.directory / str(seed)
         self.counts, self.recoveries = collections.Counter(), []
         self.topic, self.partitions, self.topics = "orders", self.rng.randrange(1, 4), options.topics
-        self.logs = [(topic, number) for topic in self.topics
+        self.logs = [(topic, number) for topic in self.topics if topic != kafka_load.TOPIC
                      for number in range(self.partitions if topic == self.topic else 1)]
-        self.places, self.forced_at = {}, 0
+        self.places, self.forced_at, self.kafka = {}, 0, None
         self.producers, self.consumers, self.cluster, self.notes, self.disks = [], [], None, None, None
 
     def build(self):
@@ -93,6 +95,9 @@ class Round:
                 self.load(topic, 0, kind)
         for client in self.producers + self.consumers:
             client.start()
+        if kafka_load.TOPIC in self.topics:
+            clients.create_topic(self.cluster, kafka_load.TOPIC, kafka_load.PARTITION_COUNT)
+            self.kafka = kafka_load.Load(self.cluster, self.directory, self.seed)
 
     def load(self, topic, number, kind):
         """Add two producers of class @kind and two consumers for a partition."""
@@ -149,6 +154,8 @@ class Round:
             late = [f"{client.name} ({client.trouble})" for client in self.producers if client.last_begun_ns <= healed_ns]
             raise harness.ClusterError(f"{trouble}: {', '.join(late)}\n{disk_faults.pyralog(self.cluster, 'why')[1]}") from None
         self.recoveries.append(time.monotonic() - begun)
+        if self.kafka:
+            self.kafka.recover(healed_ns, self.wipe_if_requested)
 
     def wipe_if_requested(self):
         """Wipe and restart each node that refuses to start because its data is corrupt."""
@@ -188,6 +195,8 @@ class Round:
         for client in self.producers + self.consumers:
             client.join()
         self.clients_must_live()
+        if self.kafka:
+            self.counts.update(self.kafka.finish())
         self.counts["acknowledged"] = sum(client.acknowledged for client in self.producers)
         for log in self.logs:
             end = self.read_all(log, "leader", None, 0)
@@ -258,6 +267,8 @@ class Round:
         finally:
             for client in self.producers + self.consumers:
                 client.stopping.set()
+            if self.kafka:
+                self.kafka.close()
             if self.cluster:
                 self.cluster.close()
         if not problem:
@@ -307,8 +318,9 @@ def options_of(arguments):
     parser.add_argument("--round-seconds", type=float, default=ROUND_SECONDS)
     parser.add_argument("--nodes", type=int, help="number of nodes (default: random, 3 to 5)")
     parser.add_argument("--faults", type=lambda text: text.split(","), help="comma-separated faults to inject (default: all)")
-    parser.add_argument("--topics", type=lambda text: text.split(","), default=["orders", *LOSSY_TOPICS],
-                        help="topics to use: orders (keeps all), news (retention), states (compacted), clicks (acks before fsync)")
+    parser.add_argument("--topics", type=lambda text: text.split(","), default=["orders", *LOSSY_TOPICS, kafka_load.TOPIC],
+                        help="topics to use: orders (keeps all), news (retention), states (compacted), clicks (acks before fsync), "
+                        "payments (Kafka clients)")
     parser.add_argument("--pause-ms", type=float, default=0, help="producer delay after each response, to reduce the load")
     parser.add_argument("--small-disks", type=int, metavar="N",
                         help="in every N-th round, give one node a disk that fills up or stalls (needs root)")

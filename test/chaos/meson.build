@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Tests of the chaos test itself: the checker must reject bad histories, and the faults must have an effect.
 test('checker', python, args: [python_runner, 'checker'], protocol: 'tap', suite: 'cluster')
+test('kafka_load', python, args: [python_runner, 'kafka_load'], protocol: 'tap', suite: 'cluster')
 test('faults', python, args: [python_runner, 'faults'], protocol: 'tap', suite: 'cluster')
 test('chaos', python, args: [python_runner, 'chaos'], env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
