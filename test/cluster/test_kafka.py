@@ -101,6 +101,11 @@ class ThreeNodes(KafkaCase):
         for timestamp, offset in ((-2, 0), (-1, 4), (1000, 0), (1001, 1), (3001, 3), (4001, -1)):
             self.assertEqual(self.kcat("-Q", "-t", f"fields:0:{timestamp}").split()[-1], str(offset), timestamp)
 
+    def test_no_timestamp(self):
+        """kafka: a record may have no timestamp, although librdkafka then claims a max timestamp of 0"""
+        self.produce("timeless", [b"value"], partition=0, timestamp=-1)
+        self.assertEqual(self.consumer("timeless").take(1)[0].timestamp, -1)
+
     def test_batches(self):
         """kafka: the batches of an idempotent producer keep their boundaries and sequence numbers"""
         settings = {"enable.idempotence": True, "batch.num.messages": 10, "linger.ms": 60000}

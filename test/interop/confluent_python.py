@@ -5,6 +5,7 @@
 Unlike Debian's librdkafka, this one uses the flexible protocol versions, topic ids and leader epochs.
 """
 import importlib
+import logging
 import sys
 import time
 import uuid
@@ -277,15 +278,20 @@ def failover(clients):
 
 
 def consumer_protocol(clients):
-    """group.protocol=consumer fails at once, because the broker does not support it"""
-    consumer = ck.Consumer(clients.settings | {"group.id": "new-protocol", "group.protocol": "consumer"})
+    """with group.protocol=consumer, librdkafka finds that the broker does not support it"""
+    # librdkafka sends no request that the broker could refuse. It retries forever, and says why only in its debug log.
+    lines, logger = [], logging.Logger("librdkafka")
+    logger.handle = lambda record: lines.append(record.getMessage())
+    consumer = ck.Consumer(clients.settings | {"group.id": "new-protocol", "group.protocol": "consumer", "debug": "cgrp",
+                                               "log_level": 7}, logger=logger)
     consumer.subscribe([clients.topic()])
-    try:
-        error = eventually("an error", lambda: (message := consumer.poll(0.1)) is not None and [message.error()])[0]
-    except ck.KafkaException as exception:
-        error = exception.args[0]
-    print(f"# {error}")
-    assert "not supported" in error.str(), error
+
+    def has_noticed():
+        consumer.poll(0.1)
+        return any("ConsumerGroupHeartbeatRequest not supported by broker" in line for line in lines)
+
+    eventually("librdkafka's log message", has_noticed)
+    expect(consumer.assignment(), [])
     consumer.close()
 
 

@@ -27,11 +27,16 @@ SPLIT_BY_TITLE = {
     "0055_producer_latency": ["standard", "linger.ms ", "no acks", "idempotence", "transactions"],
     "0061_consumer_lag": ["without transactions", "with transactions"],
     "0113_cooperative_rebalance/u_multiple_subscription_changes": [f"subscription_variation: {n}" for n in range(3)]}
+# The runner selects tests by number. These two have the same number, and differ by the titles of their subtests.
+TITLES = {"0045_subscribe_update_topic_remove": "do_test_topic_remove:",
+          "0045_subscribe_update_non_exist_and_partchange": "do_test_non_exist_and_partchange:"}
 # This test runs in the quick mode of the suite, because it measures only speed.
 QUICK = ("0038",)
 # The tests mostly wait for timers, so many can run at once. The longest start first.
 PARALLEL_COUNT = 16
-LONGEST = ("u_multiple", "0026", "0041", "0076", "0077", "0091", "0094", "0102", "0122")
+LONGEST = ("u_multiple", "0018", "0026", "0033", "0041", "0076", "0077", "0091", "0094", "0102", "0122")
+# These tests measure time, or expect two members to join within a moment. librdkafka_timing.py runs them.
+TIMING = ("0001", "0055", "0075", "l_unsubscribe")
 SECONDS_MAX = 400
 SETTINGS = interop.PATIENT_ELECTIONS | {"kafka.default_partitions": 4, "node.rack": lambda node: f"RACK{node.number}"}
 
@@ -82,7 +87,7 @@ def list_tests(source, scenario):
             calls = text[re.search(rf"^(static void do_test_apis|int main_{name})\(", text, re.M).start():]
             tests |= {f"{name}/{one}": f"{one}:" for one in re.findall(rf"^ +({SPLIT_BY_FUNCTION[name]})\(", calls, re.M)}
         else:
-            tests[name] = ""
+            tests[name] = TITLES.get(name, "")
     for name in SPLIT_BY_TITLE.keys() & tests.keys():
         del tests[name]
         tests |= {f"{name}/{'_'.join(title.replace(':', '').split())}": title for title in SPLIT_BY_TITLE[name]}
@@ -122,11 +127,12 @@ def run_test(source, target, scenario, name, title):
     return failure[0] if failure else f"exit status {status}\n{interop.tail(output)}", seconds
 
 
-def run(target, report, scenario="default"):
+def run(target, report, scenario="default", is_timing=False):
     source = install()
     prepare(source, target)
-    tests = list_tests(source, scenario)
-    with concurrent.futures.ThreadPoolExecutor(PARALLEL_COUNT) as pool:
+    tests = {name: title for name, title in list_tests(source, scenario).items()
+             if any(text in name for text in TIMING) == is_timing}
+    with concurrent.futures.ThreadPoolExecutor(1 if is_timing else PARALLEL_COUNT) as pool:
         futures = {pool.submit(run_test, source, target, scenario, name, tests[name]): name
                    for name in report.without_exceptions("librdkafka", tests)}
         for future in concurrent.futures.as_completed(futures):
