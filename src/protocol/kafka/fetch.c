@@ -14,6 +14,7 @@
 #include "node/service/metadata_view.h"
 #include "node/service/partition_ops.h"
 #include "protocol/kafka/call.h"
+#include "record/batch.h"
 
 enum { READ_COMMITTED = 1, VERSION_STORAGE_ERROR = 6 };
 
@@ -50,10 +51,30 @@ static int16_t fetch_error(const struct kafka_call *call, enum status status)
     case KAFKA_UNKNOWN_LEADER_EPOCH:
         return code;
     case KAFKA_KAFKA_STORAGE_ERROR:
-        return call->version >= VERSION_STORAGE_ERROR ? code : KAFKA_NOT_LEADER_OR_FOLLOWER;
+        return call->version >= VERSION_STORAGE_ERROR ? KAFKA_KAFKA_STORAGE_ERROR
+                                                      : KAFKA_NOT_LEADER_OR_FOLLOWER;
     default:
         return KAFKA_NOT_LEADER_OR_FOLLOWER;
     }
+}
+
+/* Return an empty batch that ends at @offset_end. A Kafka consumer advances only over batches, so
+ * without one it would never get past offsets whose batches compaction has removed. */
+static struct kafka_records empty_batch(struct kafka_call *call, int64_t offset_end)
+{
+    const struct batch_header header = {.base_offset = offset_end - 1,
+                                        .epoch = -1,
+                                        .base_timestamp = -1,
+                                        .max_timestamp = -1,
+                                        .producer_id = BATCH_PRODUCER_NONE,
+                                        .producer_epoch = BATCH_PRODUCER_NONE,
+                                        .base_sequence = BATCH_PRODUCER_NONE};
+    struct bytes_mut batch = {KAFKA_NEW(call, uint8_t, BATCH_HEADER_BYTES), BATCH_HEADER_BYTES};
+    struct bytes *piece = KAFKA_NEW(call, struct bytes, 1);
+
+    batch_seal(batch, &header);
+    *piece = (struct bytes){batch.data, batch.count};
+    return (struct kafka_records){piece, 1};
 }
 
 /* Set the records of @row to those of @last and of the reads before it. */
@@ -62,6 +83,9 @@ static void collect_records(struct kafka_call *call,
                             struct kafka_fetch_response_partition *row)
 {
     row->records = (struct kafka_records){last->fetch.pieces, last->fetch.piece_count};
+    if (!last->previous && last->fetch.bytes == 0 && last->fetch.offset_next > last->fetch.offset) {
+        row->records = empty_batch(call, last->fetch.offset_next);
+    }
     if (!last->previous) {
         return;
     }
@@ -153,7 +177,8 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
     }
     fetch->bytes_missing -= (int64_t)read->fetch.bytes;
     bool is_full = read->fetch.bytes > 0 && atomic_load(&fetch->budget.bytes_left) <= 0;
-    if (fetch->bytes_missing <= 0 || is_full || read->nearer.value > 0) {
+    bool has_skipped = read->fetch.bytes == 0 && read->fetch.offset_next > read->fetch.offset;
+    if (fetch->bytes_missing <= 0 || is_full || has_skipped || read->nearer.value > 0) {
         set_ready(call);
     }
     if (!continue_read(call, read, row)) {

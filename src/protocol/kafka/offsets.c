@@ -123,6 +123,22 @@ static void on_epoch_end(struct kafka_call *call, struct op *op, void *ctx)
     }
 }
 
+static void find_epoch_end(struct kafka_call *call,
+                           struct bytes topic,
+                           const struct kafka_offset_for_leader_epoch_request_partition *wanted,
+                           struct kafka_offset_for_leader_epoch_response_partition *row)
+{
+    struct find_offset_op *find =
+        new_lookup(call, topic, wanted->partition, wanted->current_leader_epoch, &row->error_code);
+
+    row->partition = wanted->partition;
+    if (find) {
+        find->query = OFFSET_EPOCH_END;
+        find->epoch = wanted->leader_epoch;
+        kafka_submit(call, &find->op, on_epoch_end, row);
+    }
+}
+
 void kafka_handle_offset_for_leader_epoch(struct kafka_call *call)
 {
     const struct kafka_offset_for_leader_epoch_request *request =
@@ -136,15 +152,7 @@ void kafka_handle_offset_for_leader_epoch(struct kafka_call *call)
             KAFKA_ROWS(call, &topics[t], partitions, topic->partitions_count);
         topics[t].topic = topic->topic;
         for (uint32_t p = 0; p < topic->partitions_count; p++) {
-            rows[p].partition = topic->partitions[p].partition;
-            struct find_offset_op *find =
-                new_lookup(call, topic->topic, rows[p].partition,
-                           topic->partitions[p].current_leader_epoch, &rows[p].error_code);
-            if (find) {
-                find->query = OFFSET_EPOCH_END;
-                find->epoch = topic->partitions[p].leader_epoch;
-                kafka_submit(call, &find->op, on_epoch_end, &rows[p]);
-            }
+            find_epoch_end(call, topic->topic, &topic->partitions[p], &rows[p]);
         }
     }
 }

@@ -1,0 +1,231 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests the cases of Kafka's Produce and Fetch that depend on exact timing, on a simulated node.
+ *
+ * Covers protocol/kafka/produce.c, protocol/kafka/fetch.c and protocol/kafka/offsets.c.
+ */
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "partition/state/producers.h"
+#include "record/builder.h"
+#include "sim/cluster/client.h"
+#include "sim/cluster/kafka_client.h"
+
+enum { BATCH_BYTES = 256, WAIT_MS = 5000 };
+
+/* A connection, and a summary of its last response. */
+struct connection {
+    struct kafka_client client;
+    struct cluster_sim *cluster;
+    bool has_response;
+    int16_t error;
+    int64_t offset; /* The produced offset, the listed offset, or the end of the fetched batches. */
+    int32_t record_count;
+    size_t bytes;
+};
+
+static void add_batches(struct connection *connection, const struct kafka_records *records)
+{
+    for (uint32_t piece = 0; piece < records->piece_count; piece++) {
+        struct bytes rest = records->pieces[piece];
+        connection->bytes += rest.count;
+        while (rest.count > 0) {
+            struct batch_header header;
+            CHECK_INT(batch_verify(rest, &header, NULL), PYR_OK);
+            connection->offset = batch_offset_end(&header);
+            connection->record_count += header.record_count;
+            rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
+        }
+    }
+}
+
+static void on_response(void *ctx,
+                        const struct kafka_header *header,
+                        union kafka_response *response)
+{
+    struct connection *connection = ctx;
+    connection->has_response = true;
+    connection->bytes = 0;
+    connection->record_count = 0;
+    connection->offset = -1;
+    if (header->key == KAFKA_API_Produce) {
+        connection->error = response->produce.responses->partition_responses->error_code;
+        connection->offset = response->produce.responses->partition_responses->base_offset;
+    } else if (header->key == KAFKA_API_ListOffsets) {
+        connection->error = response->list_offsets.topics->partitions->error_code;
+        connection->offset = response->list_offsets.topics->partitions->offset;
+    } else {
+        for (uint32_t index = 0; index < response->fetch.responses->partitions_count; index++) {
+            connection->error = response->fetch.responses->partitions[index].error_code;
+            add_batches(connection, &response->fetch.responses->partitions[index].records);
+        }
+    }
+}
+
+static void on_close(void *ctx)
+{
+    (void)ctx;
+    fail_msg("the node closed the connection");
+}
+
+static void connect_to(struct connection *connection, struct cluster_sim *cluster)
+{
+    *connection = (struct connection){
+        .client = {.on_response = on_response, .on_close = on_close, .ctx = connection},
+        .cluster = cluster};
+    CHECK(kafka_client_connect(&connection->client, cluster, 0, 0));
+}
+
+static void close_all(struct connection *connections, size_t count)
+{
+    struct cluster_sim *cluster = connections->cluster;
+    for (size_t index = 0; index < count; index++) {
+        kafka_client_disconnect(&connections[index].client);
+    }
+    cluster_sim_destroy(cluster);
+    for (size_t index = 0; index < count; index++) {
+        kafka_client_deinit(&connections[index].client);
+    }
+}
+
+/* Send @request, and give the node 100 ms to respond. */
+static void send_request(struct connection *connection,
+                         int16_t key,
+                         int16_t version,
+                         const union kafka_request *request)
+{
+    connection->has_response = false;
+    kafka_client_send(&connection->client, key, version, request);
+    cluster_sim_run(connection->cluster, 100 * NS_PER_MS);
+}
+
+static void create_topic(struct cluster_sim *cluster, struct wire_settings settings)
+{
+    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
+                                  .as.topic_create = {.name = ask_text(ASK_TOPIC),
+                                                      .partition_count = 2,
+                                                      .settings = settings,
+                                                      .timeout_ms = WAIT_MS}};
+    CHECK_INT(ask_topic_change(cluster, 1, &create), PYR_OK);
+    cluster_sim_run(cluster, 5 * NS_PER_S);
+}
+
+/* Produce a tombstone to @partition, as an idempotent producer unless @sequence is -1. */
+static int16_t produce(struct connection *connection, int32_t partition, int32_t sequence)
+{
+    uint8_t memory[BATCH_BYTES];
+    struct builder builder;
+    struct batch_identity identity = BATCH_IDENTITY_NONE;
+    if (sequence >= 0) {
+        identity.producer_id = 7;
+        identity.producer_epoch = 0;
+        identity.base_sequence = sequence;
+    }
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    CHECK_INT(builder_add(&builder, &(struct record){.timestamp = 1, .key = ask_text("k")}, NULL),
+              PYR_OK);
+    struct bytes_mut batch = builder_seal(&builder, &identity);
+    struct kafka_produce_request_partition row = {partition, {batch.data, batch.count}};
+    struct kafka_produce_request_topic topic = {.name = ask_text(ASK_TOPIC),
+                                                .partition_data = &row,
+                                                .partition_data_count = 1};
+    const union kafka_request request = {.produce = {.acks = -1,
+                                                     .timeout_ms = WAIT_MS,
+                                                     .topic_data = &topic,
+                                                     .topic_data_count = 1}};
+    send_request(connection, KAFKA_API_Produce, 9, &request);
+    CHECK(connection->has_response);
+    return connection->error;
+}
+
+/* Fetch both partitions from offset 0. */
+static void fetch(struct connection *connection, int32_t min_bytes)
+{
+    struct kafka_fetch_request_partition rows[] = {
+        {.partition = 0, .current_leader_epoch = -1, .partition_max_bytes = MIB},
+        {.partition = 1, .current_leader_epoch = -1, .partition_max_bytes = MIB}};
+    struct kafka_fetch_request_topic topic = {.topic = ask_text(ASK_TOPIC),
+                                              .partitions = rows,
+                                              .partitions_count = 2};
+    const union kafka_request request = {.fetch = {.max_wait_ms = WAIT_MS,
+                                                   .min_bytes = min_bytes,
+                                                   .max_bytes = MIB,
+                                                   .topics = &topic,
+                                                   .topics_count = 1}};
+    send_request(connection, KAFKA_API_Fetch, 12, &request);
+}
+
+TEST(kafka_records, second_batch_does_not_overtake_a_refused_first_one)
+{
+    struct connection connection;
+    connect_to(&connection, cluster_sim_bootstrap(1, 1));
+    cluster_sim_run(connection.cluster, 5 * NS_PER_S);
+    CHECK_INT(produce(&connection, 0, 0), KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
+    create_topic(connection.cluster, (struct wire_settings){0});
+
+    CHECK_INT(produce(&connection, 0, 1), KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER);
+
+    for (int32_t sequence = 0; sequence <= PRODUCER_BATCHES_REMEMBERED; sequence++) {
+        CHECK_INT(produce(&connection, 0, sequence), KAFKA_NONE);
+        CHECK_INT(connection.offset, sequence);
+    }
+    CHECK_INT(produce(&connection, 0, 1), KAFKA_NONE); /* A retry gets its original offset. */
+    CHECK_INT(connection.offset, 1);
+    CHECK_INT(produce(&connection, 0, 0), KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER);
+    CHECK_INT(produce(&connection, 1, 500), KAFKA_NONE); /* No first batch was refused here. */
+    close_all(&connection, 1);
+}
+
+TEST(kafka_records, min_bytes_counts_all_partitions)
+{
+    struct connection both[2];
+    struct connection *consumer = &both[1];
+    connect_to(&both[0], cluster_sim_bootstrap(1, 2));
+    connect_to(consumer, both[0].cluster);
+    create_topic(consumer->cluster, (struct wire_settings){0});
+
+    fetch(consumer, 5 * BATCH_HEADER_BYTES + 1); /* More than four of these batches. */
+    for (int32_t count = 0; count < 5; count++) {
+        CHECK(!consumer->has_response);
+        CHECK_INT(produce(&both[0], count % 2, -1), KAFKA_NONE);
+    }
+    CHECK(consumer->has_response);
+    CHECK_INT(consumer->record_count, 5);
+
+    fetch(consumer, (int32_t)consumer->bytes + 1);
+    cluster_sim_run(consumer->cluster, (WAIT_MS - 200) * NS_PER_MS);
+    CHECK(!consumer->has_response);
+    cluster_sim_run(consumer->cluster, 200 * NS_PER_MS);
+    CHECK(consumer->has_response);
+    CHECK_INT(consumer->record_count, 5);
+    close_all(both, 2);
+}
+
+/* Kafka Streams and Connect wait until their position has reached the end offset. */
+TEST(kafka_records, consumer_reaches_the_end_of_a_log_that_compaction_has_emptied)
+{
+    struct connection connection;
+    connect_to(&connection, cluster_sim_bootstrap(1, 3));
+    create_topic(connection.cluster, (struct wire_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                            .max_compaction_lag_ms = 1000,
+                                                            .tombstone_retention_ms = 1000});
+    for (int32_t count = 0; count < 3; count++) {
+        CHECK_INT(produce(&connection, 0, -1), KAFKA_NONE);
+    }
+    cluster_sim_run(connection.cluster, 600 * NS_PER_S);
+
+    fetch(&connection, 1);
+
+    CHECK(connection.has_response);
+    CHECK_INT(connection.error, KAFKA_NONE);
+    CHECK_INT(connection.record_count, 0);
+    CHECK_INT(connection.offset, 3);
+    struct kafka_list_offsets_request_partition row = {.current_leader_epoch = -1, .timestamp = -1};
+    struct kafka_list_offsets_request_topic topic = {.name = ask_text(ASK_TOPIC),
+                                                     .partitions = &row,
+                                                     .partitions_count = 1};
+    send_request(&connection, KAFKA_API_ListOffsets, 8,
+                 &(union kafka_request){.list_offsets = {.topics = &topic, .topics_count = 1}});
+    CHECK_INT(connection.offset, 3);
+    close_all(&connection, 1);
+}
