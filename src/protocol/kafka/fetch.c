@@ -127,7 +127,7 @@ static void set_ready(struct kafka_call *call)
     }
 }
 
-/* Start a read that continues @read, and return whether there is room and time for one. */
+/* Start a read that continues @read, and return whether there are bytes and time left for one. */
 static bool continue_read(struct kafka_call *call, struct partition_read *read, void *row)
 {
     struct fetch *fetch = call->state;
@@ -275,7 +275,10 @@ void kafka_handle_fetch(struct kafka_call *call)
     struct fetch *fetch = KAFKA_NEW(call, struct fetch, 1);
     int64_t bytes_max = request->max_bytes < (int64_t)FETCH_BYTES_MAX ? request->max_bytes
                                                                       : (int64_t)FETCH_BYTES_MAX;
-    atomic_init(&fetch->budget.bytes_left, bytes_max);
+    /* Reads on this shard run as they are submitted, before the other shards get theirs. Hold back
+     * half of the budget until then, or they could starve those partitions in every request. */
+    int64_t held_back = broker_node_of(call->broker)->dir->shards > 1 ? bytes_max / 2 : 0;
+    atomic_init(&fetch->budget.bytes_left, bytes_max - held_back);
     atomic_init(&fetch->no_records.has_records, true);
     fetch->bytes_missing = request->min_bytes;
     call->state = fetch;
@@ -293,6 +296,7 @@ void kafka_handle_fetch(struct kafka_call *call)
             are_all_known &= start_read(call, topic->topic, &topic->partitions[p], &rows[p]);
         }
     }
+    atomic_fetch_add(&fetch->budget.bytes_left, held_back);
     if (!are_all_known) {
         set_ready(call);
     }
