@@ -386,7 +386,8 @@ static enum group_result store_assignments(struct group *group,
     for (uint32_t index = 0; index < count; index++) {
         bytes += shares[index].assignment.count;
     }
-    if (!group_has_space(group, bytes, 0)) {
+    /* The limit on @count also bounds the time of the searches below. */
+    if (count > GROUP_MEMBERS_MAX || !group_has_space(group, bytes, 0)) {
         return GROUP_FULL;
     }
     for (uint32_t index = 0; index < count; index++) {

@@ -255,8 +255,15 @@ bool group_member_find(const struct group *group,
 /** Return whether the members of @group are consumers, whose subscriptions can be read. */
 bool group_has_consumers(const struct group *group);
 
-/** Return whether a consumer in @group subscribes to @topic. */
-bool group_subscribes_to(const struct group *group, struct bytes topic);
+/* A topic that group_find_subscribed looks for. */
+struct group_topic {
+    struct bytes name;
+    bool *is_subscribed; /* Must be false at first. */
+};
+
+/** Set the flag of each of the @count @topics to which a consumer in @group subscribes. This sorts
+ * @topics, and reads each subscription only once. */
+void group_find_subscribed(const struct group *group, struct group_topic *topics, uint32_t count);
 
 /** Return the number of loaded groups. */
 uint32_t coordinator_group_count(const struct coordinator *coordinator);

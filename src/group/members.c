@@ -4,6 +4,7 @@
  *
  * A member's protocols are kept in their on-disk encoding, so that saving a group is a plain copy.
  */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/checksum.h"
@@ -181,28 +182,53 @@ uint64_t group_member_topics_hash(const struct group_member *member)
     return sum;
 }
 
-static bool member_subscribes_to(const struct group_member *member, struct bytes topic)
+static int compare_topics(const void *left, const void *right)
+{
+    struct bytes one = ((const struct group_topic *)left)->name;
+    struct bytes other = ((const struct group_topic *)right)->name;
+
+    if (one.count != other.count) {
+        return one.count < other.count ? -1 : 1;
+    }
+    return one.count > 0 ? memcmp(one.data, other.data, one.count) : 0;
+}
+
+/* Return one of the @count sorted @topics that has @name, always the same one, or NULL. */
+static const struct group_topic *topic_find(const struct group_topic *topics,
+                                            uint32_t count,
+                                            struct bytes name)
+{
+    const struct group_topic key = {.name = name};
+    return bsearch(&key, topics, count, sizeof *topics, compare_topics);
+}
+
+static void mark_subscribed(const struct group_member *member,
+                            const struct group_topic *topics,
+                            uint32_t count)
 {
     struct subscription_walk walk;
     struct bytes name;
 
     subscription_open(member, &walk);
     while (subscription_topic(&walk, &name)) {
-        if (bytes_equal(name, topic)) {
-            return true;
+        const struct group_topic *found = topic_find(topics, count, name);
+        if (found) {
+            *found->is_subscribed = true;
         }
     }
-    return false;
 }
 
-bool group_subscribes_to(const struct group *group, struct bytes topic)
+void group_find_subscribed(const struct group *group, struct group_topic *topics, uint32_t count)
 {
+    qsort(topics, count, sizeof *topics, compare_topics);
     LIST_FOREACH (node, &group->members) {
-        if (member_subscribes_to(container_of(node, struct group_member, node), topic)) {
-            return true;
-        }
+        mark_subscribed(container_of(node, struct group_member, node), topics, count);
     }
-    return false;
+    /* Copy each flag to the other entries with the same name. */
+    for (uint32_t index = 0; index < count; index++) {
+        const struct group_topic *found = topic_find(topics, count, topics[index].name);
+        *topics[index].is_subscribed = found && *found->is_subscribed;
+    }
 }
 
 /* -- Members -- */

@@ -228,23 +228,26 @@ static bool handle_offsets_delete(struct groups *groups, struct group_op *op)
     region_clear(&op->op.results); /* An earlier attempt may have used it. */
     op->is_subscribed = region_alloc(&op->op.results, op->offset_count, sizeof(bool));
     struct group_offset *rows = region_alloc(&op->op.results, op->offset_count, sizeof *rows);
-    if (!op->is_subscribed || !rows) {
+    struct group_topic *topics = region_alloc(&op->op.results, op->offset_count, sizeof *topics);
+    if (!op->is_subscribed || !rows || !topics) {
         op_complete(broker, &op->op, STATUS_NO_MEMORY);
         return true;
     }
-    const struct view_topic *previous = NULL;
-    bool is_subscribed = false;
-    uint32_t count = 0;
+    uint32_t topic_count = 0;
     for (uint32_t index = 0; index < op->offset_count; index++) {
         const struct view_topic *topic =
             view_topic_by_id(service_metadata(broker), &op->offsets[index].topic);
-        if (topic != previous) {
-            is_subscribed = topic && has_members && group_subscribes_to(group, topic->name);
-            previous = topic;
+        if (topic) {
+            topics[topic_count++] = (struct group_topic){topic->name, &op->is_subscribed[index]};
         }
-        op->is_subscribed[index] = is_subscribed;
+    }
+    if (has_members) {
+        group_find_subscribed(group, topics, topic_count);
+    }
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < op->offset_count; index++) {
         rows[count] = op->offsets[index];
-        count += !is_subscribed;
+        count += !op->is_subscribed[index];
     }
     return write_offsets(groups, op, rows, count);
 }

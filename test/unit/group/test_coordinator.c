@@ -535,8 +535,13 @@ TEST(coordinator, knows_hosts_and_topics_after_a_failover)
 
     CHECK(group && group_member_find(group, bytes_of_text("A0"), &member));
     CHECK(bytes_equal(member.host, bytes_of_text("10.0.0.7")));
-    CHECK(group_subscribes_to(group, bytes_of_text("bills")));
-    CHECK(!group_subscribes_to(group, bytes_of_text("bill")));
+    bool is_subscribed[4] = {0};
+    struct group_topic topics[] = {{bytes_of_text("bills"), &is_subscribed[0]},
+                                   {bytes_of_text("bill"), &is_subscribed[1]},
+                                   {bytes_of_text("bills"), &is_subscribed[2]},
+                                   {bytes_of_text("bilks"), &is_subscribed[3]}};
+    group_find_subscribed(group, topics, 4);
+    CHECK(is_subscribed[0] && !is_subscribed[1] && is_subscribed[2] && !is_subscribed[3]);
     fixture_destroy(&fixture);
 }
 
