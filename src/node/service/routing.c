@@ -14,6 +14,7 @@
 
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
+#include "node/service/group_ops.h"
 #include "node/shard_msg.h"
 
 enum {
@@ -164,12 +165,18 @@ static void op_attach(struct broker_shard *broker, struct op *op)
     op->results.bytes_max = OP_RESULTS_BYTES_MAX;
 }
 
+static bool waits_for_rebalance(const struct op *op)
+{
+    return (op->kind == OP_GROUP_JOIN || op->kind == OP_GROUP_SYNC) &&
+           ((const struct group_op *)op)->waits_for_rebalance;
+}
+
 void service_submit(struct session *session, struct op *op)
 {
     struct broker_shard *broker = session->broker;
     struct service *service = &broker->service;
     const struct op_rules *rule = op_rules_of(op);
-    bool would_wait = rule->is_long_poll && op->timeout_ms > 0;
+    bool would_wait = rule->is_long_poll && (op->timeout_ms > 0 || waits_for_rebalance(op));
     ASSERT(!op->session); /* An operation is submitted only once. */
 
     op_attach(broker, op);
