@@ -46,8 +46,11 @@ struct group_op *kafka_group_op(struct kafka_call *call,
         return NULL;
     }
     /* Offsets are stored by topic id. A restarted node that does not know the latest topics yet
-     * would report that their offsets do not exist, and the consumers would start over. */
-    if (!partition || !view_is_ready(view) || !view->is_current ||
+     * would report that their offsets do not exist, and the consumers would start over. The other
+     * operations name no topics, so a group keeps its members while there is no controller. */
+    bool names_topics =
+        kind == OP_OFFSETS_COMMIT || kind == OP_OFFSETS_FETCH || kind == OP_OFFSETS_DELETE;
+    if (!partition || !view_is_ready(view) || (names_topics && !view->is_current) ||
         kafka_remaining_ms(call, WINDOWS_TIMEOUT_MS) == 0) {
         *ret_error = KAFKA_NOT_COORDINATOR;
         return NULL;
