@@ -25,6 +25,9 @@ if dep_cmocka.found()
   test('cluster_sim', executable('test_cluster_sim', 'client.c', 'test_cluster.c', 'test_kafka_rules.c', 'test_relaxed_ack.c', 'test_metadata.c', 'test_reassign.c',
     dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
+  test('kafka_group_apis', executable('test_kafka_group_apis', 'client.c', 'group_clients.c', 'kafka_client.c', 'test_kafka_groups.c',
+    dependencies: [cluster_sim_dep, kafka_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
   test('leaders', executable('test_leaders', 'client.c', 'test_leaders.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('admin', executable('test_admin', 'client.c', 'kafka_client.c', 'test_admin.c', 'test_kafka_admin.c',
