@@ -128,7 +128,7 @@ TEST(config_print, shows_the_source_of_each_value)
     CHECK_INT(program->status, 0);
     check_has(program->out, "log.format = \"json\"  (--set)\n");
     check_has(program->out, "network.client_address = \"127.0.0.1:9202\"  (default)\n");
-    check_has(program->out, "node2.json:4:24)\n");
+    check_has(program->out, "node2.json:5:24)\n");
     free(program);
 }
 
