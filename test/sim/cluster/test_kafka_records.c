@@ -2,7 +2,8 @@
 /*
  * Tests the cases of Kafka's Produce and Fetch that depend on exact timing, on a simulated node.
  *
- * Covers protocol/kafka/produce.c, protocol/kafka/fetch.c and protocol/kafka/offsets.c.
+ * Covers protocol/kafka/produce.c, protocol/kafka/fetch.c, protocol/kafka/offsets.c and
+ * protocol/kafka/route.c.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
