@@ -57,7 +57,8 @@ class Servers(contextlib.ExitStack):
         else:
             place = directory / f"nodes-{os.getpid()}"
             self.callback(shutil.rmtree, place, ignore_errors=True)
-            self.cluster = self.enter_context(harness.Cluster(count, with_proxy=False, keep=place))
+            settings = {"storage.delete_grace_ms": 0}  # Otherwise the topics of finished measurements would fill the disk.
+            self.cluster = self.enter_context(harness.Cluster(count, settings, with_proxy=False, keep=place))
             self.addresses = {number: node.kafka_address for number, node in self.cluster.nodes.items()}
         self.bootstrap = ",".join(self.addresses.values())
 
