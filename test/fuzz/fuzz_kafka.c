@@ -57,8 +57,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     bool is_response = count >= 8 && data[0] >= 0x80;
     struct kafka_header answered = {0};
     if (is_response) {
-        answered =
-            (struct kafka_header){data[0] & 0x7F, data[1] & 0x0F, (int32_t)get_be32(data + 4), {0}};
+        answered = (struct kafka_header){(int16_t)(data[0] & 0x7F),
+                                         (int16_t)(data[1] & 0x0F),
+                                         (int32_t)get_be32(data + 4),
+                                         {0}};
     }
     if (!kafka_api_of(answered.key)) {
         return 0;

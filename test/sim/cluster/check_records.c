@@ -32,10 +32,11 @@ static bool is_tombstone(const struct fuzz_stream *stream, uint32_t sequence)
     return stream->is_compacted && prng_chance(&prng, 1, TOMBSTONE_ONE_IN);
 }
 
-struct record records_make(const struct fuzz *fuzz,
-                           const struct fuzz_stream *stream,
-                           uint32_t sequence,
-                           struct fuzz_record_text *ret_text)
+/* Return record @sequence of @stream. It points into @ret_text. */
+static struct record records_make(const struct fuzz *fuzz,
+                                  const struct fuzz_stream *stream,
+                                  uint32_t sequence,
+                                  struct fuzz_record_text *ret_text)
 {
     int key_bytes = snprintf(ret_text->key, sizeof ret_text->key, "%u:%u", stream->number,
                              key_of(stream, sequence));
@@ -45,6 +46,53 @@ struct record records_make(const struct fuzz *fuzz,
     return (struct record){.timestamp = 1 + (int64_t)sequence,
                            .key = {(const uint8_t *)ret_text->key, (size_t)key_bytes},
                            .value = is_tombstone(stream, sequence) ? (struct bytes){0} : value};
+}
+
+struct bytes records_batch(const struct fuzz *fuzz,
+                           const struct fuzz_stream *stream,
+                           uint32_t first,
+                           uint32_t end,
+                           struct bytes_mut memory)
+{
+    struct builder builder;
+    builder_init(&builder, memory);
+    for (uint32_t number = first; number < end; number++) {
+        struct fuzz_record_text text;
+        const struct record record = records_make(fuzz, stream, number, &text);
+        enum pyr_err err = builder_add(&builder, &record, NULL);
+        ASSERT(err == PYR_OK);
+    }
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    stamp.producer_id = stream->producer;
+    stamp.producer_epoch = (int16_t)stream->epoch;
+    stamp.base_sequence = (int32_t)first;
+    struct bytes_mut batch = builder_seal(&builder, &stamp);
+    return (struct bytes){batch.data, batch.count};
+}
+
+void records_set_producer(struct fuzz *fuzz,
+                          struct fuzz_stream *stream,
+                          int64_t producer,
+                          int32_t epoch)
+{
+    for (uint32_t other = 0; other < fuzz->stream_count; other++) {
+        if (other != stream->number && fuzz->streams[other].producer == producer) {
+            fuzz_violate(fuzz, "streams %u and %u got the same producer ID", other, stream->number);
+        }
+    }
+    stream->producer = producer;
+    stream->epoch = epoch;
+}
+
+int64_t records_acknowledged_end(const struct fuzz *fuzz, const struct log_id *log)
+{
+    int64_t end = 0;
+    for (uint32_t number = 0; number < fuzz->stream_count; number++) {
+        const struct fuzz_stream *one = &fuzz->streams[number];
+        end =
+            log_id_equal(&one->log, log) && relaxed_ack_end(one) > end ? relaxed_ack_end(one) : end;
+    }
+    return end;
 }
 
 /* Return how many records of @stream are certain to survive. */

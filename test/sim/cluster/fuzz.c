@@ -153,6 +153,10 @@ void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
     versions_draw(&options);
     disks_draw(&options);
     records_draw(&options);
+    /* Kafka's responses do not say whether a write is durable, which relaxed runs must know. */
+    struct prng kafka = prng_of(seed, 15);
+    options.kafka_writers =
+        options.is_relaxed ? 0 : (uint32_t)prng_below(&kafka, KAFKA_WRITERS_MAX + 1);
     *ret_options = options;
 }
 
@@ -495,6 +499,7 @@ static void fuzz_tick(struct fuzz *fuzz)
     }
     admins_step(fuzz);
     writers_step(fuzz);
+    kafka_writers_step(fuzz);
     mover_step(fuzz);
     committer_step(fuzz);
     relaxed_ack_step(fuzz);
@@ -516,7 +521,7 @@ static void await_convergence(struct fuzz *fuzz, bool is_late, uint64_t ns)
     while (!fuzz->result->is_violated && reason) {
         fuzz_tick(fuzz);
         bool is_done = admins_are_done(fuzz) && writers_are_done(fuzz) && mover_is_done(fuzz) &&
-                       committer_is_done(fuzz);
+                       committer_is_done(fuzz) && kafka_writers_are_done(fuzz);
         reason = is_done ? checker_why_not_converged(fuzz, is_late) : "a request has no response";
         reason = fuzz->disks.replace_ns > 0 ? "a disk has not been replaced yet" : reason;
         if (reason && cluster_sim_now_ns(fuzz->cluster) > end_ns) {
@@ -555,6 +560,7 @@ static void fuzz_begin(struct fuzz *fuzz)
     fuzz->fault_ns = options->is_early ? 0 : 10 * NS_PER_S;
     admins_init(fuzz);
     writers_init(fuzz);
+    kafka_writers_init(fuzz);
     mover_init(fuzz);
 }
 
@@ -680,6 +686,7 @@ void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result
     ret_result->hash = cluster_sim_hash(fuzz->cluster);
     ret_result->events = cluster_sim_event_count(fuzz->cluster);
     cluster_sim_destroy(fuzz->cluster);
+    kafka_writers_deinit(fuzz);
     for (int32_t number = 0; number < options->nodes; number++) {
         sim_disk_destroy(fuzz->disks.backups[number]);
     }

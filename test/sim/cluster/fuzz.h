@@ -6,7 +6,8 @@
  *      seed -> fuzz_options_draw -> options -> fuzz_run -> verdict, counters, hash
  *
  * Admin clients create, alter, delete and restore topics. Writers produce, fetch and transfer
- * leadership, and one client commits offsets. A run has three phases:
+ * leadership, and one client commits offsets. Further writers use Kafka's protocol. A run has three
+ * phases:
  *
  *   1. Faults are injected, most often on the controller: crashes, restarts, cut or slow links, and
  *      disk faults. Clients retry on other nodes, and some requests arrive twice.
@@ -84,6 +85,8 @@ enum fuzz_fault {
     X(read)          /* Leader or quorum fetches. */                                           \
     X(scans)         /* Logs that a client read to the end during the run. */                  \
     X(scans_refused) /* Scans that a node ended with PYR_ERR_OUT_OF_RANGE. */                  \
+    X(kafka_written) /* Batches acknowledged to Kafka clients. */                              \
+    X(kafka_scans)                                                                             \
     X(offset_commits)                                                                          \
     X(leader_transfers)                                                                        \
     X(reassignments)                                                                           \
@@ -112,6 +115,7 @@ struct fuzz_options {
     uint64_t grace_ns;
     uint32_t admins;
     uint32_t writers;
+    uint32_t kafka_writers;
     uint64_t think_ns;       /* Maximum delay from a response to the next request. */
     uint64_t write_think_ns; /* The same for produce, fetch and offset requests. */
     uint32_t value_bytes;

@@ -11,14 +11,20 @@
 #include "record/builder.h"
 #include "sim/cluster/cluster.h"
 #include "sim/cluster/fuzz.h"
+#include "sim/cluster/kafka_client.h"
+
+/* The topic of the Kafka clients. It has the first name of the first admin. */
+#define KAFKA_TOPIC "topic0"
 
 ASSERT_STATIC((int)FUZZ_NODES_MAX == CLUSTER_SIM_NODES_MAX, "the options cover every node");
 
 enum {
     ADMINS_MAX = 3,
     WRITERS_MAX = 4,
-    NAMES_MAX = 4,    /* Topic names per admin at a time. */
-    DELETED_MAX = 16, /* Restorable topics tracked per name. */
+    KAFKA_WRITERS_MAX = 2,
+    KAFKA_BATCHES_MAX = 5, /* In flight, per Kafka writer. */
+    NAMES_MAX = 4,         /* Topic names per admin at a time. */
+    DELETED_MAX = 16,      /* Restorable topics tracked per name. */
     REQUESTS_MADE_MAX = 1024,
     STREAMS_MAX = 64,
     BATCH_RECORDS_MAX = 3,
@@ -116,6 +122,7 @@ struct fuzz_stream {
     bool is_placed;        /* False: the true end is unknown and above offset_end. */
     struct node_id leader; /* Presumed leader; 0: unknown. */
     bool is_compacted;
+    bool is_kafka;                    /* A Kafka writer owns the stream. */
     int64_t ends[STREAM_RECORDS_MAX]; /* Each record's offset plus one; 0: unknown. */
 
     uint32_t safe;    /* Records that are durable on a quorum. */
@@ -162,6 +169,24 @@ struct fuzz_writer {
     struct fuzz_scan scan;
     int64_t scan_end; /* The highest high watermark that the scan has seen. */
     int32_t target;   /* Target of a leadership transfer. */
+};
+
+/* A client that produces and fetches with Kafka's protocol. */
+struct kafka_writer {
+    struct fuzz *fuzz;
+    struct prng prng;
+    struct kafka_client client;
+    int32_t node; /* The node that it connects to, or NO_NODE for any. */
+    int32_t leader_epoch;
+    bool needs_metadata;
+    uint64_t next_ns;
+    uint64_t timeout_ns;        /* When it gives up on the oldest pending request. */
+    struct fuzz_stream *stream; /* NULL: none yet. */
+    uint32_t batch_count;       /* Batches that are not acknowledged. */
+    uint32_t batch_ends[KAFKA_BATCHES_MAX];
+    bool is_scanning;
+    struct fuzz_scan scan;
+    int64_t offset_least; /* The high watermark that the pending fetch must report. */
 };
 
 enum committer_task { COMMITTER_CREATES, COMMITTER_LOOKUP, COMMITTER_COMMITS, COMMITTER_FETCHES };
@@ -218,6 +243,7 @@ struct fuzz {
 
     struct fuzz_admin admins[ADMINS_MAX];
     struct fuzz_writer writers[WRITERS_MAX];
+    struct kafka_writer kafka_writers[KAFKA_WRITERS_MAX];
     struct fuzz_mover mover;
     struct fuzz_committer committer;
     uint32_t request_count;
@@ -298,6 +324,13 @@ void writers_step(struct fuzz *fuzz);
 void writer_on_response(struct fuzz *fuzz, uint32_t index, const struct wire_message *message);
 bool writers_are_done(const struct fuzz *fuzz);
 
+/* -- workload_kafka.c -- */
+
+void kafka_writers_init(struct fuzz *fuzz);
+void kafka_writers_deinit(struct fuzz *fuzz);
+void kafka_writers_step(struct fuzz *fuzz);
+bool kafka_writers_are_done(const struct fuzz *fuzz);
+
 /* -- workload_commit.c -- */
 
 void committer_step(struct fuzz *fuzz);
@@ -306,11 +339,21 @@ bool committer_is_done(const struct fuzz *fuzz);
 
 /* -- check_records.c -- */
 
-/** Return record @sequence of @stream. It points into @ret_text. */
-struct record records_make(const struct fuzz *fuzz,
+/** Build the batch with the records of @stream from sequence @first up to @end in @memory. */
+struct bytes records_batch(const struct fuzz *fuzz,
                            const struct fuzz_stream *stream,
-                           uint32_t sequence,
-                           struct fuzz_record_text *ret_text);
+                           uint32_t first,
+                           uint32_t end,
+                           struct bytes_mut memory);
+
+/** Give @stream its producer ID, and check that the ID is unique. */
+void records_set_producer(struct fuzz *fuzz,
+                          struct fuzz_stream *stream,
+                          int64_t producer,
+                          int32_t epoch);
+
+/** Return the highest offset that acknowledgements guarantee for @log. */
+int64_t records_acknowledged_end(const struct fuzz *fuzz, const struct log_id *log);
 
 /** Check that record @sequence of @stream has never been seen at another offset than @offset. */
 void records_check_offset(struct fuzz *fuzz,

@@ -16,8 +16,10 @@ cluster_fuzz_lib = static_library('cluster_fuzz',
   'workload_reassign.c',
   'fault_quorum_loss.c',
   'workload_produce.c',
-  implicit_include_directories: false, dependencies: cluster_sim_dep)
-cluster_fuzz_dep = declare_dependency(link_with: cluster_fuzz_lib, dependencies: cluster_sim_dep)
+  'kafka_client.c',
+  'workload_kafka.c',
+  implicit_include_directories: false, dependencies: [cluster_sim_dep, kafka_dep])
+cluster_fuzz_dep = declare_dependency(link_with: cluster_fuzz_lib, dependencies: [cluster_sim_dep, kafka_dep])
 if dep_cmocka.found()
   test('groups', executable('test_groups', 'client.c', 'group_clients.c', 'test_groups.c', 'test_group_fuzz.c', 'test_long_poll.c',
     dependencies: [cluster_sim_dep, case_dep]),
@@ -37,6 +39,9 @@ if dep_cmocka.found()
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('kafka_metadata', executable('test_kafka_metadata', 'client.c', 'kafka_client.c', 'test_kafka_metadata.c',
     dependencies: [cluster_sim_dep, kafka_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+  test('kafka_fuzz', executable('test_kafka_fuzz', 'test_kafka_fuzz.c', '../../unit/protocol/generate.c',
+    dependencies: [cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('cluster_fuzz', executable('test_cluster_fuzz', 'test_fuzz.c', dependencies: [cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)

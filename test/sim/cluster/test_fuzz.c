@@ -38,13 +38,26 @@ TEST(fuzz, converges_to_the_acknowledged_state)
     }
 }
 
-/* With this seed, a fetch waited for a repair and then failed, because its first attempt had
- * changed its `cleaned_to`. */
-TEST(fuzz, retries_a_fetch_after_an_install)
+/* The Kafka clients get their share of the work, so that the checks above mean something. */
+TEST(fuzz, kafka_clients_produce_and_fetch)
 {
-    struct fuzz_options options;
-    fuzz_options_draw(UINT64_C(1798355993001441), &options);
-    run_fuzz(&options);
+    uint64_t written = 0;
+    uint64_t scans = 0;
+    for (uint64_t seed = 1; seed <= SEEDS_ALONE; seed++) {
+        struct fuzz_options options;
+        struct fuzz_result result;
+        fuzz_options_draw(seed, &options);
+        options.is_relaxed = false;
+        options.kafka_writers = 2;
+
+        fuzz_run(&options, &result);
+
+        CHECK_TEXT(result.violation, "");
+        written += result.counts[FUZZ_COUNT_kafka_written];
+        scans += result.counts[FUZZ_COUNT_kafka_scans];
+    }
+    print_message("%" PRIu64 " batches, %" PRIu64 " scans\n", written, scans);
+    CHECK(written >= 50 && scans >= 2);
 }
 
 /* Seeds that once failed, with the cause. */
@@ -69,6 +82,7 @@ TEST(fuzz, passes_regression_seeds)
         fuzz_options_draw(rows[row].seed, &options);
         options.is_relaxed = false; /* As when the bugs were found. */
         options.has_quorum_loss = false;
+        options.kafka_writers = 0;
         memset(&options.weights[FUZZ_FAULT_io_error], 0,
                (FUZZ_FAULT_END - FUZZ_FAULT_io_error) * sizeof *options.weights);
         print_message("%s\n", rows[row].reason);
@@ -86,6 +100,7 @@ TEST(fuzz, controller_uses_complete_metadata)
         options.nodes = 1;
         options.admins = 3;
         options.writers = 0;
+        options.kafka_writers = 0;
         options.has_group = false;
         options.metadata_segment_bytes = 0; /* An uncompacted log takes longer to replay. */
         options.think_ns = 20 * MS;

@@ -127,6 +127,15 @@ static bool may_begin(const struct fuzz *fuzz)
     return may;
 }
 
+/* Return @action, unless that would delete the topic of the Kafka clients. */
+static enum cluster_action spare_kafka_topic(const struct fuzz *fuzz,
+                                             const struct fuzz_name *name,
+                                             enum cluster_action action)
+{
+    bool is_kafka = fuzz->options->kafka_writers > 0 && strcmp(name->name, KAFKA_TOPIC) == 0;
+    return is_kafka && action == CLUSTER_ACTION_DELETE ? CLUSTER_ACTION_ALTER : action;
+}
+
 static void admin_begin(struct fuzz *fuzz, struct fuzz_admin *admin)
 {
     uint32_t requests_max = fuzz->is_draining ? REQUESTS_MADE_MAX : REQUESTS_MADE_MAX / 2;
@@ -139,9 +148,10 @@ static void admin_begin(struct fuzz *fuzz, struct fuzz_admin *admin)
     }
     struct fuzz_name *name = admin->name;
     struct fuzz_request *request = &fuzz->requests[fuzz->request_count++];
-    *request = (struct fuzz_request){.action = action_draw(fuzz, name),
-                                     .admin = admin->call.client,
-                                     .since_ns = cluster_sim_now_ns(fuzz->cluster)};
+    *request =
+        (struct fuzz_request){.action = spare_kafka_topic(fuzz, name, action_draw(fuzz, name)),
+                              .admin = admin->call.client,
+                              .since_ns = cluster_sim_now_ns(fuzz->cluster)};
     prng_fill(&fuzz->prng, (struct bytes_mut){request->id.value, REQUEST_ID_BYTES});
     admin->question = (struct fuzz_topic_change){.request = request};
     memcpy(admin->question.name, name->name, NAME_BYTES);

@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "partition/datadir/datadir.h"
-#include "record/builder.h"
 #include "sim/cluster/fuzz_internal.h"
 
 enum { TIMEOUT_MS = 2000, ACKS_ALL = 2, FETCH_BYTES = 16384, PAUSE_ONE_IN = 6 };
@@ -42,7 +41,8 @@ static bool topic_draw(struct fuzz *fuzz, struct fuzz_writer *writer)
 static struct fuzz_stream *stream_resume(struct fuzz *fuzz)
 {
     uint64_t number = prng_below(&fuzz->prng, STREAMS_MAX);
-    if (number >= fuzz->stream_count || fuzz->streams[number].is_over) {
+    if (number >= fuzz->stream_count || fuzz->streams[number].is_over ||
+        fuzz->streams[number].is_kafka) {
         return NULL;
     }
     for (uint32_t index = 0; index < fuzz->options->writers; index++) {
@@ -51,18 +51,6 @@ static struct fuzz_stream *stream_resume(struct fuzz *fuzz)
         }
     }
     return &fuzz->streams[number];
-}
-
-/* Return the highest offset that acknowledgements guarantee for @log. */
-static int64_t acknowledged_end(const struct fuzz *fuzz, const struct log_id *log)
-{
-    int64_t end = 0;
-    for (uint32_t number = 0; number < fuzz->stream_count; number++) {
-        const struct fuzz_stream *one = &fuzz->streams[number];
-        end =
-            log_id_equal(&one->log, log) && relaxed_ack_end(one) > end ? relaxed_ack_end(one) : end;
-    }
-    return end;
 }
 
 static void writer_begin(struct fuzz *fuzz, struct fuzz_writer *writer)
@@ -84,7 +72,7 @@ static void writer_begin(struct fuzz *fuzz, struct fuzz_writer *writer)
         writer->task = WRITER_READS;
         writer->level = (uint8_t)prng_below(&fuzz->prng, WIRE_LEVEL_QUORUM + 1);
         writer->offset_least =
-            writer->level == WIRE_LEVEL_LOCAL ? 0 : acknowledged_end(fuzz, &stream->log);
+            writer->level == WIRE_LEVEL_LOCAL ? 0 : records_acknowledged_end(fuzz, &stream->log);
         writer->scan_end = 0;
         writer->scan = scan_of(stream);
         writer->exposed = fuzz->result->counts[FUZZ_COUNT_exposed];
@@ -104,23 +92,10 @@ static struct bytes batch_make(struct fuzz *fuzz,
                                struct fuzz_stream *stream,
                                struct bytes_mut memory)
 {
-    struct builder builder;
     if (stream->sent == stream->acknowledged) {
         stream->sent += 1 + (uint32_t)prng_below(&fuzz->prng, BATCH_RECORDS_MAX);
     }
-    builder_init(&builder, memory);
-    for (uint32_t number = stream->acknowledged; number < stream->sent; number++) {
-        struct fuzz_record_text text;
-        const struct record record = records_make(fuzz, stream, number, &text);
-        enum pyr_err err = builder_add(&builder, &record, NULL);
-        ASSERT(err == PYR_OK);
-    }
-    struct batch_identity stamp = BATCH_IDENTITY_NONE;
-    stamp.producer_id = stream->producer;
-    stamp.producer_epoch = (int16_t)stream->epoch;
-    stamp.base_sequence = (int32_t)stream->acknowledged;
-    struct bytes_mut batch = builder_seal(&builder, &stamp);
-    return (struct bytes){batch.data, batch.count};
+    return records_batch(fuzz, stream, stream->acknowledged, stream->sent, memory);
 }
 
 /* Send the request for the current task of @writer. */
@@ -222,20 +197,6 @@ static bool stream_begin(struct fuzz *fuzz,
     fuzz->stream_count++;
     writer->stream = stream;
     return true;
-}
-
-/* Store the producer ID from @response in @stream, and check that it is unique. */
-static void on_producer_id(struct fuzz *fuzz,
-                           struct fuzz_stream *stream,
-                           const struct wire_producer_id_response *response)
-{
-    stream->producer = response->producer;
-    stream->epoch = response->epoch;
-    for (uint32_t other = 0; other < stream->number; other++) {
-        if (fuzz->streams[other].producer == stream->producer) {
-            fuzz_violate(fuzz, "streams %u and %u got the same producer ID", other, stream->number);
-        }
-    }
 }
 
 /* Handle a produce response. Return false to retry. */
@@ -350,7 +311,8 @@ static bool on_task_response(struct fuzz *fuzz,
         if (message->as.producer_id_response.error != PYR_OK) {
             return false;
         }
-        on_producer_id(fuzz, writer->stream, &message->as.producer_id_response);
+        records_set_producer(fuzz, writer->stream, message->as.producer_id_response.producer,
+                             message->as.producer_id_response.epoch);
         return true;
     case WRITER_WRITES:
         return on_produce_response(fuzz, writer->stream, &message->as.produce_response);

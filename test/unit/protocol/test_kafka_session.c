@@ -169,6 +169,8 @@ static void respond_at_length(struct kafka_call *call)
 
 /* -- The client -- */
 
+static const union kafka_request empty_request;
+
 static void begin(kafka_step_fn *handler)
 {
     static const struct protocol_host host = {on_send, on_frame_release, on_disconnect, on_closed};
@@ -230,7 +232,7 @@ static void deliver(struct bytes_mut frame)
 
 static void ask(int16_t key)
 {
-    deliver(encode(key, kafka_api_of(key)->version_last, (union kafka_request){.produce = {{0}}}));
+    deliver(encode(key, kafka_api_of(key)->version_last, empty_request));
 }
 
 static void produce(int16_t acks)
@@ -434,8 +436,7 @@ TEST(kafka_session, disconnects_after_an_unknown_api_or_version_or_a_malformed_r
 
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
         begin(submit_one);
-        struct bytes_mut frame =
-            encode(KAFKA_API_Metadata, 0, (union kafka_request){.produce = {{0}}});
+        struct bytes_mut frame = encode(KAFKA_API_Metadata, 0, empty_request);
         frame.data[cases[index].at] = cases[index].value;
 
         deliver(frame);
@@ -549,9 +550,11 @@ TEST(kafka_error_of, has_a_code_for_every_status)
 #undef STATUS
     };
     CHECK_INT(kafka_error_of(STATUS_OK), KAFKA_NONE);
-    for (enum status status = STATUS_OK + 1; status < STATUS_COUNT; status++) {
-        if (kafka_error_of(status) <= KAFKA_NONE) {
-            fail_msg("protocol/kafka/errors.c has no code for STATUS_%s", names[status]);
-        }
+    enum status status = STATUS_OK + 1;
+    while (status < STATUS_COUNT && kafka_error_of(status) > KAFKA_NONE) {
+        status++;
+    }
+    if (status < STATUS_COUNT) {
+        fail_msg("protocol/kafka/errors.c has no code for STATUS_%s", names[status]);
     }
 }

@@ -1,0 +1,452 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Fuzzes every Kafka API in every version with well-formed but extreme requests, which are
+ * generated from the codec's tables: duplicates, nulls, negative numbers, long strings and large
+ * arrays. Names and ids mostly come from a small set, so that the requests reach real topics and
+ * groups. The clients pipeline, stop reading and disconnect, while allocations fail and nodes
+ * crash.
+ *
+ * No node may fail an assertion or leak memory. Every request must get one response, in order,
+ * unless the connection is closed for a documented reason.
+ *
+ * Covers protocol/kafka/route.c and the handlers: protocol/kafka/produce.c, protocol/kafka/fetch.c,
+ * protocol/kafka/offsets.c, protocol/kafka/metadata.c, protocol/kafka/groups.c,
+ * protocol/kafka/groups_members.c, protocol/kafka/groups_offsets.c, protocol/kafka/groups_admin.c,
+ * protocol/kafka/admin.c, protocol/kafka/topics.c, protocol/kafka/configs.c and
+ * protocol/kafka/replicas.c. Set PYRALOG_FUZZ_SEEDS to FIRST-LAST to run other seeds.
+ */
+#include <stdio.h>
+
+#include "base/time_units.h"
+#include "io/testing.h"
+#include "lib/case.h"
+#include "protocol/kafka/session.h"
+#include "record/builder.h"
+#include "sim/cluster/kafka_client.h"
+#include "unit/protocol/generate.h"
+
+enum { NODES = 3, CLIENTS = 6, SEEDS = 8, STEPS = 1500, NAME_BYTES = 128, BATCH_BYTES = 512 };
+
+/* A client whose request may wait for longer than this has to disconnect in the end. */
+enum { WAIT_MS_MAX = 7000 };
+
+/* How long a client waits for its last responses, in virtual time. */
+enum { DRAIN_S = 600 };
+
+/* A connection, and what it has learned from its responses. */
+struct client {
+    struct kafka_client kafka;
+    struct fuzzer *fuzzer;
+    bool may_wait;
+    char group[NAME_BYTES];
+    char member[NAME_BYTES];
+    int32_t generation;
+    int32_t coordinator; /* Its node id, or 0. */
+    struct kafka_uuid topic_id;
+    int16_t next_key; /* The API that a real client would use next, or -1. */
+};
+
+struct fuzzer {
+    struct prng prng;
+    struct cluster_sim *cluster;
+    struct client clients[CLIENTS];
+    bool has_faults;
+    bool is_plausible; /* The request that is being generated has almost no random values. */
+    /* The responses of each API that had at least one error code, and none but KAFKA_NONE. */
+    uint64_t *successes;
+};
+
+static bool is_one_of(const char *name, const char *names)
+{
+    char word[NAME_BYTES];
+    (void)snprintf(word, sizeof word, " %s ", name);
+    return strstr(names, word) != NULL;
+}
+
+static uint64_t below(struct fuzzer *fuzzer, uint64_t end)
+{
+    return prng_below(&fuzzer->prng, end);
+}
+
+/* Return one of the words in @words, which are separated by spaces. */
+static struct bytes any_word(struct fuzzer *fuzzer, const char *words)
+{
+    struct bytes chosen = {0};
+    for (uint64_t count = 1; *words; count++) {
+        struct bytes word = {(const uint8_t *)words, strcspn(words, " ")};
+        chosen = below(fuzzer, count) == 0 ? word : chosen;
+        words += word.count + (words[word.count] == ' ');
+    }
+    return chosen;
+}
+
+/* -- Plausible values -- */
+
+static struct bytes any_batch(struct client *client)
+{
+    struct fuzzer *fuzzer = client->fuzzer;
+    struct builder builder;
+    builder_init(&builder, (struct bytes_mut){region_alloc(&client->kafka.region, 1, BATCH_BYTES),
+                                              BATCH_BYTES});
+    for (uint64_t count = 1 + below(fuzzer, 3); count > 0; count--) {
+        const struct record record = {.timestamp = (int64_t)below(fuzzer, 5),
+                                      .key = below(fuzzer, 8) ? any_word(fuzzer, "a b c")
+                                                              : (struct bytes){0},
+                                      .value = any_word(fuzzer, "x yy zzz")};
+        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    }
+    struct batch_identity identity = BATCH_IDENTITY_NONE;
+    if (below(fuzzer, 3) == 0) {
+        identity.producer_id = (int64_t)below(fuzzer, 3);
+        identity.producer_epoch = (int16_t)below(fuzzer, 2);
+        identity.base_sequence = below(fuzzer, 8) ? (int32_t)below(fuzzer, 4) : INT32_MAX;
+    }
+    struct bytes_mut batch = builder_seal(&builder, &identity);
+    if (below(fuzzer, 8) == 0) {
+        batch.data[below(fuzzer, batch.count)] ^= (uint8_t)(1 << below(fuzzer, 8));
+    }
+    return (struct bytes){batch.data, batch.count};
+}
+
+static void adjust_text(struct client *client, const struct kafka_field *field, struct bytes *text)
+{
+    static const char topics[] = "t0 t0 t0 t1 t1 t2 t3 1 __consumer_offsets";
+    static const char configs[] =
+        "cleanup.policy retention.ms retention.bytes segment.bytes segment.ms max.message.bytes "
+        "min.insync.replicas message.timestamp.type compression.type delete.retention.ms "
+        "min.cleanable.dirty.ratio min.compaction.lag.ms unclean.leader.election.enable";
+    static const char values[] =
+        "-1 0 1 2 3 0.5 100 1048576 9223372036854775807 -9223372036854775808 1e999 NaN true "
+        "compact delete compact,delete , LogAppendTime gzip producer";
+    struct fuzzer *fuzzer = client->fuzzer;
+    const struct kafka_layout *config = kafka_layout_of(KAFKA_STRUCT_config_entry);
+    const struct kafka_layout *change =
+        kafka_layout_of(KAFKA_STRUCT_incremental_alter_configs_config);
+    const struct kafka_layout *protocol = kafka_layout_of(KAFKA_STRUCT_join_group_request_protocol);
+    if (field == config->fields || field == change->fields ||
+        is_one_of(field->name, " configuration_keys ")) {
+        *text = any_word(fuzzer, configs);
+    } else if (field == protocol->fields || is_one_of(field->name, " protocol_name ")) {
+        *text = any_word(fuzzer, "range range range sticky");
+    } else if (is_one_of(field->name, " name topic topic_names resource_name ")) {
+        *text = any_word(fuzzer, topics);
+    } else if (is_one_of(field->name, " group_id groups groups_names key coordinator_keys ")) {
+        *text = bytes_of_text(client->group);
+    } else if (is_one_of(field->name, " member_id ")) {
+        *text = bytes_of_text(
+            fuzzer->is_plausible ? client->member : fuzzer->clients[below(fuzzer, CLIENTS)].member);
+    } else if (is_one_of(field->name, " protocol_type ")) {
+        *text = bytes_of_text("consumer");
+    } else if (is_one_of(field->name, " value ")) {
+        *text = any_word(fuzzer, values);
+    } else if (is_one_of(field->name, " records ")) {
+        *text = any_batch(client);
+    } else if (is_one_of(field->name, " transactional_id group_instance_id ")) {
+        *text = (struct bytes){0};
+    }
+}
+
+static int64_t adjust_number(struct client *client, const char *name, int64_t number)
+{
+    static const struct {
+        const char *names;
+        int64_t first;
+        int64_t last;
+    } ranges[] = {
+        {" index partition partition_index partition_indexes fetch_offset key_type ", 0, 1},
+        {" current_leader_epoch session_epoch producer_id producer_epoch acks ", -1, -1},
+        {" num_partitions replication_factor broker_ids replicas ", 1, NODES},
+        {" count ", 2, 5},
+        {" timestamp offset ", -2, 2},
+        {" session_timeout_ms rebalance_timeout_ms ", 6000, WAIT_MS_MAX},
+        {" timeout_ms max_wait_ms max_bytes partition_max_bytes min_bytes ", 0, 1000},
+        {" validate_only election_type ", 0, 0},
+        {" endpoint_type ", 1, 1},
+        {" resource_type ", 2, 2},
+        {" config_operation ", 0, 3},
+    };
+
+    for (size_t index = 0; index < sizeof ranges / sizeof ranges[0]; index++) {
+        if (is_one_of(name, ranges[index].names)) {
+            return prng_between(&client->fuzzer->prng, ranges[index].first, ranges[index].last);
+        }
+    }
+    return is_one_of(name, " generation_id generation_id_or_member_epoch ") ? client->generation
+                                                                            : number;
+}
+
+static void adjust(void *ctx, const struct kafka_field *field, void *value)
+{
+    struct client *client = ctx;
+    bool is_adjusted = below(client->fuzzer, client->fuzzer->is_plausible ? 100 : 3) > 0;
+    if (field->type <= KAFKA_TYPE_INT64) {
+        int64_t number = kafka_number_get(field, value);
+        /* A thousand partitions are slow, and other members would wait for a long rebalance. */
+        is_adjusted |= number == 1000 && is_one_of(field->name, " num_partitions count ");
+        is_adjusted |= number > WAIT_MS_MAX && is_one_of(field->name, " rebalance_timeout_ms ");
+        number = is_adjusted ? adjust_number(client, field->name, number) : number;
+        client->may_wait |=
+            number > WAIT_MS_MAX && is_one_of(field->name, " timeout_ms max_wait_ms ");
+        kafka_number_set(field, value, number);
+    } else if (is_adjusted && field->type == KAFKA_TYPE_UUID) {
+        *(struct kafka_uuid *)value =
+            below(client->fuzzer, 4) ? (struct kafka_uuid){0} : client->topic_id;
+    } else if (is_adjusted) {
+        adjust_text(client, field, value);
+    }
+}
+
+/* -- Responses -- */
+
+static void learn(struct client *client, int16_t key, const union kafka_response *response)
+{
+    if (key == KAFKA_API_JoinGroup) {
+        struct bytes member = response->join_group.member_id;
+        bool is_unknown = response->join_group.error_code == KAFKA_UNKNOWN_MEMBER_ID;
+        (void)snprintf(client->member, NAME_BYTES, "%.*s", is_unknown ? 0 : (int)member.count,
+                       (const char *)member.data);
+        client->generation = response->join_group.generation_id;
+        client->next_key = client->generation > 0 ? KAFKA_API_SyncGroup : KAFKA_API_JoinGroup;
+    } else if (key == KAFKA_API_SyncGroup) {
+        client->next_key = KAFKA_API_OffsetCommit;
+    } else if (key == KAFKA_API_FindCoordinator && response->find_coordinator.node_id > 0) {
+        client->coordinator = response->find_coordinator.node_id;
+    } else if (key == KAFKA_API_Metadata && response->metadata.topics_count > 0) {
+        client->topic_id = response->metadata.topics[0].topic_id;
+    }
+}
+
+static void on_response(void *ctx,
+                        const struct kafka_header *header,
+                        union kafka_response *response)
+{
+    struct client *client = ctx;
+    const struct kafka_api *api = kafka_api_of(header->key);
+    uint32_t code_count = 0;
+    uint32_t error_count = 0;
+    bool is_fatal = false;
+    struct kafka_walk walk;
+    kafka_walk_start(&walk, api->response, header->version, response);
+    while (kafka_walk_next(&walk)) {
+        bool is_code = walk.field && strcmp(walk.field->name, "error_code") == 0;
+        int64_t code = is_code ? kafka_number_get(walk.field, walk.value) : KAFKA_NONE;
+        is_fatal = is_fatal || code == KAFKA_UNKNOWN_SERVER_ERROR;
+        code_count += is_code;
+        error_count += code != KAFKA_NONE;
+    }
+    if (is_fatal) {
+        fail_msg("%s v%d returned UNKNOWN_SERVER_ERROR", api->name, header->version);
+    }
+    client->fuzzer->successes[header->key] += code_count > 0 && error_count == 0;
+    learn(client, header->key, response);
+}
+
+static void on_close(void *ctx)
+{
+    (void)ctx; /* on_log has checked the reason. */
+}
+
+static void on_log(void *ctx, int32_t number, const char *event, const char *text)
+{
+    const struct fuzzer *fuzzer = ctx;
+    /* The reasons of docs/reference/kafka-apis.md that apply to well-formed requests. */
+    bool is_expected = strstr(text, "acks=0") || strstr(text, "SASL") ||
+                       strstr(text, "has not loaded the cluster metadata") ||
+                       strstr(text, "not formed yet") ||
+                       strstr(text, "not in contact with the controller") ||
+                       (fuzzer->has_faults && (strstr(text, "memory") || strstr(text, "stopping")));
+    if (strcmp(event, "client_rejected") == 0 && !is_expected) {
+        fail_msg("node %d closed a connection: %s", number + 1, text);
+    }
+}
+
+static void on_node_exit(void *ctx, int32_t number, const struct pyr_error *error)
+{
+    (void)ctx;
+    if (error->code != PYR_ERR_NO_MEMORY) {
+        fail_msg("node %d exited: %s", number + 1, error->message);
+    }
+}
+
+/* -- The run -- */
+
+static int16_t any_key(struct fuzzer *fuzzer, struct client *client)
+{
+    static const int16_t frequent[] = {KAFKA_API_Produce, KAFKA_API_Produce, KAFKA_API_Fetch,
+                                       KAFKA_API_JoinGroup};
+    int16_t key = client->next_key;
+    client->next_key = -1;
+    if (below(fuzzer, 4) == 0) {
+        key = frequent[below(fuzzer, sizeof frequent / sizeof frequent[0])];
+    }
+    while (!kafka_handler_of(key)) {
+        key = (int16_t)below(fuzzer, KAFKA_API_KEY_END);
+        bool is_disruptive = key == KAFKA_API_SaslHandshake || key == KAFKA_API_SaslAuthenticate ||
+                             key == KAFKA_API_DeleteTopics;
+        key = (int16_t)(is_disruptive && below(fuzzer, 4) > 0 ? -1 : key);
+    }
+    return key;
+}
+
+static void send_any(struct fuzzer *fuzzer, struct client *client)
+{
+    fuzzer->is_plausible = below(fuzzer, 2) == 0;
+    const struct kafka_generator generator = {&fuzzer->prng, &client->kafka.region, adjust, client,
+                                              fuzzer->is_plausible};
+    const struct kafka_api *api = kafka_api_of(any_key(fuzzer, client));
+    int16_t version = (int16_t)prng_between(&fuzzer->prng, api->version_first, api->version_last);
+    union kafka_request request;
+    kafka_generate(&generator, api->request, version, &request);
+    if (fuzzer->is_plausible && api->key == KAFKA_API_CreateTopics) {
+        request.create_topics.topics[0].assignments_count = 0;
+    }
+    kafka_client_send(&client->kafka, api->key, version, &request);
+}
+
+/* Create the topics that most requests name, unless they exist. */
+static void send_create_topics(struct client *client)
+{
+    struct kafka_create_topics_request_topic topics[] = {
+        {.name = bytes_of_text("t0"), .num_partitions = 2, .replication_factor = NODES},
+        {.name = bytes_of_text("t1"), .num_partitions = 2, .replication_factor = 1}};
+    const union kafka_request request = {
+        .create_topics = {.topics = topics, .topics_count = 2, .timeout_ms = WAIT_MS_MAX}};
+    kafka_client_send(&client->kafka, KAFKA_API_CreateTopics, 7, &request);
+}
+
+static void reconnect(struct fuzzer *fuzzer, struct client *client)
+{
+    int32_t number = client->coordinator > 0 && below(fuzzer, 3) > 0
+                         ? client->coordinator - 1
+                         : (int32_t)below(fuzzer, NODES);
+    if (!cluster_sim_is_up(fuzzer->cluster, number)) {
+        cluster_sim_start(fuzzer->cluster, number);
+    }
+    io_testing_fail_allocation(
+        io_loop_io(broker_loop(cluster_sim_broker(fuzzer->cluster, number, 0))), 0);
+    kafka_client_disconnect(&client->kafka);
+    CHECK(
+        kafka_client_connect(&client->kafka, fuzzer->cluster, number, (uint32_t)below(fuzzer, 6)));
+    client->may_wait = false;
+    if (below(fuzzer, 4) == 0) {
+        send_create_topics(client);
+    }
+}
+
+static void inject_fault(struct fuzzer *fuzzer)
+{
+    int32_t number = (int32_t)below(fuzzer, NODES);
+    if (!cluster_sim_is_up(fuzzer->cluster, number)) {
+        return;
+    }
+    if (below(fuzzer, 100) == 0) {
+        cluster_sim_crash(fuzzer->cluster, number);
+    } else {
+        struct io *io = io_loop_io(broker_loop(cluster_sim_broker(fuzzer->cluster, number, 0)));
+        io_testing_fail_allocation(io, 1 + below(fuzzer, 12));
+    }
+}
+
+static void step(struct fuzzer *fuzzer)
+{
+    struct client *client = &fuzzer->clients[below(fuzzer, CLIENTS)];
+    if (!client->kafka.connection || below(fuzzer, 25) == 0 ||
+        client->kafka.pending_count == KAFKA_CLIENT_PENDING_MAX) {
+        reconnect(fuzzer, client);
+    }
+    cluster_sim_stall(client->kafka.connection, below(fuzzer, 20) == 0);
+    do {
+        send_any(fuzzer, client);
+    } while (below(fuzzer, 3) == 0 && client->kafka.pending_count < KAFKA_CLIENT_PENDING_MAX);
+    if (fuzzer->has_faults && below(fuzzer, 3) == 0) {
+        inject_fault(fuzzer);
+    }
+    cluster_sim_run(fuzzer->cluster,
+                    below(fuzzer, below(fuzzer, 4) ? 2 * NS_PER_MS : 300 * NS_PER_MS));
+}
+
+/* Wait for all responses to @client. Then its node must release the connection when it closes. */
+static void drain(struct fuzzer *fuzzer, struct client *client)
+{
+    const struct kafka_client *kafka = &client->kafka;
+    struct cluster_sim_connection *connection = kafka->connection;
+    if (!connection) {
+        return;
+    }
+    cluster_sim_stall(connection, false);
+    int seconds = 0;
+    for (; kafka->pending_count > 0 && !client->may_wait && seconds < DRAIN_S; seconds++) {
+        cluster_sim_run(fuzzer->cluster, NS_PER_S);
+    }
+    if (seconds == DRAIN_S) {
+        fail_msg("%s has no response", kafka_api_of(kafka->pending[0].key)->name);
+    }
+    kafka_client_disconnect(&client->kafka);
+    for (seconds = 0; !cluster_sim_has_ended(connection) && seconds < DRAIN_S; seconds++) {
+        cluster_sim_run(fuzzer->cluster, NS_PER_S);
+    }
+    CHECK(cluster_sim_has_ended(connection));
+}
+
+static void run_seed(struct fuzzer *fuzzer, uint64_t seed)
+{
+    fuzzer->prng = prng_of(seed, 0);
+    fuzzer->has_faults = seed % 2 == 0;
+    fuzzer->cluster = cluster_sim_create(
+        &(struct cluster_sim_options){.nodes = NODES,
+                                      .seed = seed,
+                                      .link_ns = NS_PER_MS / 5,
+                                      .shards = {2, 3, 1},
+                                      .mailbox_max = (uint32_t)(seed % 3),
+                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL,
+                                      .on_log = on_log,
+                                      .on_exit = on_node_exit,
+                                      .ctx = fuzzer});
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_start(fuzzer->cluster, number);
+    }
+    for (int index = 0; index < CLIENTS; index++) {
+        struct client *client = &fuzzer->clients[index];
+        *client = (struct client){
+            .kafka = {.on_response = on_response, .on_close = on_close, .ctx = client},
+            .fuzzer = fuzzer,
+            .group = {'g', (char)('0' + index / 2)},
+            .generation = -1,
+            .next_key = KAFKA_API_FindCoordinator};
+    }
+    for (int count = 1; count <= STEPS; count++) {
+        step(fuzzer);
+        for (int index = 0; count % (STEPS / 3) == 0 && index < CLIENTS; index++) {
+            drain(fuzzer, &fuzzer->clients[index]);
+        }
+    }
+    cluster_sim_destroy(fuzzer->cluster);
+    for (int index = 0; index < CLIENTS; index++) {
+        kafka_client_deinit(&fuzzer->clients[index].kafka);
+    }
+}
+
+TEST(kafka_fuzz, responds_to_every_request_in_order)
+{
+    static uint64_t successes[KAFKA_API_KEY_END];
+    static struct fuzzer fuzzer = {.successes = successes};
+    char *range = getenv("PYRALOG_FUZZ_SEEDS");
+    uint64_t first = range ? strtoull(range, &range, 10) : 1;
+    uint64_t last = range ? (*range ? strtoull(range + 1, NULL, 10) : first) : case_scale(SEEDS);
+
+    for (uint64_t seed = first; seed <= last; seed++) {
+        print_message("# seed %llu\n", (unsigned long long)seed);
+        run_seed(&fuzzer, seed);
+    }
+
+    /* The requests must get past the handlers' validation. */
+    bool have_all_succeeded = true;
+    for (int16_t key = 0; key < KAFKA_API_KEY_END && last - first + 1 >= SEEDS; key++) {
+        const char *name = kafka_handler_of(key) ? kafka_api_of(key)->name : NULL;
+        if (name && !is_one_of(name, " SaslHandshake SaslAuthenticate DescribeAcls ")) {
+            print_message("# %s succeeded %llu times\n", name, (unsigned long long)successes[key]);
+            have_all_succeeded = have_all_succeeded && successes[key] > 0;
+        }
+    }
+    CHECK(have_all_succeeded);
+}
