@@ -22,6 +22,7 @@ struct encoder {
 static void put(struct encoder *encoder, const void *data, size_t count)
 {
     if (encoder->data && count > 0) {
+        ASSERT(data);
         memcpy(encoder->data + encoder->at, data, count);
     }
     encoder->at += count;
@@ -121,6 +122,8 @@ static void put_array(struct encoder *encoder,
                       bool is_nullable,
                       struct kafka_array array)
 {
+    ASSERT(array.elements || array.count == 0);
+
     put_length(encoder, is_nullable && !array.elements ? -1 : (int64_t)array.count, false);
     for (size_t index = 0; field->type != KAFKA_TYPE_ROW && index < array.count; index++) {
         put_value(encoder, field, false, (const uint8_t *)array.elements + index * field->bytes);
