@@ -269,6 +269,18 @@ static bool gather_is_full(const struct gather *gather)
     return gather->count == PARTS_MAX || gather->bytes >= CHANNEL_WRITE_BYTES;
 }
 
+/* Add the pieces of @response to @gather, except for their first @skip bytes. */
+static void gather_response(struct gather *gather, const struct response *response, size_t skip)
+{
+    for (uint32_t index = 0; index < response->piece_count && !gather_is_full(gather); index++) {
+        struct bytes piece = response->pieces[index];
+        if (skip < piece.count) {
+            gather_add(gather, (struct bytes){piece.data + skip, piece.count - skip});
+        }
+        skip -= skip < piece.count ? skip : piece.count;
+    }
+}
+
 /* Write once, starting at the first unsent byte. Return 0 or an errno value. */
 static int write_once(struct channel *channel)
 {
@@ -281,13 +293,8 @@ static int write_once(struct channel *channel)
     gather.buffer_used = 0;
     for (const struct response *at = channel->first; at && !gather_is_full(&gather);
          at = at->next) {
-        for (uint32_t index = 0; index < at->piece_count && !gather_is_full(&gather); index++) {
-            struct bytes piece = at->pieces[index];
-            if (skip < piece.count) {
-                gather_add(&gather, (struct bytes){piece.data + skip, piece.count - skip});
-            }
-            skip -= skip < piece.count ? skip : piece.count;
-        }
+        gather_response(&gather, at, skip);
+        skip -= skip < at->bytes ? skip : at->bytes;
     }
     ASSERT(gather.bytes > 0 && gather.bytes <= channel->unsent_bytes);
     int error = channel->stream.ops->write(&channel->stream, gather.parts, gather.count, &written);
@@ -425,11 +432,18 @@ static void take(struct bytes *input, uint8_t *to, uint32_t *filled, uint32_t ca
     *input = (struct bytes){input->data + count, input->count - count};
 }
 
+static void take_prefix(struct channel *channel, struct bytes *input)
+{
+    take(input, channel->prefix, &channel->prefix_count, channel->protocol->prefix_bytes);
+    if (channel->prefix_count == channel->protocol->prefix_bytes) {
+        parse_prefix(channel);
+    }
+}
+
 /* Split @input into frames and deliver them. Return the bytes that remain because reading has
  * paused or ended. */
 static struct bytes consume(struct channel *channel, struct bytes input)
 {
-    uint32_t prefix_bytes = channel->protocol->prefix_bytes;
     bool may_continue = true;
     while (may_continue && channel->state == CHANNEL_OPEN) {
         if (channel->frame && channel->frame_filled == channel->frame_bytes) {
@@ -441,10 +455,7 @@ static struct bytes consume(struct channel *channel, struct bytes input)
         } else if (channel->frame) {
             take(&input, channel->frame->data, &channel->frame_filled, channel->frame->count);
         } else {
-            take(&input, channel->prefix, &channel->prefix_count, prefix_bytes);
-            if (channel->prefix_count == prefix_bytes) {
-                parse_prefix(channel);
-            }
+            take_prefix(channel, &input);
         }
     }
     return input;

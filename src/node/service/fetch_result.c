@@ -194,11 +194,12 @@ static bool pack_source(struct packer *packer, const struct source *source)
         const uint8_t *batch = source->batches.data + position;
         size_t bytes = BATCH_LENGTH_END + (size_t)get_be32(batch + BATCH_LENGTH_POSITION);
         int64_t internal_count = batch_internal_count(batch);
+        bool fits = packer->bytes + bytes <= packer->bytes_max ||
+                    (packer->may_exceed && packer->bytes == 0);
+        if (internal_count == 0 && !fits) {
+            return false;
+        }
         if (internal_count == 0) { /* OFS-2 */
-            if (packer->bytes + bytes > packer->bytes_max &&
-                !(packer->may_exceed && packer->bytes == 0)) {
-                return false;
-            }
             pack_batch(packer, source, (struct bytes){batch, bytes});
         }
         packer->internal_count += MUTANT(export_forgets_internal) ? 0 : internal_count;

@@ -19,6 +19,20 @@ static void send_to_client(struct cluster_sim_connection *connection, struct byt
     links_send_on(node->cluster, connection, node->number, CLUSTER_SIM_CLIENT, data);
 }
 
+static struct bytes_mut response_join(const struct response *response)
+{
+    struct bytes_mut data = {malloc(response->bytes), 0};
+    ASSERT(data.data);
+    for (uint32_t index = 0; index < response->piece_count; index++) {
+        struct bytes piece = response->pieces[index];
+        ASSERT(piece.count <= response->bytes - data.count);
+        memcpy(data.data + data.count, piece.data, piece.count);
+        data.count += piece.count;
+    }
+    ASSERT(data.count == response->bytes);
+    return data;
+}
+
 /* Copy the pieces only now, so that a piece that has changed or was freed since it was queued shows
  * up at the client. */
 static void responses_flush(struct cluster_sim_connection *connection)
@@ -27,16 +41,7 @@ static void responses_flush(struct cluster_sim_connection *connection)
         struct response *response = connection->unsent;
         connection->unsent = response->next;
         if (connection->session) {
-            struct bytes_mut data = {malloc(response->bytes), 0};
-            ASSERT(data.data);
-            for (uint32_t index = 0; index < response->piece_count; index++) {
-                struct bytes piece = response->pieces[index];
-                ASSERT(piece.count <= response->bytes - data.count);
-                memcpy(data.data + data.count, piece.data, piece.count);
-                data.count += piece.count;
-            }
-            ASSERT(data.count == response->bytes);
-            send_to_client(connection, data); /* FRO-2 */
+            send_to_client(connection, response_join(response)); /* FRO-2 */
         }
         response->release(response);
     }

@@ -316,8 +316,8 @@ TEST(service, limits_what_a_slow_client_holds)
     struct reader flooder = {0};
     struct reader other = {0};
     struct world world;
-    world_begin(&world,
-                (struct cluster_sim_options){.cache_bytes = CACHE, .fetch_bytes_max = 2 * MEMORY});
+    world_begin(&world, (struct cluster_sim_options){.cache_bytes = CACHE,
+                                                     .fetch_bytes_max = (size_t)2 * MEMORY});
     for (int index = 0; index < 10 * COUNT; index++) {
         append(&world, LARGE, index);
         if (index % 10 == 0) {
@@ -333,7 +333,7 @@ TEST(service, limits_what_a_slow_client_holds)
     struct cluster_sim_connection *flood = fetch_many(&world, &flooder, 50); /* From a segment. */
     cluster_sim_stall(flood, true);
     run_ms(&world, 1000);
-    CHECK(memory->bytes > MEMORY && memory->bytes < 2 * MEMORY);
+    CHECK(memory->bytes > MEMORY && memory->bytes < (size_t)2 * MEMORY);
     (void)fetch_many(&world, &other, 1);
     run_ms(&world, 100);
     CHECK_INT(other.with_records, 1);
