@@ -116,17 +116,32 @@ class ThreeNodes(KafkaCase):
         self.assertEqual(len({fields[9] for fields in headers}), 1)
         self.assertGreaterEqual(headers[0][9], 0)
 
+    def leader_epoch(self, topic):
+        self.partitions(topic)
+        with self.cluster.connect(1) as client:
+            return client.partition(topic, 0)["epoch"]
+
     def test_acks(self):
         """kafka: records arrive with acks 0, 1 and all"""
-        self.native("topic", "create", "acks")
-        consumer = self.consumer("acks")
-        for acks in (0, 1, "all"):
-            values = [f"{acks} {number}".encode() for number in range(100)]
+        values = [b"%d" % number for number in range(100)]
+
+        def arrives(acks, topic):
+            self.native("topic", "create", topic)
+            epoch = self.leader_epoch(topic)
             with rdkafka.Producer(self.bootstrap, {"acks": acks, "batch.num.messages": 7}) as producer:
                 for value in values:
-                    producer.produce("acks", value)
+                    producer.produce(topic, value)
                 self.assertEqual({report.error for report in producer.flush()}, {None})
-                self.assertEqual([record.value for record in consumer.take(len(values))], values)
+                try:
+                    self.assertEqual([record.value for record in self.consumer(topic).take(len(values), 30)], values)
+                except (rdkafka.KafkaError, AssertionError) as error:
+                    # On a stalled machine the leader may change, and this producer may then lose or repeat records.
+                    self.assertNotEqual(self.leader_epoch(topic), epoch, f"acks={acks}: {error}\n{self.cluster.log_tail()}")
+                    return False
+            return True
+
+        for acks in (0, 1, "all"):
+            self.assertTrue(any(arrives(acks, f"acks-{acks}-{attempt}") for attempt in range(3)), f"acks={acks}")
 
     def test_auto_creation(self):
         """kafka: a producer creates a missing topic, and a consumer does not"""

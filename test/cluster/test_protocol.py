@@ -84,8 +84,8 @@ class Chaos(unittest.TestCase):
     def test_chaos(self):
         """nodes: three nodes lose no acknowledged write under kills, pauses and network partitions"""
         with tempfile.TemporaryDirectory(prefix="pyralog-nodes-") as directory:
-            words = [sys.executable, harness.ROOT / "test/chaos/chaos.py", "--seed=5", "--nodes=3", "--verbose", "--topics=orders,clicks",
-                     f"--round-seconds={self.SECONDS}", f"--faults={self.FAULTS}", f"--directory={directory}",
+            words = [sys.executable, harness.ROOT / "test/chaos/chaos.py", "--seed=5", "--nodes=3", "--verbose",
+                     "--topics=orders,clicks,payments", f"--round-seconds={self.SECONDS}", f"--faults={self.FAULTS}", f"--directory={directory}",
                      "--set=storage.wal.files_max=4"]
             run = subprocess.run(words, env=dict(os.environ), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                                  timeout=self.SECONDS_MAX, check=False)

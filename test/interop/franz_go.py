@@ -25,16 +25,17 @@ def build(directory):
     env = {"GOPATH": str(directory / "go"), "GOMODCACHE": str(directory / "go" / "modules"),
            "GOCACHE": str(directory / "go" / "cache"), "GOFLAGS": "-modcacherw", "GOTOOLCHAIN": "local", "CGO_ENABLED": "0"}
 
-    def download(module):
-        output = interop.run("go", "mod", "download", "-json", module, cwd=directory, env=env)
+    def download(go, module):
+        output = interop.run(go, "mod", "download", "-json", module, cwd=directory, env=env)
         return json.loads(output[output.index("{"):])["Dir"]
 
     architecture = interop.run("go", "env", "GOARCH", env=env).strip()
-    toolchain = download(f"golang.org/toolchain@v0.0.1-{TOOLCHAIN}.linux-{architecture}")
+    toolchain = download("go", f"golang.org/toolchain@v0.0.1-{TOOLCHAIN}.linux-{architecture}")
     interop.run("chmod", "-R", "+x", f"{toolchain}/bin", f"{toolchain}/pkg/tool")  # A module does not record file modes.
-    shutil.copytree(download(MODULE), directory / "source")
+    env["GOROOT"] = toolchain
+    shutil.copytree(download(f"{toolchain}/bin/go", MODULE), directory / "source")
     interop.run(f"{toolchain}/bin/go", "test", "-c", "-vet=off", "-o", directory / "kgo.test", "./pkg/kgo",
-                cwd=directory / "source", env=env | {"GOROOT": toolchain}, seconds_max=3600)
+                cwd=directory / "source", env=env, seconds_max=3600)
     shutil.rmtree(directory / "go")
 
 
