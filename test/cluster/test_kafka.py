@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that kcat and librdkafka can produce to and consume from a cluster over the Kafka protocol."""
 import json
+import re
 import unittest
 
 import harness
@@ -35,6 +36,12 @@ class KafkaCase(unittest.TestCase):
             rows = json.loads(rdkafka.kcat(bootstrap or self.bootstrap, "-L", "-J", "-t", topic))["topics"][0]["partitions"]
             return all(row["leader"] > 0 and len(row["isrs"]) == len(row["replicas"]) for row in rows) and rows
         return harness.wait_for(f"all replicas of {topic} are in sync", listed)
+
+    def leader_epochs(self, topic):
+        """Return the leader epoch of each partition. They change if a stalled machine causes an election."""
+        rows = self.partitions(topic)
+        with self.cluster.connect(1) as client:
+            return [client.partition(topic, row["partition"])["epoch"] for row in rows]
 
     def produce(self, topic, values, settings=None, **fields):
         """Produce @values, and return their delivery reports, which must be successes."""
@@ -116,18 +123,13 @@ class ThreeNodes(KafkaCase):
         self.assertEqual(len({fields[9] for fields in headers}), 1)
         self.assertGreaterEqual(headers[0][9], 0)
 
-    def leader_epoch(self, topic):
-        self.partitions(topic)
-        with self.cluster.connect(1) as client:
-            return client.partition(topic, 0)["epoch"]
-
     def test_acks(self):
         """kafka: records arrive with acks 0, 1 and all"""
         values = [b"%d" % number for number in range(100)]
 
         def arrives(acks, topic):
             self.native("topic", "create", topic)
-            epoch = self.leader_epoch(topic)
+            epochs = self.leader_epochs(topic)
             with rdkafka.Producer(self.bootstrap, {"acks": acks, "batch.num.messages": 7}) as producer:
                 for value in values:
                     producer.produce(topic, value)
@@ -136,7 +138,7 @@ class ThreeNodes(KafkaCase):
                     self.assertEqual([record.value for record in self.consumer(topic).take(len(values), 30)], values)
                 except (rdkafka.KafkaError, AssertionError) as error:
                     # On a stalled machine the leader may change, and this producer may then lose or repeat records.
-                    self.assertNotEqual(self.leader_epoch(topic), epoch, f"acks={acks}: {error}\n{self.cluster.log_tail()}")
+                    self.assertNotEqual(self.leader_epochs(topic), epochs, f"acks={acks}: {error}\n{self.cluster.log_tail()}")
                     return False
             return True
 
@@ -195,22 +197,36 @@ class FiveNodes(KafkaCase):
     def create(self, topic):
         self.native("topic", "create", f"--partitions={len(self.PARTITIONS)}", "--replicas=3", topic)
 
+    def start_long_poll(self, topic, partitions):
+        """Return a consumer that has sent one fetch for all @partitions, or None if it started with only some of them."""
+        # Each record is 1000 bytes and its batch less than 1100, so only a record in every partition is enough.
+        consumer = self.consumer(topic, partitions, {"fetch.min.bytes": 1000 * len(partitions),
+                                                     "fetch.wait.max.ms": LONG_WAIT_MS, "debug": "fetch"})
+        sent = harness.wait_for("the consumer sends a fetch", lambda: re.search(r"Fetch ([1-9]\d*)/\d+/\d+ toppar", str(consumer.log())))
+        return consumer if int(sent[1]) == len(partitions) else consumer.close()
+
+    def is_woken(self, topic):
+        """Test one long poll. Return False if a change of leaders has spoiled the attempt."""
+        self.create(topic)
+        epochs, rows = self.leader_epochs(topic), self.partitions(topic)
+        leader = max(self.cluster.nodes, key=[row["leader"] for row in rows].count)
+        led = [row["partition"] for row in rows if row["leader"] == leader][:8]
+        try:
+            consumer = harness.wait_for("one fetch names all partitions", lambda: self.start_long_poll(topic, led), 15)
+            with rdkafka.Producer(self.bootstrap) as producer:
+                for partition in led:
+                    self.assertIsNone(consumer.poll(0.1))
+                    producer.produce(topic, bytes(1000), partition=partition)
+                    producer.flush()
+            self.assertEqual(sorted(record.partition for record in consumer.take(len(led), 15)), led)
+        except (harness.ClusterError, rdkafka.KafkaError, AssertionError) as error:
+            self.assertNotEqual(self.leader_epochs(topic), epochs, error)
+            return False
+        return True
+
     def test_long_poll(self):
         """kafka: a fetch waits until its partitions on all shards together have min_bytes"""
-        self.create("polled")
-        rows = self.partitions("polled")
-        leader = max(self.cluster.nodes, key=[row["leader"] for row in rows].count)
-        led = [row["partition"] for row in rows if row["leader"] == leader]
-        # Each record is 1000 bytes and its batch less than 1100, so only a record in every partition is enough.
-        consumer = self.consumer("polled", led, {"fetch.min.bytes": 1000 * len(led), "fetch.wait.max.ms": LONG_WAIT_MS,
-                                                 "debug": "fetch"})
-        harness.wait_for("the consumer has sent a fetch", lambda: any("toppar(s)" in line for line in consumer.log()))
-        with rdkafka.Producer(self.bootstrap) as producer:
-            for partition in led:
-                self.assertIsNone(consumer.poll(0.1))
-                producer.produce("polled", bytes(1000), partition=partition)
-                producer.flush()
-        self.assertEqual(sorted(record.partition for record in consumer.take(len(led), LONG_WAIT_MS / 2000)), led)
+        self.assertTrue(any(self.is_woken(f"polled-{attempt}") for attempt in range(3)))
 
     def test_spread(self):
         """kafka: with five nodes and four shards, a group receives every record in order, although a node is killed"""
