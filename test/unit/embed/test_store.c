@@ -270,11 +270,13 @@ TEST(store, runs_retention_and_compaction_while_idle)
     for (int64_t waited_ms = 0; !is_done; waited_ms += 10) {
         CHECK(waited_ms < HANG_TIMEOUT_MS);
         (void)usleep(10000);
-        int64_t old_bytes = bytes_of_files(dir, "old-0/*.log");
+        /* Leave out the empty active segment at offset 4000, which may be preallocated. */
+        int64_t old_bytes = bytes_of_files(dir, "old-0/*0[0-3]???.log");
         int64_t keys_bytes = bytes_of_files(dir, "keys-0/*.log");
-        /* A segment near the end of each log shows that its records have reached the files. */
+        /* Small files prove nothing until the records have reached them. Where the table's segments
+         * start depends on timing, but the last one starts in the second half of the log. */
         bool is_written = bytes_of_files(dir, "old-0/*04000.digest") > 0 &&
-                          bytes_of_files(dir, "keys-0/*03???.log") > 0;
+                          bytes_of_files(dir, "keys-0/*0[234]???.log") > 0;
         is_done = is_written && old_bytes == 0 && keys_bytes < 70000;
     }
 
