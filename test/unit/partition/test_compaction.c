@@ -288,6 +288,13 @@ TEST(compaction, keeps_to_the_rate_limit)
     teardown(&life);
 }
 
+static void close_sealed_segments(struct shard_fixture *life, struct partition *log)
+{
+    for (size_t index = 0; index + 1 < log->segments->count; index++) {
+        file_cache_evict(&life->shard->files, log->segments->rows[index]);
+    }
+}
+
 /* A compaction that has yet to open a segment keeps the log's directory from being renamed. */
 TEST(compaction, stops_when_its_log_is_deleted)
 {
@@ -296,9 +303,7 @@ TEST(compaction, stops_when_its_log_is_deleted)
         struct partition *log = setup(&life, (struct pyr_compaction){0});
         for (uint32_t count = 0; !log->compact; count++) {
             (void)put(&life, log, count % 10, false);
-            for (size_t index = 0; index + 1 < log->segments->count; index++) {
-                file_cache_evict(&life.shard->files, log->segments->rows[index]);
-            }
+            close_sealed_segments(&life, log);
         }
         for (int step = 0; step < steps; step++) {
             shard_case_tick(&life);
