@@ -30,7 +30,7 @@ LOADS = {"1 producer": 1, "32 producers": 1, "bulk, 100 B": 1, "bulk, 1 KB": 16,
 SECONDS, BULK_SECONDS = 10, 60
 TAIL_MB, COLD_MB = 100, 500
 PARTITIONS_PER_TOPIC = 1000
-IN_FLIGHT = 5  # The limit of an idempotent Kafka producer.
+IN_FLIGHT = 5  # The limit of an idempotent Kafka producer. Kafka consumers send one fetch at a time.
 SLOW_SECONDS_MAX = 1800
 TOPIC_NUMBERS = itertools.count()
 
@@ -268,7 +268,7 @@ class Experiments:
                 listed = servers.call(1, "ListOffsets", 1, ReplicaId=-1, Topics=[{"Name": topic, "Partitions": [{"Timestamp": -1}]}])
                 if (end := listed["Topics"][0]["Partitions"][0]["Offset"]) != 1 + count * record_count:
                     raise harness.ClusterError(f"{side}: {count} batches of {record_count} records end at offset {end}")
-                _, fetch_ns = exchange([fetch(end - number * record_count) for number in range(1, IN_FLIGHT + 1)], len(data))
+                _, fetch_ns = exchange([fetch(end - record_count)], len(data))
         return {"produce": figure(produce_ns, "ns/batch"), "fetch": figure(fetch_ns, "ns/batch")}
 
     def exchange(self, servers, connection, byte_order, requests, response_bytes_min):
