@@ -632,9 +632,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Partitions of `__offsets`. Groups in the same partition share a coordinator. */
 #define OFFSETS_PARTITIONS 16
 
-/* Members per group, and the size of the single record that stores their subscriptions and
- * assignments. Kafka allows 1 MiB, but stores only one of a member's subscriptions; clients send
- * up to four, one per protocol. */
+/* Maximum members per group, and maximum size of the single record that stores their subscriptions
+ * and assignments. Kafka allows 1 MiB, but stores only one subscription per member. Pyralog stores
+ * one for each protocol that the member supports, and clients send up to four. */
 #define GROUP_MEMBERS_MAX 1024
 #define GROUP_BYTES_MAX   (4 * MIB)
 
@@ -845,8 +845,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* How long a shard serves reads before it does its other work; see node/service/backlog.h. */
 #define READ_SLICE_NS UINT64_C(10000000)
 
-/* Reads that a shard has no time for wait in a backlog (node/service/backlog.h). These are the
- * number of queues and the maximum wait. */
+/* When a shard is too busy to serve a read, the read waits in a backlog (node/service/backlog.h).
+ * These are the backlog's number of queues and its maximum wait. */
 #define BACKLOG_QUEUES      64
 #define BACKLOG_WAIT_NS_MAX UINT64_C(5000000000)
 

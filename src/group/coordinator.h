@@ -258,7 +258,7 @@ bool group_has_consumers(const struct group *group);
 /* A topic that group_find_subscribed looks for. */
 struct group_topic {
     struct bytes name;
-    bool *is_subscribed; /* Must be false at first. */
+    bool *is_subscribed; /* Points to the result, which the caller initializes to false. */
 };
 
 /** Set the flag of each of the @count @topics to which a consumer in @group subscribes. This sorts

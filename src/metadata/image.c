@@ -141,7 +141,8 @@ static enum pyr_err replace(struct metadata_image *meta,
         entry ? metadata_image_decode_entry(entry) : (struct metadata_record){0};
     bool is_unchanged = entry && !record->is_tombstone && bytes_equal(kv_entry_value(entry), value);
     enum pyr_err err = kv_local_table_apply(&meta->records, &change, meta->offset_end, reterr);
-    /* Even the same value gives a topic a new version, which readers must learn. */
+    /* Rewriting a topic's record changes the topic's version even if the value is the same, so
+     * readers of the image must be told. */
     if (err == PYR_OK && is_unchanged && record->kind == METADATA_RECORD_TOPIC) {
         record_change(meta, record);
     }

@@ -78,8 +78,8 @@ static enum pyr_err check_assignment(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
-/* Give @partition, the @index-th of @assignment, its assigned nodes. @placement chooses the
- * rest. */
+/* Choose the replicas of @partition: first the nodes that entry @index of @assignment lists, if
+ * there is such an entry, and then nodes from @placement. */
 static enum pyr_err choose_replicas(const struct controller_ctx *ctx,
                                     struct placement *placement,
                                     const struct cluster_assignment *assignment,

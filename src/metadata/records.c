@@ -14,7 +14,7 @@
 /* This format version adds the flag that marks a node as being decommissioned. */
 #define RECORD_VERSION_DECOMMISSIONING 2
 
-/* This format version adds a node's Kafka address, and stores the flag above in a field. */
+/* This format version adds a node's Kafka address, and a field for its decommissioning flag. */
 #define RECORD_VERSION_KAFKA_ADDRESS 3
 
 /* This record format version adds a partition's reassignment state. */

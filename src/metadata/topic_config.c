@@ -220,7 +220,7 @@ static enum pyr_err put_override(struct cluster_topic *topic,
 
 /* -- Settings -- */
 
-/* Convert a setting in which 0 stands for what Kafka writes as @if_zero. */
+/* Convert @setting to Kafka's value. A setting of 0 becomes @if_zero. */
 static int64_t nonzero_or(uint64_t setting, int64_t if_zero)
 {
     return setting == 0 ? if_zero : setting > INT64_MAX ? INT64_MAX : (int64_t)setting;
@@ -346,7 +346,8 @@ int64_t topic_config_number(const struct cluster_topic *topic, enum topic_config
     const char *text = topic_config_override(topic, key);
     int64_t number = 0;
 
-    /* An override can be invalid only if another version wrote it. The default then applies. */
+    /* An override can be invalid only if another version of Pyralog wrote it. The default then
+     * applies. */
     if ((!text || parse_value(&infos[key], text, &number, NULL) != PYR_OK) &&
         !get_setting(topic, key, &number)) {
         enum pyr_err err = parse_value(&infos[key], infos[key].standard, &number, NULL);
@@ -432,7 +433,9 @@ static enum pyr_err change_overrides(struct cluster_topic *topic,
             key++;
         }
         if (key == TOPIC_CONFIG_COUNT && change->action == TOPIC_CONFIG_ACTION_DELETE) {
-            continue; /* MirrorMaker deletes every name for which its source has the default. */
+            /* Not an error: MirrorMaker sends a deletion for every configuration that has its
+             * default value in the source cluster. */
+            continue;
         }
         if (key == TOPIC_CONFIG_COUNT) {
             return err_set(reterr, PYR_ERR_INVALID, "unknown topic configuration '%.*s'",
@@ -489,8 +492,9 @@ enum pyr_err topic_configs_change(struct cluster_topic *topic,
     if (err != PYR_OK || changed == 0) {
         return err;
     }
-    /* Kafka keeps the retention limits of a topic that does not use them. The settings do not, so
-     * the limits are restored here and cleared below if the policy still lacks `delete`. */
+    /* Kafka keeps a topic's retention limits even if cleanup.policy lacks `delete`, but
+     * topic->settings does not. Restore the limits here. They are cleared again below if the policy
+     * still lacks `delete`. */
     if (!did_delete) {
         changed |= KEY_BIT(TOPIC_CONFIG_RETENTION_MS) | KEY_BIT(TOPIC_CONFIG_RETENTION_BYTES);
     }

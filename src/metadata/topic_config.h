@@ -51,10 +51,11 @@ struct topic_config_info {
     const char *name;
     enum topic_config_type type;
     enum topic_config_use use;
-    struct parse_range range; /* For numbers. */
-    const char *choices;      /* Separated by '|'; NULL if the type does not restrict words. */
-    const char *standard;     /* The built-in default; NULL for a majority of the replicas. */
-    const char *broker_name;  /* May be NULL. */
+    struct parse_range range; /* The allowed values of a number. */
+    /* The allowed words, separated by '|'; NULL if there is no such list. */
+    const char *choices;
+    const char *standard;    /* The built-in default; NULL for a majority of the replicas. */
+    const char *broker_name; /* May be NULL. */
     const char *help;
 };
 

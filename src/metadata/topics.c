@@ -448,8 +448,8 @@ static bool is_changed(int32_t wanted, int32_t before)
     return wanted != 0 && wanted != before;
 }
 
-/* Apply the settings in @wanted to @topic. segment_age_ms is kept, because it can be changed only
- * by name. */
+/* Apply the settings in @wanted to @topic. segment_age_ms is kept, because only a change to a named
+ * topic configuration can set it. */
 static enum pyr_err alter_settings(struct cluster_topic *topic,
                                    const struct cluster_alter_request *wanted,
                                    struct pyr_error *reterr)

@@ -61,7 +61,8 @@ struct controller_ctx {
     /* The node's defaults for new topics, to which a deleted override returns. */
     struct quorum_rules default_rules;
     struct cluster_settings default_settings;
-    /* If not NULL, this is set when one part of a topic request is to blame for an error. */
+    /* May be NULL. If a topic request is rejected because of one of its parts, that part is stored
+     * here. */
     enum request_part *ret_rejected;
 };
 
@@ -102,8 +103,8 @@ struct cluster_alter_request {
     struct quorum_rules rules;
     struct cluster_settings settings; /* The complete new settings. */
     bool keeps_compression;           /* Ignore the codec in `settings`. */
-    /* Ignore `settings`, and of `rules` use only the replication factor. A partition count must
-     * then be an increase. */
+    /* True to ignore `settings`. The caller then sets only the replication factor in `rules`, and a
+     * nonzero partition count must be an increase. */
     bool is_incremental;
     struct topic_config_changes configs;
     /* The replicas of the added partitions. If the request changes the replication factor instead,

@@ -167,7 +167,8 @@ void broker_count_op(struct broker_shard *broker, const struct op *op)
     struct stats_response count = {.is_failed = status_error(op->status) != PYR_OK};
     enum stats_request category = STATS_REQUEST_ADMIN;
 
-    /* One request can park a fetch on each of many partitions, and cancel all but one. */
+    /* Do not count canceled fetches that returned nothing. One Kafka request can start a fetch on
+     * each of many partitions, and cancel all but one. */
     if (!broker->counters || (op->kind == OP_FETCH && op->is_canceled && fetch->bytes == 0)) {
         return;
     }

@@ -300,7 +300,7 @@ enum pyr_err hosted_open(struct broker_shard *broker,
     hosted->last_leader = -1;
     hosted->leader_ns = broker->now_ns;
     hosted->key = dir_shard_key(name);
-    const char *dash = strrchr(name, '-'); /* It precedes the partition number. */
+    const char *dash = strrchr(name, '-'); /* The name is "<topic>-<partition>". */
     hosted->is_internal = dash && cluster_topic_is_internal(
                                       (struct bytes){(const uint8_t *)name, (size_t)(dash - name)});
     hosted->preferred = config->voters[0].node;

@@ -39,14 +39,18 @@ struct op_queue {
 
 /* Where and how one kind of operation runs. Exactly one of the start functions is set. */
 struct op_rules {
-    void (*start_on)(struct hosted_partition *hosted, struct op *op); /* On its partition. */
+    /* Starts an operation that addresses a partition. */
+    void (*start_on)(struct hosted_partition *hosted, struct op *op);
     void (*start)(struct broker_shard *broker, struct op *op);
     /** Called if @op is canceled while it is in any queue. May be NULL. */
     void (*cancel)(struct hosted_partition *hosted, struct op *op);
     bool needs_shard_0;
-    bool is_write;     /* It appends the client's data or commands to its partition. */
-    bool is_read;      /* Its result can be large, so it takes turns; see service/backlog.h. */
-    bool is_long_poll; /* It may wait for other clients until its timeout. */
+    /* True if the operation appends a client's data or commands to a partition. */
+    bool is_write;
+    /* True if the result can be large, so the operation may wait in the backlog
+     * (service/backlog.h). */
+    bool is_read;
+    bool is_long_poll; /* True if the operation may wait for other clients until its timeout. */
 };
 
 struct mail_queue {
@@ -54,11 +58,11 @@ struct mail_queue {
     struct op_mail *last;
 };
 
-/* The operations of a shard that are on their way; see service/routing.c. */
+/* A shard's state for routing operations between shards; see service/routing.c. */
 struct service {
     uint64_t session_count;      /* Sessions started so far. */
     uint32_t pending_count;      /* Operations submitted on this shard and not completed. */
-    uint32_t long_poll_count;    /* How many of those are long polls. */
+    uint32_t long_poll_count;    /* How many of the pending operations are long polls. */
     uint32_t running_count;      /* Operations that this shard is running, for any shard. */
     struct mail_queue completed; /* Operations whose `done` is due. */
     struct mail_queue *outboxes; /* One for each shard of the node. */
@@ -73,9 +77,11 @@ struct service {
 struct fetch_memory {
     uint64_t bytes_max;
     uint64_t bytes;
-    uint64_t accounts[FETCH_ACCOUNTS]; /* The shares of `bytes`, indexed by session id. */
-    uint64_t cache_bytes; /* The size of the referenced cache chunks, counted for each result. */
-    bool has_waiting;     /* A fetch is waiting for memory. */
+    /* `bytes` split by session: the index is the session id modulo FETCH_ACCOUNTS. */
+    uint64_t accounts[FETCH_ACCOUNTS];
+    /* Total size of the cache chunks that results reference. A chunk counts once per result. */
+    uint64_t cache_bytes;
+    bool has_waiting; /* A fetch is waiting for memory. */
 };
 
 /* -- Hosted partitions -- */
@@ -89,7 +95,7 @@ struct deferred_msg {
 /* What a partition's leader tells all nodes; see peer/leaders.h. */
 struct leader_report {
     struct log_id log;
-    int32_t epoch;   /* Also identifies the node that reports. */
+    int32_t epoch;   /* The leader epoch, which also encodes the id of the reporting node. */
     bool is_leading; /* False once the node has stepped down. */
     uint8_t in_sync_count;
     uint16_t in_sync[VIEW_REPLICAS_MAX]; /* Node ids, including the leader's. The rest are 0. */
@@ -98,7 +104,8 @@ struct leader_report {
 /* A leader's record of its in-sync replicas; see peer/in_sync.c. */
 struct in_sync {
     struct leader_report report;
-    /* For each node of the report, how many checks it must fail to drop out. */
+    /* For each node in report.in_sync: how many more checks the node must fail to be out of
+     * sync. */
     uint8_t checks_left[VIEW_REPLICAS_MAX];
     bool is_unreported;
     int64_t committed; /* The commit offset at the previous check. */
@@ -150,9 +157,10 @@ struct hosted_partition {
     struct groups *groups;    /* NULL unless this is a partition of `__offsets`. */
 
     struct in_sync in_sync;
-    int32_t last_leader; /* The node that led at the last poll, 0 if none did, or -1 before it. */
-    bool has_failed;     /* The replica's failure has been logged. */
-    uint64_t repairs;    /* Repairs logged so far. */
+    /* The leader's node id at the last poll; 0 if there was no leader, -1 before the first poll. */
+    int32_t last_leader;
+    bool has_failed;  /* The replica's failure has been logged. */
+    uint64_t repairs; /* Repairs logged so far. */
     uint64_t failed_repairs;
     /* How many installs of compacted segments copied from other replicas have been reported in the
      * node's log. */
@@ -337,7 +345,7 @@ bool routing_open(struct broker_shard *broker);
 /** Free the outboxes and the spare operations. */
 void routing_close(struct broker_shard *broker);
 
-/** Handle the list @mail from another shard. */
+/** Handle @mail, a list of operations, cancellations and fetch results from another shard. */
 void routing_receive(struct broker_shard *broker, struct op_mail *mail);
 
 /** Send the completed @op back to its session. */
@@ -346,7 +354,7 @@ void routing_return(struct broker_shard *broker, struct op *op);
 /** Call `done` for the completed operations, and post the outboxes. */
 void routing_step(struct broker_shard *broker);
 
-/** Return when the next step is due because of operations, or UINT64_MAX. */
+/** Return when routing_step must run next, or UINT64_MAX. */
 uint64_t routing_deadline_ns(const struct broker_shard *broker);
 
 /* -- service/service.c -- */

@@ -25,7 +25,7 @@ enum shard_msg_kind {
 struct shard_msg {
     enum shard_msg_kind kind;
     struct shard_msg *next; /* Queue link. */
-    struct op_mail *mail;   /* OPS: the list of contents; see service/routing.c. */
+    struct op_mail *mail;   /* OPS: the first item of the list; see service/routing.c. */
     /* For starting or stopping a replica: earliest time to retry after a failure. */
     uint64_t retry_ns;
     struct log_id log;

@@ -79,7 +79,8 @@ enum pyr_err batch_validate_header(struct bytes batch,
     return PYR_OK;
 }
 
-/* Check the timestamps of the valid, uncompressed @records. A record may also have none. */
+/* Check the timestamps of the valid, uncompressed @records. A record without a timestamp is
+ * accepted. */
 static enum pyr_err check_timestamps(const struct batch_validation *validation,
                                      struct bytes records,
                                      struct pyr_error *reterr)

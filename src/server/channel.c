@@ -483,7 +483,8 @@ static size_t read_ahead_bytes(const struct channel *channel)
         /* Read only the next prefix, so that nothing is left over if reading pauses. */
         return channel->protocol->prefix_bytes - channel->prefix_count;
     }
-    /* After a large frame, the next one is probably large too, and what is read ahead is copied. */
+    /* Read ahead only a little after a large frame. The next frame is probably large too, and bytes
+     * that are read ahead must be copied. */
     return channel->frame_bytes >= CHANNEL_READ_BYTES / 2 ? CHANNEL_READ_BYTES / 16
                                                           : CHANNEL_READ_BYTES;
 }
@@ -562,8 +563,9 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
 
 /* -- Timeouts -- */
 
-/* Advance @progress by one tick. Fail if the client is too slow to do @action, which may take
- * @deadline_ms, or much less while memory @is_short. */
+/* Advance @progress by one tick. Fail if the client takes more than @deadline_ms to do @action.
+ * While memory @is_short, also fail if it transfers less than CHANNEL_PROGRESS_BYTES in
+ * CHANNEL_PROGRESS_MS. */
 static enum pyr_err progress_tick(struct progress *progress,
                                   const char *action,
                                   uint32_t deadline_ms,
@@ -636,7 +638,8 @@ void channel_tick(struct channel *channel, uint64_t now_ns)
         schedule_flush(channel);
     } else if (tick_output(channel, now_ns, &error) != PYR_OK) {
         host_disconnect(channel, error.message);
-        channel->ending_ms = 0; /* The client would not read an error either. */
+        /* Close at once, because the client is not reading its responses. */
+        channel->ending_ms = 0;
     } else if (tick_input(channel, now_ns, &error) != PYR_OK) {
         channel_reject(channel, &error);
     } else if (channel->stream.has_hung_up && channel->paused_ms > CHANNEL_HUNG_UP_MS) {

@@ -48,7 +48,7 @@ enum channel_state {
 struct progress {
     uint32_t age_ms;  /* Since the current frame began. */
     uint32_t slow_ms; /* Since the client last transferred CHANNEL_PROGRESS_BYTES. */
-    size_t bytes;     /* Transferred since then. */
+    size_t bytes;     /* Bytes transferred since `slow_ms` was reset. */
 };
 
 /* Times are counted in ticks of the processor, so the data path never reads the clock, and a stall
@@ -110,15 +110,16 @@ struct processor {
     uint64_t retry_ns;     /* Time at which the starved channels try again. */
     struct request_pool pool;
     uint64_t request_count;
-    uint64_t request_count_seen; /* As of the last tick. */
+    uint64_t request_count_seen; /* `request_count` at the last tick. */
     uint64_t leftover_bytes;
     uint64_t unsent_bytes;
-    uint64_t unsent_reserved;   /* The part that is counted in client_memory.responses. */
-    bool lacked_request_memory; /* Since the last tick. */
+    /* The part of `unsent_bytes` that is reserved in client_memory.responses. */
+    uint64_t unsent_reserved;
+    bool lacked_request_memory; /* True if memory for a request was refused since the last tick. */
     bool lacked_response_memory;
 
     /* Other threads read these. */
-    _Atomic uint32_t socket_count; /* Shard 0 increments it. */
+    _Atomic uint32_t socket_count; /* Shard 0 increments this for each socket that it adds. */
     _Atomic uint64_t bytes_received;
     _Atomic uint64_t bytes_sent;
     _Atomic bool is_stalled;
@@ -130,8 +131,9 @@ struct processor {
 struct client_listener {
     struct channel_stream stream; /* Only its descriptor and flags are used. */
     const struct protocol *protocol;
-    char path[TRANSPORT_ADDRESS_BYTES_MAX]; /* Of a Unix socket; otherwise empty. */
-    bool has_failed;                        /* Accepting is retried at the next tick. */
+    char path[TRANSPORT_ADDRESS_BYTES_MAX]; /* The path of a Unix socket; otherwise empty. */
+    /* True if accepting failed; it is retried at the next tick. */
+    bool has_failed;
 };
 
 struct socket_server {

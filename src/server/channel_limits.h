@@ -8,13 +8,13 @@
 
 #include "base/limits.h"
 
-/* Client requests and unsent responses may each use three eighths of the network memory. Requests
- * up to CHANNEL_SMALL_BYTES have a part of their own. */
+/* Client requests and unsent responses may each use three eighths of the network memory. Part of
+ * the requests' share is reserved for requests of up to CHANNEL_SMALL_BYTES. */
 #define CHANNEL_SHARE_EIGHTHS 3
 #define CHANNEL_SMALL_BYTES   ((size_t)(16 * KIB))
 
-/* The planned memory of one idle client connection with its session, and of the state that a
- * protocol keeps for one request or response. */
+/* The memory budgeted for one idle client connection with its session, and for a protocol's state
+ * for one request or response. */
 #define CHANNEL_IDLE_BYTES ((uint64_t)(1 * KIB))
 #define CHANNEL_CALL_BYTES ((size_t)(1 * KIB))
 

@@ -24,7 +24,8 @@ static int plain_read(struct channel_stream *stream,
     if (bytes == 0 || (bytes < 0 && errno != EAGAIN)) {
         return bytes == 0 ? ECONNRESET : errno;
     }
-    /* A short read has emptied the socket, but the end of the input takes one more read. */
+    /* A short read means that the socket is empty. If the client has hung up, read once more to see
+     * the end of the input. */
     stream->is_readable =
         bytes > 0 && (stream->has_hung_up || (size_t)bytes == total_bytes(parts, count));
     *ret_bytes = bytes > 0 ? (size_t)bytes : 0;

@@ -31,19 +31,22 @@
 struct memory_share {
     uint64_t bytes_max;
     _Atomic uint64_t bytes;
-    /* A reservation has failed, so slow clients that hold this memory are disconnected until this
-     * time. */
+    /* Until this time, the share is short of memory, and slow clients that hold some of it are
+     * disconnected. */
     _Atomic uint64_t short_until_ns;
 };
 
 struct client_memory {
     struct io *io;
-    struct transport *transport; /* Keeps the total for clients and other nodes together. */
+    /* Tracks the combined memory use of client and peer connections. */
+    struct transport *transport;
     uint32_t shard_count;
-    uint64_t small_bytes_max;     /* Each shard's memory for small requests. */
-    struct memory_share requests; /* All requests that do not fit there. */
+    uint64_t small_bytes_max; /* Each shard's memory for small requests. */
+    /* Shared by all shards, for requests that do not fit in a shard's own memory. */
+    struct memory_share requests;
     struct memory_share responses;
-    _Atomic uint64_t provisional_bytes; /* Buffers for bytes that may never arrive. */
+    /* Total size of the buffers whose frames have not fully arrived. */
+    _Atomic uint64_t provisional_bytes;
 };
 
 /* The buffer of one request frame. */

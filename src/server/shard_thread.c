@@ -226,15 +226,15 @@ static void worker_close(struct worker *worker)
 }
 
 /* Close the replicas and the client connections. Operations and their results still travel between
- * the shards, so this shard runs until all of them are drained. */
+ * the shards, so keep running this shard until all shards are drained. */
 static void drain(struct worker *worker)
 {
     struct processor *processor = worker->options.processor;
     processor_stop(processor);
     processor_flush(processor);
     worker->is_draining = true;
-    /* broker_halt may wait for the disk without reading the sockets. If they were watched, one
-     * event would end each of its waits at once. */
+    /* broker_halt may wait for the disk without reading the sockets. Stop watching them, or one
+     * unread event would turn each of those waits into a busy loop. */
     watch_sockets(worker, false);
     broker_halt(worker->broker);
     while (!processor_is_empty(processor) || !broker_is_drained(worker->broker)) {

@@ -69,7 +69,8 @@ static int accept_one(struct client_listener *listener, struct processor *proces
                          colon ? (size_t)(colon - channel->address) : 0};
     channel->host = checksum_crc32c(0, host) % SOCKET_SERVER_HOSTS;
 
-    /* A new socket is writable, so the other shard gets an event at once and takes over. */
+    /* A new socket is writable, so the processor's shard gets an event at once and takes over the
+     * channel. */
     struct epoll_event event = {.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
                                 .data.ptr = channel};
     (void)atomic_fetch_add(&processor->socket_count, 1);
@@ -170,7 +171,8 @@ bool processor_is_overloaded(struct processor *processor)
     return server->options.is_overloaded(processor->broker);
 }
 
-/* Record the new events of all sockets. Return whether the other descriptor is readable. */
+/* Record the new events of all sockets. Return whether the `other_fd` of processor_start is
+ * readable. */
 static bool poll_events(struct processor *processor)
 {
     struct epoll_event events[EVENTS_MAX];

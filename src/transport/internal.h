@@ -93,7 +93,8 @@ struct listener {
 /* An entry in the connection table. */
 struct slot {
     _Atomic(struct connection *) connection; /* NULL until first used. */
-    enum transport_kind kind; /* Of the latest connection. Guarded by the transport's lock. */
+    /* The kind of the slot's latest connection. Guarded by the transport's lock. */
+    enum transport_kind kind;
 };
 
 struct transport {

@@ -30,7 +30,7 @@ struct table {
     struct assign assign;
     struct assign_topic *topics; /* Sorted by name. */
     bool *subscribes;            /* Subscription matrix: member by topic. */
-    struct claim *claims;        /* Per partition. */
+    struct claim *claims;        /* The previous owner of each partition. */
 };
 
 static int bytes_order(struct bytes left, struct bytes right)

@@ -149,9 +149,9 @@ static enum pyr_err join_send(struct client_group *group,
         io_free(group->io, data);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while joining a group");
     }
-    /* The cooperative protocol is the last choice, for groups with Kafka clients that support no
-     * other. In it, a claimed partition is one that the member is still reading, and this member
-     * has revoked all of its partitions. */
+    /* List the cooperative protocol last, for groups whose Kafka clients support no other. Its
+     * subscription claims no partitions: in that protocol, a claim means that the member is still
+     * reading the partition, and this member has revoked all of its partitions. */
     struct wire_group_protocol protocols[PROTOCOLS + 1] = {
         [PROTOCOLS] = {.name = bytes_of_text(ASSIGNOR_COOPERATIVE),
                        .metadata = {bare, bare_bytes}}};
@@ -233,8 +233,9 @@ static enum pyr_err join_step(struct client_group *group,
     ASSERT(group->join.response.kind == WIRE_GROUP_JOIN_RESPONSE);
     enum wire_verdict verdict =
         (enum wire_verdict)group->join.response.as.group_join_response.verdict;
-    /* The coordinator stores the ID only when the join completes. Until then, its successor after a
-     * failover would take a restarted static member for the previous process, and fence it. */
+    /* Keep `is_new` set while the join is pending, because the coordinator stores the member ID
+     * only when the join completes. Otherwise, after a failover, the next coordinator would mistake
+     * a restarted static member for its previous process, and fence it. */
     group->is_new = group->is_new && verdict == WIRE_VERDICT_WAIT;
     return verdict == WIRE_VERDICT_DONE ? on_joined(group, reterr)
                                         : on_rejected(group, verdict, reterr);

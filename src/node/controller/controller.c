@@ -363,7 +363,8 @@ static void complete_request(struct metadata_manager *manager, struct op *op)
     if (topic) {
         topic->topic = manager->change.topic.id;
     }
-    /* The retry of a very old request yields only the id of its topic. */
+    /* If a very old request is retried, only its topic id is known, so there is no topic to
+     * return. */
     if (topic && manager->change.topic.partition_count > 0) {
         topic_op_set_result(topic, &manager->change.topic);
     }
@@ -532,7 +533,8 @@ void controller_enqueue(struct broker_shard *broker, struct op *op)
     struct metadata_manager *manager = broker->manager;
     struct bytes name = as_topic_op(op) ? as_topic_op(op)->name : (struct bytes){0};
 
-    /* Such a name would be cut short and match another topic. */
+    /* A name that is too long or contains a NUL would be truncated, and could match another
+     * topic. */
     if (name.count > TOPIC_NAME_BYTES_MAX || (name.count > 0 && memchr(name.data, 0, name.count))) {
         op_fail_as(broker, op, STATUS_INVALID_REQUEST,
                    "a topic name must not contain a NUL byte or be longer than 249 bytes");

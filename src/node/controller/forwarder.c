@@ -5,7 +5,8 @@
 #include "node/controller/metadata_manager.h"
 
 enum {
-    /* A node sends only its oldest operations, and checks only these in every step. */
+    /* A node forwards only this many of its oldest operations at a time. Only those are checked in
+     * every event loop step. */
     WINDOW_OPS = 32,
     COPIES_MAX = 2 * WINDOW_OPS * CLUSTER_SEED_NODES_MAX,
 };
@@ -260,8 +261,9 @@ static bool is_electing(const struct metadata_view *view, const struct view_part
     return view_leader(partition).node.value == 0 && 2 * alive > partition->replica_count;
 }
 
-/* Return whether the answered @topic must wait for the leaders of new partitions. It does so for at
- * most three quarters of its time, so that the client learns in time that the topic exists. */
+/* Return whether the operation @topic, which the controller has answered, must still wait for the
+ * leaders of new partitions. The wait ends after three quarters of the operation's timeout, so that
+ * the client learns in time that the topic exists. */
 static bool awaits_leaders(struct broker_shard *broker, struct topic_op *topic)
 {
     const struct op *op = &topic->op;

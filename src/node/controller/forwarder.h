@@ -39,8 +39,8 @@ void forwarder_on_message(struct broker_shard *broker,
                           struct node_id from,
                           const struct wire_message *message);
 
-/** Send, complete and expire the waiting operations. The view must be up to date with the metadata
- * below @view_end. Return whether any operation is still waiting. */
+/** Send, complete and expire the waiting operations. The metadata view must include the metadata
+ * log below offset @view_end. Return whether any operation is still waiting. */
 bool forwarder_step(struct broker_shard *broker, int64_t view_end);
 
 /** Fail all waiting operations, because the node is stopping. */

@@ -94,8 +94,8 @@ static bool is_moved(const struct cluster_topic *topic, const struct cluster_par
  * after a quarter of the retention period, which bounds how long expired records stay. */
 enum { RETENTION_SEGMENTS = 4 };
 
-/* Return the age at which a segment rolls, or 0 for never. An age that is set explicitly counts
- * only up to the retention period. */
+/* Return the age at which a segment rolls, or 0 for never. An explicitly set age is capped at the
+ * retention period. */
 static uint64_t segment_age_ms(const struct cluster_settings *settings)
 {
     uint64_t retention_ms = settings->retention_ms;

@@ -15,9 +15,11 @@
 enum {
     /* A follower on a live node stays in sync until it has failed this many checks in a row. */
     LAG_CHECKS = 10,
-    /* A new leader knows nothing about its followers, and gives them this many checks. */
+    /* A new leader does not know its followers' progress, so it counts them as in sync for this
+     * many checks. */
     ELECTION_CHECKS = 2,
-    /* Lookups that rarely find anything are made only in one of this many checks. */
+    /* Every Nth check is thorough: it also looks at the heartbeats of caught-up followers, and
+     * compares the leader with the metadata view. */
     THOROUGH_CHECKS = 8,
 };
 
@@ -49,7 +51,8 @@ static uint8_t checks_left(struct hosted_partition *hosted, int32_t peer, bool i
     }
     int32_t index = in_sync_find(&state->report, member->node);
     uint8_t left = index >= 0 ? state->checks_left[index] : 0;
-    /* An idle log has no acknowledgements. Only heartbeats show that the replica still runs. */
+    /* Followers of an idle log send no acknowledgements, so only heartbeats show that they still
+     * run. */
     bool is_caught_up = consensus->matches[peer] >= state->committed &&
                         ((left == LAG_CHECKS && !is_thorough) ||
                          heartbeats_confirmed_ns(hosted, member, state->report.epoch) > 0);
@@ -128,7 +131,8 @@ bool in_sync_report(struct hosted_partition *hosted)
 void in_sync_close(struct hosted_partition *hosted)
 {
     step_down(&hosted->in_sync);
-    if (!hosted->broker->is_stopping) { /* Shard 0 may no longer read its mailbox. */
+    /* During shutdown, shard 0 may no longer read its mailbox. */
+    if (!hosted->broker->is_stopping) {
         (void)post_report(hosted);
     }
 }

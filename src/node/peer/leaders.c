@@ -10,7 +10,8 @@
 enum {
     IDLE_TIMEOUTS = 2,   /* A peer gets a message at least this often. */
     SILENT_TIMEOUTS = 2, /* A peer counts as dead once it has been suspected for this long. */
-    /* A deposed leader has stepped down after this long. One that still leads is the real one. */
+    /* A deposed leader steps down within this time. A node that still claims to lead afterward is
+     * the real leader. */
     DEPOSED_TIMEOUTS = 2 * FAILURE_DETECTOR_TIMEOUTS_MAX,
 };
 
@@ -53,7 +54,8 @@ struct leader_table {
     struct link links[CLUSTER_SEED_NODES_MAX]; /* Indexed like broker->peers. */
     uint64_t prune_ns;                         /* The earliest time to remove obsolete entries. */
 
-    /* The rows of the next message. Between steps, they are this node's unsent reports. */
+    /* The rows of the next LEADERS message. Between event loop steps, the rows hold this node's
+     * unsent reports. */
     uint32_t row_count;
     struct wire_leader rows[WIRE_LEADERS_MAX];
     struct wire_replica_node in_sync[WIRE_LEADERS_MAX][VIEW_REPLICAS_MAX];
@@ -101,8 +103,8 @@ static bool is_led_by(const struct leader_report *report, struct node_id node)
     return report->is_leading && node_id_equal(epoch_node(report->epoch), node);
 }
 
-/* Have the leader of @epoch, if it is a peer, repeat its reports after it should have stepped down.
- * The shards of this node repeat theirs without being asked. */
+/* If the leader of @epoch is a peer, ask it for a full list after DEPOSED_TIMEOUTS, when a deposed
+ * leader would have stepped down. This node's shards repeat their reports without being asked. */
 static void request_later(struct broker_shard *broker, int32_t epoch)
 {
     struct link *link = link_of(broker, epoch_node(epoch));
@@ -198,7 +200,8 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     body.leader_count = table->row_count;
     body.wants_list = link->is_alive && link->request_ns != 0 && link->request_ns <= broker->now_ns;
     if (body.wants_list) {
-        link->request_ns = broker->now_ns + timeouts_ns(broker, 1); /* In case it is lost. */
+        /* Ask again if the request is lost. */
+        link->request_ns = broker->now_ns + timeouts_ns(broker, 1);
     }
     link->idle_ns = broker->now_ns + timeouts_ns(broker, IDLE_TIMEOUTS);
     broker_send(broker, broker->peers[index].member.node, BROKER_PRIORITY_ACK,
@@ -258,7 +261,8 @@ static void link_set_stale(struct broker_shard *broker, struct link *link)
     link->state = LINK_STALE;
 }
 
-/* If the peer with @index has died or restarted, it no longer leads anything. */
+/* Update whether the peer with @index is alive. If the peer has died or restarted, record that it
+ * no longer leads any partition. */
 static void link_update(struct broker_shard *broker, uint32_t index)
 {
     const struct peer *peer = &broker->peers[index];

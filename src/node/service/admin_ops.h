@@ -23,19 +23,25 @@ struct topic_op {
     struct quorum_rules rules; /* Unless `is_direct` is set, only the voter count is used. */
     struct topic_config_changes configs;
     struct cluster_assignment assignment;
-    uint32_t reassignments; /* For OP_REASSIGN: how often the partition was reassigned before. */
-    bool is_dry_run;        /* Only check the change. */
+    /* For OP_REASSIGN: the partition's expected number of earlier reassignments, which detects a
+     * concurrent one. */
+    uint32_t reassignments;
+    bool is_dry_run; /* Only check the change. */
 
-    /* The client finds the controller and retries by itself. Another node then fails the operation
-     * with STATUS_NOT_LEADER, and the controller does not wait for leaders. OP_TOPIC_RESTORE and
-     * the following arguments require this. */
+    /* True if the operation is not forwarded, because the client finds the controller and retries
+     * by itself. Any other node then fails the operation with STATUS_NOT_LEADER, and the controller
+     * does not wait for new partitions to have leaders. OP_TOPIC_RESTORE and the arguments below
+     * require this flag. */
     bool is_direct;
     struct request_id request;
     uint64_t version; /* The version that the altered topic must have, or 0 for any. */
     struct cluster_settings settings;
-    bool has_policy;      /* Otherwise a new topic gets the node's default sync policy. */
-    bool has_compression; /* Otherwise the codec is the node's default, or stays as it is. */
-    bool is_incremental;  /* See struct cluster_alter_request. */
+    /* True if settings.policy is set. If not, a new topic gets the node's default sync policy. */
+    bool has_policy;
+    /* True if settings.compression is set. If not, a new topic gets the node's default codec, and
+     * an existing topic keeps its codec. */
+    bool has_compression;
+    bool is_incremental; /* See struct cluster_alter_request. */
 
     /* Results. */
     const struct cluster_topic *result; /* The topic after the change; NULL if there is none. */
@@ -45,7 +51,7 @@ struct topic_op {
     struct node_id peer; /* The node to which the operation was sent, or from which it came. */
     uint64_t resend_ns;
     int64_t metadata_end; /* The controller's answer was based on the metadata below this offset. */
-    int32_t led_count;    /* This many of the topic's partitions need not be checked again. */
+    int32_t led_count;    /* The wait for leaders is over for the partitions below this number. */
 };
 
 /* OP_FORCE_RECONFIGURE, for the partition `op.log`. Afterward, `op.message` says how much of the
@@ -84,7 +90,7 @@ struct node_status_op {
 };
 
 /* OP_METADATA: calls `read` on the shard that `op.shard_key` selects. A response that describes the
- * whole cluster takes long to build, and this makes it take its turn among that shard's reads. */
+ * whole cluster takes long to build, so the operation waits in the shard's backlog like a fetch. */
 struct metadata_op {
     struct op op;
     void (*read)(struct metadata_op *op, struct broker_shard *broker); /* May set op.status. */

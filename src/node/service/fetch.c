@@ -24,9 +24,9 @@ enum {
     SEGMENT_READS_MAX = 1024,
 };
 
-/* What an attempt to serve a fetch leaves to do. */
+/* The outcome of an attempt to serve a fetch. */
 enum fetch_progress {
-    FETCH_DONE,    /* Nothing: the fetch has completed, or its segment read has started. */
+    FETCH_DONE,    /* The fetch has completed, or its segment read has started. */
     FETCH_SLEEPS,  /* Try again after a commit, or at the deadline. */
     FETCH_RETRIES, /* Try again in every step. */
 };
@@ -93,7 +93,7 @@ static void fetch_fail(struct hosted_partition *hosted,
         fetch->divergence = hosted_epoch_end(hosted, fetch->last_epoch);
     }
     op_set_message(&fetch->op, error->message);
-    /* The partition was deleted here, which does not tell whether it still exists elsewhere. */
+    /* The replica was deleted on this node, but the partition may still exist on others. */
     bool is_gone = error->code == PYR_ERR_NOT_FOUND;
     fetch_complete(hosted, fetch, is_gone ? STATUS_NOT_LEADER : status_of(error->code));
 }
@@ -296,7 +296,8 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
         /* A consumer at the log start cannot miss a tombstone. */
         fetch->cleaned_to_given = INT64_MAX;
     }
-    fetch->cleaned_to = fetch->cleaned_to_given; /* An earlier attempt has returned nothing. */
+    /* Undo any update by an earlier attempt, which returned no records. */
+    fetch->cleaned_to = fetch->cleaned_to_given;
     return partition_view_continue(partition, *ret_raw, NULL, &fetch->cleaned_to, ret_view, reterr);
 }
 

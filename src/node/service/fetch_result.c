@@ -8,7 +8,8 @@
 
 enum {
     SLICE_BYTES_MIN = 8 << 10, /* Smaller batches are copied. */
-    CACHE_SHARES = 4,          /* Results may reference one of these shares of the write cache. */
+    /* Fetch results may reference at most 1/CACHE_SHARES of the write cache. */
+    CACHE_SHARES = 4,
 };
 
 /* -- Fetch memory -- */
@@ -59,9 +60,11 @@ void fetch_result_free(struct broker_shard *broker, struct fetch_result *result)
 /* Stored batches that are consecutive in memory. */
 struct source {
     struct bytes batches;
-    struct cache_chunk *chunk; /* The chunk that holds them; NULL if they were read. */
-    int64_t committed;         /* The raw offset up to which later chunks may be returned. */
-    uint8_t *writable;         /* Equal to batches.data if they are to be changed in place. */
+    /* The cache chunk that holds the batches; NULL if they were read from a segment. */
+    struct cache_chunk *chunk;
+    int64_t committed; /* The raw offset up to which later chunks may be returned. */
+    /* batches.data if the batches may be modified in place; otherwise NULL. */
+    uint8_t *writable;
 };
 
 /* Turns batches into pieces. The batches are packed twice: first without a result, which only
@@ -72,7 +75,7 @@ struct packer {
     uint8_t *copies;
     size_t bytes_max;
     bool may_exceed;      /* The first batch may be larger than bytes_max. */
-    uint64_t cache_space; /* The total size of the chunks that may still be referenced. */
+    uint64_t cache_space; /* How many more bytes of cache chunks the result may reference. */
     int64_t internal_count;
 
     uint32_t piece_count;
@@ -82,7 +85,8 @@ struct packer {
     int64_t offset_next;
     const struct cache_chunk *referenced; /* The last chunk that was referenced. */
     bool is_copying;                      /* The last piece consists of copies. */
-    const uint8_t *slice_end;             /* Otherwise, where it ends. */
+    /* The end of the last piece, unless `is_copying` is set. */
+    const uint8_t *slice_end;
 };
 
 /* Move @source to the committed batches of the next cache chunk. Return false if there are none. */
@@ -283,8 +287,8 @@ bool fetch_result_from_segment(struct broker_shard *broker,
     struct source source = {.batches = run->data};
     struct packer packer = packer_of(fetch, run->internal_count);
     struct packer counted = packer;
-    /* Batches in a mapping must be copied, and so are those that would keep a mostly empty buffer
-     * allocated. */
+    /* Take over the read buffer only if the batches fill more than half of it. Batches in a
+     * memory-mapped file are always copied. */
     bool takes_buffer = !run->handle && run->data.count > reader->buffer.count / 2;
 
     if (takes_buffer) {

@@ -37,8 +37,8 @@ size_t fetch_memory_available(const struct broker_shard *broker, const struct fe
 /** Add @bytes, which may be negative, to the fetch memory that the session of @fetch uses. */
 void fetch_memory_charge(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes);
 
-/** Return the size of the committed batches from the start of the cache view @view on, or any size
- * of at least @enough. */
+/** Return the size of the committed batches in the cache, starting at @view. Counting stops once
+ * the size reaches @enough. */
 size_t fetch_cached_bytes(const struct partition_view *view, size_t enough);
 
 /** Give @fetch up to fetch->bytes_granted of the cached batches from the start of @view on, which
@@ -48,7 +48,8 @@ bool fetch_result_from_cache(struct broker_shard *broker,
                              const struct partition_view *view,
                              int64_t internal_count);
 
-/** Likewise for the batches that @reader has read. This may take the buffer of @reader. */
+/** Like fetch_result_from_cache, for the batches that @reader has read from a segment. This may
+ * take ownership of the buffer of @reader. */
 bool fetch_result_from_segment(struct broker_shard *broker,
                                struct fetch_op *fetch,
                                struct log_reader *reader);

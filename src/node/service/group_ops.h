@@ -26,7 +26,7 @@ struct group_op {
     struct op op;
 
     /* Arguments. */
-    struct bytes group; /* For OP_GROUP_LIST: list the groups that sort after this name. */
+    struct bytes group; /* The group's name. OP_GROUP_LIST lists the groups that sort after it. */
     struct bytes member;
     struct bytes instance;
     int32_t generation;
@@ -53,7 +53,8 @@ struct group_op {
     const struct group_offset *offsets;
     uint32_t offset_count;
 
-    /* A result of OP_OFFSETS_COMMIT, even after a failure. */
+    /* Set by OP_OFFSETS_COMMIT, even if the commit is rejected: true if the group already
+     * existed. */
     bool group_exists;
 
     /* The result of OP_OFFSETS_DELETE, per row: the offset was kept, because a member subscribes to

@@ -164,7 +164,8 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
     struct replica_response response;
     memory.data = stale.row_count > 0 ? io_alloc_raw(broker->io, memory.count, 1) : NULL;
     if (memory.data && offsets_delete(groups->offsets, &stale, memory, &batch, NULL) == PYR_OK) {
-        /* The condition keeps a retry from appending the batch again before it is applied. */
+        /* The append is conditional on the log's end offset, so a retry cannot append the batch
+         * again before it is applied. */
         enum pyr_err err = hosted_append(groups->hosted, batch.batch, offsets_end(groups->offsets),
                                          &response, NULL);
         (void)err;
@@ -225,7 +226,7 @@ static bool handle_offsets_delete(struct groups *groups, struct group_op *op)
         group_respond(groups, op);
         return true;
     }
-    region_clear(&op->op.results); /* An earlier attempt may have used it. */
+    region_clear(&op->op.results); /* Free the results of an earlier attempt. */
     op->is_subscribed = region_alloc(&op->op.results, op->offset_count, sizeof(bool));
     struct group_offset *rows = region_alloc(&op->op.results, op->offset_count, sizeof *rows);
     struct group_topic *topics = region_alloc(&op->op.results, op->offset_count, sizeof *topics);
@@ -432,7 +433,7 @@ static struct bytes host_of(const char *address)
 /* Give @op a member id in Kafka's form: the instance id or client id, and a random UUID. */
 static void generate_member_id(struct group_op *op, struct prng *prng)
 {
-    enum { UUID_BYTES = 37 }; /* Including the dash before it. */
+    enum { UUID_BYTES = 37 }; /* A dash and the 36 characters of a UUID. */
 
     struct bytes name = shorten(op->instance.count > 0 ? op->instance : op->client,
                                 GROUP_ID_BYTES_MAX - UUID_BYTES);

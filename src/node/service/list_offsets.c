@@ -13,7 +13,8 @@
  */
 #include "node/service/backlog.h"
 
-/* Until a guess at the largest timestamp is too high, each guess goes this much further. */
+/* The search for the largest timestamp multiplies its stride by this factor after each guess that
+ * finds a record. */
 enum { GUESS_GROWTH = 16 };
 
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch)

@@ -185,7 +185,7 @@ struct draft {
     struct broker_shard *broker;
     const struct metadata_image *meta;
     struct view_version *next;
-    struct view_block *added; /* Freed if the draft is abandoned. */
+    struct view_block *added; /* The draft's allocations, which are freed if it is abandoned. */
     struct view_block *retired;
     bool has_failed;
 };
@@ -233,7 +233,8 @@ static void free_unused(struct broker_shard *broker)
     uint64_t oldest = UINT64_MAX;
 
     for (uint32_t shard = 0; shard < broker->node->dir->shards; shard++) {
-        uint64_t number = atomic_load(&publisher->in_use[shard]) - 1; /* 0 wraps around. */
+        /* For a shard that is not open, 0 wraps around to UINT64_MAX. */
+        uint64_t number = atomic_load(&publisher->in_use[shard]) - 1;
         oldest = number < oldest ? number : oldest;
     }
     while (publisher->retired && publisher->retired->number <= oldest) { /* VIW-1 */
@@ -249,7 +250,8 @@ void view_release(struct broker_shard *broker)
     _Atomic uint64_t *in_use = &publisher->in_use[broker->index];
 
     if (atomic_load(in_use) == 0) {
-        atomic_store(in_use, 1); /* Protects the view whose number is read next. */
+        /* Keep all views from being freed while the newest one's number is read below. */
+        atomic_store(in_use, 1);
     }
     uint64_t number = newest_of(broker)->number;
     if (atomic_load(in_use) != number + 1) {
@@ -430,7 +432,7 @@ static void records_update(struct draft *draft, const struct view_version *old)
 {
     struct view_version *next = draft->next;
     const struct cluster_counts counts = metadata_image_counts(draft->meta);
-    /* Each change can insert a topic before another one removes a topic. */
+    /* Leave space for one new topic per change, because insertions may come before removals. */
     uint64_t changes = metadata_image_changes_end(draft->meta) - old->changes_end;
     bool is_far_behind = old->changes_end < metadata_image_changes_first(draft->meta);
     size_t capacity = old->view.topic_count + (is_far_behind ? counts.topics : changes);

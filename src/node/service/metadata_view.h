@@ -36,7 +36,7 @@ struct broker_shard;
 struct view_partition {
     struct log_id log;
     _Atomic uint64_t leader; /* Private; see view_leader. */
-    uint32_t shard_key;      /* For struct op. */
+    uint32_t shard_key;      /* The value for op.shard_key in operations on this partition. */
     uint32_t reassignments;  /* The number of reassignments so far. */
     /* The target replicas come first in `replicas`, starting with the preferred leader. The
      * replicas that a reassignment in progress removes follow them. */
@@ -78,12 +78,13 @@ struct metadata_view {
     int64_t applied_end;
 
     const struct cluster_node *nodes; /* Sorted by id. */
-    /* For each node, how many replicas it must keep, including those of deleted topics. */
+    /* Indexed like `nodes`: how many replicas each node hosts, including those of deleted
+     * topics. */
     const uint32_t *replica_counts;
     uint32_t node_count;
     const struct view_topic *const *topics; /* Sorted by name. */
     uint32_t topic_count;
-    uint32_t partition_count; /* Of all topics. */
+    uint32_t partition_count; /* The total over all topics. */
 };
 
 /** Return the newest view, which is never NULL (VIW-1). Call it on the thread of @broker. */

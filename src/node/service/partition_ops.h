@@ -28,10 +28,13 @@ struct produce_op {
     /* Arguments. */
     struct bytes batch; /* One record batch, as the client sent it. */
     enum acks acks;
-    int64_t token;           /* The fencing token, or -1 for none. */
-    int64_t expected_end;    /* Append only if the log ends at this offset; -1 for any offset. */
-    bool is_strict;          /* See replication/producers.h. */
-    int64_t resume_position; /* Likewise. Also a result, with STATUS_UNKNOWN_PRODUCER. */
+    int64_t token;        /* The fencing token, or -1 for none. */
+    int64_t expected_end; /* Append only if the log ends at this offset; -1 for any offset. */
+    /* True to apply the strict duplicate and ordering checks (partition/state/producers.h). */
+    bool is_strict;
+    /* See struct producer_batch. With STATUS_UNKNOWN_PRODUCER, this is also a result: the value to
+     * retry with. */
+    int64_t resume_position;
     /* For OP_DELETE_RECORDS: the new log start offset, or -1 for the high watermark. */
     int64_t delete_before;
 
@@ -54,7 +57,7 @@ struct produce_op {
 enum read_level {
     READ_LOCAL,  /* Any replica returns what it knows to be committed. */
     READ_LEADER, /* The leader returns everything acknowledged before the fetch arrived. */
-    READ_QUORUM, /* Any replica returns the same, after asking a read quorum. */
+    READ_QUORUM, /* Like READ_LEADER, but any replica serves it after asking a read quorum. */
 };
 
 /* A limit on the total size of several fetches, which may run on different shards. */
@@ -71,8 +74,9 @@ struct epoch_end {
     int64_t offset;
 };
 
-/* OP_FETCH. Waits up to op.timeout_ms for `bytes_min` bytes, but at least for one batch. It returns
- * less than there is, or nothing, if the budget or the shard's memory for results is used up. */
+/* OP_FETCH. Waits up to op.timeout_ms until at least one batch and `bytes_min` bytes are available.
+ * The fetch may return fewer batches, or none, if `budget` or the shard's fetch memory is used
+ * up. */
 struct fetch_op {
     struct op op;
 
@@ -83,8 +87,9 @@ struct fetch_op {
     uint32_t bytes_max;          /* Without a budget, the first batch may exceed this. */
     struct fetch_budget *budget; /* May be NULL. */
     int32_t last_epoch;          /* The epoch of the last batch that the client read, or 0. */
-    /* See partition_view_continue; also a result. A client that cannot keep this value passes
-     * INT64_MAX, and is not told if it has missed a tombstone. */
+    /* The compaction progress that the client's earlier fetches saw; also a result. It detects a
+     * missed tombstone (see partition_view_continue). A client that cannot keep this value passes
+     * INT64_MAX, which disables the check. */
     int64_t cleaned_to;
 
     /* Results. The pieces, joined, are whole batches. They stay valid until service_release. */
@@ -102,10 +107,12 @@ struct fetch_op {
     struct replica_read *read;   /* The pending quorum read, if any. */
     uint64_t repair_deadline_ns; /* When to stop waiting for the repair of corrupt data, or 0. */
     int64_t relaxed_ack_end;     /* The end of what was acknowledged before the fetch arrived. */
-    int64_t cleaned_to_given;    /* The argument, which holds until the fetch returns something. */
-    size_t bytes_granted;        /* The size limit after the budget and the fetch memory. */
-    bool may_exceed;             /* The first batch may be larger than that. */
-    bool is_allowed;             /* The consistency level is satisfied. */
+    /* `cleaned_to` as the client passed it; each attempt starts from this value. */
+    int64_t cleaned_to_given;
+    /* The size limit, lowered to fit the budget and the fetch memory. */
+    size_t bytes_granted;
+    bool may_exceed; /* True if the first batch may be larger than `bytes_granted`. */
+    bool is_allowed; /* The consistency level is satisfied. */
 };
 
 enum offset_query {
@@ -122,7 +129,9 @@ struct find_offset_op {
 
     /* Arguments. */
     enum offset_query query;
-    bool needs_leader; /* Otherwise any replica answers OFFSET_START and OFFSET_END. */
+    /* True if only the leader may answer. If false, any replica answers OFFSET_START and
+     * OFFSET_END. */
+    bool needs_leader;
 
     /* Arguments for some queries, and results. */
     int64_t timestamp_ms; /* -1 in the result unless a record was found by its timestamp. */
@@ -136,7 +145,7 @@ struct find_offset_op {
 struct producer_id_op {
     struct op op;
     int64_t producer; /* -1 for a new id. Also a result. */
-    int32_t epoch;    /* Also a result. */
+    int32_t epoch;    /* The producer epoch. Also a result. */
 };
 
 #endif /* SERVICE_PARTITION_OPS_H */

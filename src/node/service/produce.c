@@ -68,7 +68,7 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
     enum status status = append_status(&produce->response);
 
     produce->bounds = partition_record_bounds(hosted->partition);
-    if (status == STATUS_UNKNOWN_PRODUCER) { /* See replication/producers.h. */
+    if (status == STATUS_UNKNOWN_PRODUCER) { /* See partition/state/producers.h. */
         produce->resume_position = hosted->partition->offset_committed;
     }
     if (status == STATUS_OK && produce->op.kind == OP_PRODUCE) {
@@ -219,14 +219,16 @@ static enum pyr_err produce_append(struct hosted_partition *hosted,
     if (err != PYR_OK) {
         replica_unreserve(hosted->replica);
     } else if (produce->response.result == REPLICA_APPENDED) {
-        produce->append_time_ms = now_ms; /* The time of a duplicate is not known. */
+        /* Not for a duplicate, whose original append time is unknown. */
+        produce->append_time_ms = now_ms;
     }
     return err;
 }
 
-/* Return the status for a write that @hosted cannot take because it does not lead. If most voters
- * are up, this node is not cut off. If they are still fewer than the write quorum, no other node
- * can lead either, and the producer is told so instead of being sent to look for a leader. */
+/* Return the status for a write that @hosted rejects because it is not the leader. If a majority of
+ * the voters is up, this node is not cut off. If that majority is smaller than the write quorum, no
+ * other node can lead either, so the producer is told that instead of being sent to look for a
+ * leader. */
 static enum status not_leader_status(const struct hosted_partition *hosted,
                                      struct pyr_error *reterr)
 {

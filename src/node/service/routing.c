@@ -2,9 +2,9 @@
 /*
  * Moves operations from the shard of their session to the shard that runs them, and back.
  *
- * Everything that one shard has for another is linked into an outbox, and the whole outbox travels
- * as one message at the end of the step. The links are part of the things that are sent, so sending
- * cannot fail. If the mailbox is full, the outbox grows until the next attempt.
+ * A shard has an outbox for every other shard, and posts each outbox as one message at the end of
+ * the event loop step. Each item embeds its own list link (struct op_mail), so queuing it cannot
+ * fail. If the receiver's mailbox is full, the outbox grows until the next attempt.
  *
  * A cancellation can cross the result of its operation. It is therefore sent back as well, and the
  * operation completes only when both have returned. No shard can thus see a freed operation.
@@ -18,8 +18,8 @@
 #include "node/shard_msg.h"
 
 enum {
-    /* A `done` callback may complete further operations. This many generations of them finish in
-     * one step, and the rest in the next. */
+    /* A `done` callback may complete further operations. One event loop step runs at most this many
+     * rounds of callbacks, and leaves the rest to the next step. */
     COMPLETION_ROUNDS_MAX = 4,
     SPARE_OPS_MAX = 4096,
 };

@@ -41,7 +41,7 @@ enum status {
     STATUS_COUNT
 };
 
-/* The comment names the struct that embeds the operation as its first member. */
+/* The comment on each kind names its struct, whose first member is the struct op. */
 enum op_kind {
     /* Declared in partition_ops.h. */
     OP_PRODUCE,        /* struct produce_op */
@@ -89,7 +89,8 @@ struct session {
     struct list ops;       /* Private: the submitted operations that have not completed. */
 };
 
-/* Private: something that travels between two shards; see routing.c. */
+/* Private: the list link of an operation, cancellation or fetch result that is sent to another
+ * shard; see routing.c. */
 struct op_mail {
     struct op_mail *next;
 
@@ -104,7 +105,8 @@ struct op {
     void (*done)(struct op *op);
     void *ctx;         /* For the front end. */
     struct log_id log; /* The partition, if the operation addresses one. */
-    /* Selects the shard; see dir_shard_key. It is ignored if only shard 0 can serve. */
+    /* Selects the shard that runs the operation; see dir_shard_key. Ignored for operations that
+     * always run on shard 0. */
     uint32_t shard_key;
     uint32_t timeout_ms; /* How long the operation may wait. */
     /* The leader epoch that the client expects. It is checked only if `has_leader_epoch` is set. */
@@ -123,8 +125,10 @@ struct op {
     struct list_node session_link;
     struct op_mail mail;
     struct op_mail cancellation;
-    uint32_t shard;     /* The shard that runs the operation. */
-    uint8_t away_count; /* How many of the operation and its cancellation have not come back. */
+    uint32_t shard; /* The shard that runs the operation. */
+    /* How many messages must still return to the session's shard: the operation, and its
+     * cancellation if one was sent. */
+    uint8_t away_count;
     bool is_long_poll;
     bool was_cancel_called;
 

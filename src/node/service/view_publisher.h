@@ -41,8 +41,8 @@ void view_release(struct broker_shard *broker);
 /** Declare that @broker, which may be any shard, will not ask for a view again. */
 void view_detach(struct broker_shard *broker);
 
-/** Publish a new view if anything has changed. Its topics are left as they are unless the metadata
- * image @is_complete. Return false if memory has run out, and the view is behind the image. */
+/** Publish a new view if anything has changed. The view's topics are updated only if the metadata
+ * image @is_complete. Return false if memory ran out; the view then lags behind the image. */
 bool view_publish(struct broker_shard *broker, bool is_complete);
 
 /** Show @report in the newest view, if the view has its partition. */

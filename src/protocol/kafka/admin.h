@@ -59,7 +59,8 @@ bool kafka_assign(struct kafka_call *call,
                   uint32_t count,
                   struct kafka_outcome outcome);
 
-/** Return whether @key is reported for @topic, and if so, store its source in *@ret_source. */
+/** Return whether responses list the configuration @key for @topic. If so, store where its value
+ * comes from (enum kafka_config_source) in *@ret_source. */
 bool kafka_config_source(const struct cluster_topic *topic,
                          enum topic_config key,
                          int8_t *ret_source);

@@ -23,8 +23,8 @@ struct call_op {
 
 /* -- Running the handler's code -- */
 
-/* Run the callback of @done, or the next step if @done is NULL. A failed allocation ends up here
- * (decision 0031). */
+/* Run the callback of @done, or the next step if @done is NULL. If an allocation fails in that
+ * code, it longjmps back here and the call is aborted (decision 0031). */
 static void run(struct call_state *state, const struct call_op *done)
 {
     jmp_buf on_no_memory;

@@ -46,7 +46,7 @@ struct cluster_node;
 struct kafka_call {
     int16_t version;
     struct bytes client_id;  /* Empty if the client sent null. */
-    struct session *session; /* Has the client's address. */
+    struct session *session; /* The connection's session, which has the client's address. */
     struct broker_shard *broker;
     union kafka_request request;
 
@@ -58,7 +58,8 @@ struct kafka_call {
      * operations are canceled and its sleep is cut short. */
     bool is_interruptible;
 
-    /* Set when that has happened. The handler should then respond with what it has. */
+    /* True once an interruptible call has been interrupted. The handler should then respond with
+     * what it has. */
     bool is_interrupted;
 };
 

@@ -105,7 +105,8 @@ static void add_synonyms(struct kafka_call *call,
     config->synonyms_count = info->standard && rows[0].source != KAFKA_SOURCE_BUILT_IN ? 2 : 1;
 }
 
-/* Add the configurations of @topic. For a broker, @topic has the node's defaults. */
+/* Add the configurations of @topic to the response. If the resource is a broker, @topic holds the
+ * node's defaults. */
 static void describe_topic(const struct description *description, const struct cluster_topic *topic)
 {
     const struct kafka_describe_configs_request *request =

@@ -128,7 +128,7 @@ static void take_value(struct decoder *decoder,
     }
 }
 
-/* Rows are only allocated here. The walk visits their fields next. */
+/* An array of structs is only allocated here. The walk visits their fields next. */
 static void take_array(struct decoder *decoder,
                        const struct kafka_field *field,
                        bool is_nullable,
@@ -138,7 +138,8 @@ static void take_array(struct decoder *decoder,
     if (length < 0) {
         return;
     }
-    /* Every element takes at least a byte. Arrays nest, so the sum must be checked too (KAF-3). */
+    /* Every element takes at least one byte, so the total count of all arrays, including nested
+     * ones, cannot exceed the size of the frame (KAF-3). */
     uint32_t count = (uint32_t)length;
     decoder->element_count += count;
     if (decoder->element_count > decoder->frame.count) {
@@ -191,7 +192,8 @@ static enum pyr_err take_message(struct decoder *decoder,
                : report(decoder, walk.field ? walk.field->name : "tagged_fields", reterr);
 }
 
-/* The client id is never compact, so this runs before `is_flexible` is set. */
+/* The client id never uses the compact string encoding, so call this before setting
+ * `is_flexible`. */
 static struct kafka_header take_header(struct decoder *decoder)
 {
     struct kafka_header header;

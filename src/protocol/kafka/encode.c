@@ -13,8 +13,8 @@ struct encoder {
     uint8_t *data; /* NULL in the first pass, as is `pieces`. */
     struct bytes *pieces;
     size_t at;           /* Bytes of `data` that are used. */
-    size_t piece_at;     /* Where the bytes start that are in no piece yet. */
-    size_t record_bytes; /* Bytes that are only referenced. */
+    size_t piece_at;     /* The position in `data` where the next piece starts. */
+    size_t record_bytes; /* Size of the record batches, which are referenced and not copied. */
     uint32_t piece_count;
     const char *too_long; /* The name of a string that exceeds the protocol's limit. */
 };
@@ -116,7 +116,7 @@ static void put_value(struct encoder *encoder,
     }
 }
 
-/* For rows, this writes only the count. The walk visits their fields next. */
+/* For an array of structs, this writes only the count. The walk visits their fields next. */
 static void put_array(struct encoder *encoder,
                       const struct kafka_field *field,
                       bool is_nullable,

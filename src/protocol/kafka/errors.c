@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "protocol/kafka/call.h"
 
-/* Clients retry only some codes, so a status that can pass must map to one of those. */
+/* Clients retry only some codes, so every transient status must map to a retriable code. */
 static const int16_t errors[STATUS_COUNT] = {
     /* Any operation. */
     [STATUS_INVALID_REQUEST] = KAFKA_INVALID_REQUEST,

@@ -25,12 +25,12 @@ enum { EXACT_READS_MAX = 1024 };
 struct fetch {
     struct fetch_budget budget;
     struct fetch_budget no_records; /* An exhausted budget, to check an offset without reading. */
-    int64_t bytes_missing;          /* Until min_bytes is reached. */
+    int64_t bytes_missing;          /* How many more bytes are needed to reach min_bytes. */
     uint32_t continued_count;
     bool is_ready; /* The response is due as soon as the pending operations have completed. */
 };
 
-/* One operation on a partition. */
+/* One read of a partition. A Fetch request may read the same partition several times. */
 struct partition_read {
     struct fetch_op fetch;
     struct partition_read *previous; /* The read of the same partition that this one continues. */
@@ -127,7 +127,8 @@ static void set_ready(struct kafka_call *call)
     }
 }
 
-/* Start a read that continues @read, and return whether there are bytes and time left for one. */
+/* Start a read that continues @read. Return false instead if the response is due, or if @read
+ * returned nothing or reached its size limit. */
 static bool continue_read(struct kafka_call *call, struct partition_read *read, void *row)
 {
     struct fetch *fetch = call->state;
@@ -164,7 +165,8 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
     struct fetch *fetch = call->state;
 
     if (op->status != STATUS_OK) {
-        /* A read that was cut short while it confirmed its leadership has not failed. */
+        /* It is not an error if a read is cut short while the replica is confirming its
+         * leadership. */
         bool is_cut_short = (op->status == STATUS_TIMEOUT || op->status == STATUS_CANCELED) &&
                             (fetch->is_ready || call->is_interrupted);
         if (read->previous) { /* The client's next request will find the error. */
@@ -195,8 +197,9 @@ static bool is_in_rack(const struct metadata_view *view, struct node_id id, stru
     return node && node->kafka_address[0] != '\0' && bytes_equal(bytes_of_text(node->rack), rack);
 }
 
-/* Apply KIP-392 for a client that names its rack: a follower serves it, and a leader in another
- * rack sends it to an in-sync replica in its own. */
+/* Apply KIP-392 (fetch from follower) for a client that names its rack. A follower serves the
+ * client itself. A leader in another rack redirects the client to an in-sync replica in the
+ * client's rack. */
 static void choose_replica(struct kafka_call *call,
                            struct bytes topic,
                            int32_t index,
@@ -275,8 +278,9 @@ void kafka_handle_fetch(struct kafka_call *call)
     struct fetch *fetch = KAFKA_NEW(call, struct fetch, 1);
     int64_t bytes_max = request->max_bytes < (int64_t)FETCH_BYTES_MAX ? request->max_bytes
                                                                       : (int64_t)FETCH_BYTES_MAX;
-    /* Reads on this shard run as they are submitted, before the other shards get theirs. Hold back
-     * half of the budget until then, or they could starve those partitions in every request. */
+    /* Reads of this shard's partitions run as soon as they are submitted, before other shards
+     * receive their reads. Hold back half of the budget until all are submitted, or the local
+     * partitions could starve the others in every request. */
     int64_t held_back = broker_node_of(call->broker)->dir->shards > 1 ? bytes_max / 2 : 0;
     atomic_init(&fetch->budget.bytes_left, bytes_max - held_back);
     atomic_init(&fetch->no_records.has_records, true);

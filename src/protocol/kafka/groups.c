@@ -11,7 +11,8 @@ enum {
     CREATE_WAIT_MS = 5000,
     ELECTION_WAIT_MS = 1000,
     POLL_MS = 20,
-    /* A request for many groups works on this many at a time, and starts none after the timeout. */
+    /* A request for many groups processes WINDOW_COUNT groups at a time, and starts no further
+     * group after WINDOWS_TIMEOUT_MS. */
     WINDOW_COUNT = 16,
     WINDOWS_TIMEOUT_MS = 20000,
 };
@@ -73,8 +74,8 @@ int16_t kafka_group_error(const struct op *op)
                     op->status == STATUS_TOO_LARGE ||
                     (op->status >= STATUS_GROUP_PENDING && op->status <= STATUS_OFFSETS_FULL);
 
-    /* Every other failure may pass, or move the group to another node. NOT_COORDINATOR is the only
-     * code that all clients retry in all of these APIs. */
+    /* Any other failure may be transient, or may move the group to another node. NOT_COORDINATOR is
+     * the only code that all clients retry in all group APIs. */
     return (int16_t)(is_final ? kafka_error_of(op->status) : KAFKA_NOT_COORDINATOR);
 }
 

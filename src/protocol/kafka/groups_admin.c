@@ -179,7 +179,8 @@ static void on_page(struct kafka_call *call, struct op *op, void *ctx)
         kafka_submit(call, &page->list.op, on_page, &page->list);
     } else if (op->status == STATUS_BUSY || op->status == STATUS_TIMEOUT ||
                op->status == STATUS_NO_MEMORY) {
-        /* After any other failure, this node is not the coordinator of the partition. */
+        /* Make the client retry. Other failures are ignored, because they mean that this node is
+         * not the coordinator of the partition. */
         call->response.list_groups.error_code = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
     }
 }

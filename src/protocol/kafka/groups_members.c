@@ -29,8 +29,9 @@ static void on_joined(struct kafka_call *call, struct op *op, void *ctx)
     response->protocol_type = join->view.type;
     response->protocol_name = join->view.protocol;
     response->leader = join->view.leader;
-    /* A static leader that has restarted must not assign, because the other members keep their
-     * assignments. Older versions cannot say so, and name a different leader instead. */
+    /* A static member that restarts as the group leader must not compute assignments, because the
+     * other members keep theirs. Versions before 9 lack skip_assignment, so the response names a
+     * different leader instead. */
     response->skip_assignment =
         join->view.state == GROUP_STATE_STABLE && bytes_equal(join->view.leader, join->member);
     if (response->skip_assignment && call->version < 9) {

@@ -105,8 +105,9 @@ void kafka_handle_offset_commit(struct kafka_call *call)
     kafka_submit(call, &commit->op, on_committed, commit);
 }
 
-/* Report the offsets of @topic that were kept. @is_subscribed has a flag for each partition that
- * has no error yet. Return the flags of the following topics. */
+/* Set GROUP_SUBSCRIBED_TO_TOPIC on the partitions of @topic whose offsets were not deleted.
+ * @is_subscribed has a flag for each partition that has no error yet. Return a pointer to the flags
+ * of the next topic. */
 static const bool *report_kept(struct kafka_topic_errors *topic, const bool *is_subscribed)
 {
     for (uint32_t index = 0; index < topic->partitions_count; index++) {
@@ -292,7 +293,7 @@ static void start_fetch(struct kafka_call *call, uint32_t group)
         const struct kafka_topic_partitions *named = &wanted->topics[at];
         const struct view_topic *topic = view_topic_by_name(view, named->name);
         for (uint32_t index = 0; index < named->partition_indexes_count; index++) {
-            /* A group has no offset for the partition number -1. */
+            /* An unknown partition keeps the number -1, for which no group has an offset. */
             struct group_offset *row = &rows[fetch->offset_count++];
             row->partition = -1;
             (void)row_init(row, topic, named->partition_indexes[index]);

@@ -39,7 +39,8 @@ void kafka_handle_api_versions(struct kafka_call *call)
         strbuf_put(&text, " ");
         strbuf_put_bytes(&text, request->client_software_version);
     }
-    /* If the request's version is too new, franz-go retries only if this API is the only entry. */
+    /* After UNSUPPORTED_VERSION, list only ApiVersions itself. Otherwise franz-go does not
+     * retry. */
     bool lists_all = response->error_code != KAFKA_UNSUPPORTED_VERSION;
     struct kafka_api_version *rows = KAFKA_ROWS(call, response, api_keys, KAFKA_API_KEY_END);
     response->api_keys_count = 0;

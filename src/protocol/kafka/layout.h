@@ -28,10 +28,10 @@ enum kafka_type {
 
 struct kafka_field {
     const char *name;
-    enum kafka_type type;  /* Of the value, or of an array's elements. */
-    enum kafka_struct row; /* With KAFKA_TYPE_ROW. */
-    int32_t default_value; /* Of a number. */
-    uint16_t at;           /* The position in the C struct. */
+    enum kafka_type type;  /* The type of the value, or of an array's elements. */
+    enum kafka_struct row; /* The struct of the elements, if `type` is KAFKA_TYPE_ROW. */
+    int32_t default_value; /* Used only for numbers. */
+    uint16_t at;           /* The field's byte offset in the C struct. */
     uint16_t bytes;        /* The C size of the value, or of an array's elements. */
     int8_t version_first;
     int8_t version_last;
@@ -75,7 +75,7 @@ struct kafka_walk {
     struct kafka_walk_level {
         const struct kafka_layout *layout;
         uint8_t *row;
-        uint32_t rows_left; /* Including `row`. */
+        uint32_t rows_left; /* The rows still to visit, including `row`. */
         uint32_t field_next;
     } levels[KAFKA_DEPTH_MAX];
 };

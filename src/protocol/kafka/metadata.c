@@ -4,8 +4,9 @@
  *
  * A client believes whichever node it asks, and keeps asking that node for as long as their
  * connection lasts. A node that is starting or has lost contact with the controller therefore first
- * waits a moment. If it is still not current, it never says or implies that a topic does not exist,
- * names all nodes so that the client has somewhere to go, and closes the connection.
+ * waits a moment. If its metadata is still not current, the node lists all nodes, so that the
+ * client can ask another one, and closes the connection. Such a node never says or implies that a
+ * topic does not exist.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -34,7 +35,7 @@ struct wanted {
     struct bytes name; /* Null if no topic has the requested id. */
     struct kafka_uuid id;
     int16_t error; /* Reported if the topic does not exist; 0 for the usual error. */
-    bool is_new;   /* This call or a concurrent one has created it. */
+    bool is_new;   /* True if this call or a concurrent one has created the topic. */
 };
 
 struct lookup {
@@ -91,7 +92,8 @@ static void brokers_fill(struct kafka_call *call,
         kafka_node_address(call, node, &row->host, &row->port);
         row->rack = node->rack[0] ? kafka_copy(call, bytes_of_text(node->rack)) : row->rack;
     }
-    /* Every node forwards admin requests, and without a controller, clients would send none. */
+    /* If no controller is listed, name this node. Every node forwards admin requests, and clients
+     * send none without a controller. */
     bool has_controller = is_listed(view, view_node(view, view->controller));
     response->controller_id =
         (has_controller ? view->controller : broker_node_of(call->broker)->self.node).value;
@@ -113,8 +115,8 @@ void kafka_node_address(struct kafka_call *call,
     *ret_port = colon ? (uint16_t)strtoul(colon + 1, NULL, 10) : -1;
 }
 
-/* Close the connection unless @view is current. Return whether to respond first, which is not done
- * if the response @implies_absence of everything that it does not list. */
+/* If @view is not current, close the connection. Return false if the response must not be sent
+ * first: with @implies_absence, the client would conclude that unlisted topics do not exist. */
 static bool may_respond(struct kafka_call *call,
                         const struct metadata_view *view,
                         bool implies_absence)
@@ -202,7 +204,8 @@ static int16_t missing_error(const struct metadata_view *view, const struct want
     if (wanted->error != KAFKA_NONE) {
         return wanted->error;
     }
-    /* A reserved name is a legal name in Kafka, and tools ask whether such topics exist. */
+    /* Pyralog reserves names that start with "__". They are legal in Kafka, and tools ask whether
+     * such topics exist, so do not report them as invalid. */
     bool is_reserved = wanted->name.count >= 2 && memcmp(wanted->name.data, "__", 2) == 0;
     if (wanted->name.data && !is_reserved && !is_creatable(wanted->name)) {
         return KAFKA_INVALID_TOPIC_EXCEPTION;
@@ -299,7 +302,8 @@ static void create_missing(struct kafka_call *call, const struct metadata_view *
             continue;
         }
         if (count++ >= KAFKA_AUTO_CREATE_TOPICS_MAX) {
-            wanted->error = KAFKA_LEADER_NOT_AVAILABLE; /* The client's retry creates it. */
+            /* The topic is created when the client retries. */
+            wanted->error = KAFKA_LEADER_NOT_AVAILABLE;
             continue;
         }
         struct topic_op *create = KAFKA_NEW(call, struct topic_op, 1);

@@ -159,8 +159,9 @@ void kafka_handle_offset_for_leader_epoch(struct kafka_call *call)
 
 /* -- DeleteRecords -- */
 
-/* Kafka applies the request's timeout only to the wait for other replicas, so a timeout of 0 works
- * for a single replica. Here a deletion is always a write, and it gets at least this long. */
+/* The minimum timeout of a deletion. In Kafka, a timeout of 0 works for a single replica, because
+ * the timeout covers only the wait for other replicas. In Pyralog, a deletion always waits for a
+ * write. */
 enum { DELETE_RECORDS_MS_MIN = 5000 };
 
 static void on_deleted(struct kafka_call *call, struct op *op, void *ctx)

@@ -6,7 +6,8 @@
  * As in Kafka, an idempotent producer that a partition does not know may start at any sequence
  * number. That alone would let a new producer's second batch overtake a first one that was refused,
  * for example because the node was not the leader yet. Each connection therefore remembers the
- * first batches that have not succeeded, and the batches that follow them must not start anywhere.
+ * first batches that have not succeeded. A batch that follows one of them is rejected if the
+ * partition does not know its producer.
  */
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -23,7 +24,8 @@ enum { PRODUCER_ID_WAIT_MS = 2000, PRODUCER_ID_RETRY_MS = 20 };
 struct partition_write {
     struct produce_op produce;
     struct bytes topic;
-    uint32_t writer; /* Identifies the producer and the partition; 0 if it need not be tracked. */
+    /* A hash of the producer id and the partition; 0 if the producer is not idempotent. */
+    uint32_t writer;
 };
 
 /* -- First batches -- */
@@ -33,8 +35,8 @@ static uint32_t *first_batch_slot(struct kafka_call *call, uint32_t writer)
     return &call_state_of(call)->session->first_batches[writer % KAFKA_FIRST_BATCHES_MAX];
 }
 
-/* Note if @write is a producer's first batch, and make it strict if it follows a first batch that
- * is still pending or has failed. */
+/* Remember @write if it is a producer's first batch. If it instead follows a first batch that is
+ * still pending or has failed, set `is_strict`, so that it cannot overtake that batch. */
 static void track_first_batch(struct kafka_call *call, struct partition_write *write, int32_t index)
 {
     const uint8_t *batch = write->produce.batch.data;
@@ -62,7 +64,8 @@ static void fail_partition(struct kafka_call *call,
 {
     row->error_message = message;
     if (call->has_no_response) {
-        /* Closing the connection is the only way to make this client refresh its metadata. */
+        /* A producer with acks=0 gets no response, so only closing the connection makes it refresh
+         * its metadata. */
         struct bytes reason = kafka_format(
             call,
             "a produce with acks=0 to partition %d of topic '%.*s' failed with error %d: %.*s",
@@ -78,8 +81,8 @@ static void on_produced(struct kafka_call *call, struct op *op, void *ctx)
     struct kafka_produce_response_partition *row = ctx;
 
     row->error_code = kafka_error_of(op->status);
-    /* Kafka's clients have at most five batches in flight, and the partition remembers more. A
-     * batch below those is therefore not a retry, and must not be acknowledged. */
+    /* Kafka's clients have at most five batches in flight, and the partition remembers more than
+     * five per producer. An older batch is therefore not a retry, and must not be acknowledged. */
     if (op->status == STATUS_UNKNOWN_PRODUCER ||
         (op->status == STATUS_OK && write->produce.is_old_duplicate)) {
         row->error_code = KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER;
@@ -99,7 +102,8 @@ static void on_produced(struct kafka_call *call, struct op *op, void *ctx)
     }
 }
 
-/* Return the error for what the service cannot check, and set *@ret_message. */
+/* Make the checks that are specific to Kafka's protocol. On failure, return the error code and set
+ * *@ret_message. */
 static int16_t check_request(const struct kafka_call *call,
                              struct bytes batch,
                              const char **ret_message)

@@ -98,8 +98,8 @@ static bool try_resize(struct kafka_call *call,
 }
 
 /* Store the replicas that @partition had before its reassignment in @ret_ids, and return their
- * number. If the reassignment was redirected, its earlier targets are among the removed replicas,
- * ahead of the original ones. */
+ * number. If one reassignment replaced another, skip the earlier one's targets, which come first
+ * among the replicas being removed. */
 static uint32_t previous_replicas(const struct view_partition *partition, int32_t *ret_ids)
 {
     uint32_t count = 0;

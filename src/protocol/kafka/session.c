@@ -104,8 +104,8 @@ static struct call_state *call_at(struct kafka_session *session, struct list_nod
     return link == &session->calls.sentinel ? NULL : container_of(link, struct call_state, link);
 }
 
-/* KAF-2. A client that does not read its responses also has to wait, because a small request can
- * have a large response. */
+/* Return whether the call @state may start (KAF-2). No call starts while too many response bytes
+ * are unsent, because a small request can have a large response. */
 static bool may_start(struct kafka_session *session, const struct call_state *state)
 {
     if (session->is_ending || session->unsent_bytes > KAFKA_UNSENT_BYTES_MAX) {
@@ -131,7 +131,8 @@ static void start(struct call_state *state)
         kafka_decode_request(state->frame.bytes, &state->region, &call->request, &error);
     kafka_set_defaults(api->response, &call->response);
     if (err == PYR_ERR_UNSUPPORTED && api->key == KAFKA_API_ApiVersions) {
-        /* Every client can parse version 0, and learns from it which versions to try. */
+        /* Respond in version 0, which every client can parse. The response lists the versions to
+         * try. */
         state->header.version = call->version = 0;
         call->response.api_versions.error_code = KAFKA_UNSUPPORTED_VERSION;
     } else if (err != PYR_OK) {
@@ -154,7 +155,8 @@ static void on_resume(struct io_timer *timer)
     kafka_session_advance(timer->ctx);
 }
 
-/* The host may be in the middle of writing, so the next call starts from a timer. */
+/* Start the next call from a timer, because the server may be in the middle of writing to the
+ * connection. */
 static void on_response_sent(struct response *response)
 {
     struct call_state *state = container_of(response, struct call_state, response);
@@ -206,7 +208,7 @@ static void finish(struct call_state *state)
     }
 }
 
-/* Return false if there is nothing to do. */
+/* Finish, start or interrupt one call. Return false if there is nothing to do. */
 static bool advance_once(struct kafka_session *session)
 {
     struct call_state *first = call_at(session, session->calls.sentinel.next);
@@ -218,7 +220,8 @@ static bool advance_once(struct kafka_session *session)
         start(waiting);
     } else if (first && waiting && first->call.is_interruptible && !first->call.is_interrupted &&
                waiting->header.key != first->header.key) {
-        /* A client that always has two fetches in flight must not make them spin. */
+        /* Only a request of another API interrupts a fetch. Otherwise a client that always has two
+         * fetches in flight would poll in a busy loop. */
         call_interrupt(first);
     } else {
         return false;
@@ -331,7 +334,8 @@ static void session_receive(struct protocol_session *opaque, const struct broker
 static void session_close(struct protocol_session *opaque)
 {
     struct kafka_session *session = (struct kafka_session *)opaque;
-    /* A producer with acks=0 may close its connection right after its last request. */
+    /* Start the queued Produce calls, because a producer with acks=0 may close its connection right
+     * after its last request. */
     for (struct call_state *state = session->waiting; state && !session->is_ending;
          state = call_at(session, state->link.next)) {
         if (state->header.key == KAFKA_API_Produce) {

@@ -30,11 +30,11 @@ struct kafka_session {
 
     struct list calls;          /* The queue, in request order. */
     struct call_state *waiting; /* The first call that has not started, or NULL. */
-    uint32_t call_count;        /* Includes the calls whose responses the host has. */
-    size_t unsent_bytes;        /* Of the responses that the host has. */
+    uint32_t call_count;        /* Includes finished calls whose responses are not sent yet. */
+    size_t unsent_bytes;        /* Total size of the responses that are queued for sending. */
     struct io_timer resume;     /* Starts `waiting` after the host has sent a response. */
     bool is_ending;             /* A call wants to disconnect, so no other call may start. */
-    bool is_mute;               /* No further response is sent. */
+    bool is_mute;               /* True once no further response may be sent. */
     bool is_closed;             /* The host has called `close`. */
     bool is_advancing;          /* kafka_session_advance is running. */
 
@@ -56,12 +56,14 @@ struct call_state {
     struct call_op *ops; /* All operations that were submitted, newest first. */
     uint32_t pending_count;
     kafka_step_fn *step;
-    kafka_step_fn *later_step; /* For kafka_await_metadata and kafka_run_large. */
-    int64_t metadata_end;      /* The offset in the metadata log that the call waits for. */
+    /* The step that was passed to kafka_await_metadata or kafka_run_large. */
+    kafka_step_fn *later_step;
+    int64_t metadata_end; /* The offset in the metadata log that the call waits for. */
     struct io_timer sleep;
-    jmp_buf *on_no_memory; /* Set while the handler's code runs. */
-    bool is_aborted;       /* The handler's code no longer runs, and there is no response. */
-    bool disconnects;      /* The connection closes after this call. */
+    /* Where a failed allocation jumps to. Set while the handler's code runs. */
+    jmp_buf *on_no_memory;
+    bool is_aborted;  /* The handler's code no longer runs, and there is no response. */
+    bool disconnects; /* The connection closes after this call. */
 };
 
 /** Return the private state of @call. */

@@ -155,7 +155,7 @@ static void on_deleted(struct kafka_call *call, struct op *op, void *ctx)
     }
 }
 
-/* Return whether the topic @name may exist. Otherwise set @outcome. */
+/* Return whether a topic could have @name. If not, set @outcome to an error. */
 static bool check_existing_name(struct bytes name, struct kafka_outcome outcome)
 {
     return (name.count <= TOPIC_NAME_BYTES_MAX && !memchr(name.data, 0, name.count)) ||
@@ -181,7 +181,8 @@ void kafka_handle_delete_topics(struct kafka_call *call)
 {
     const struct kafka_delete_topics_request *request = &call->request.delete_topics;
     struct kafka_delete_topics_response *response = &call->response.delete_topics;
-    uint32_t count = request->topics_count + request->topic_names_count; /* One of them is 0. */
+    /* A request uses only one of the two arrays, depending on its version. */
+    uint32_t count = request->topics_count + request->topic_names_count;
     struct bytes *keys = KAFKA_NEW(call, struct bytes, count);
 
     for (uint32_t index = 0; index < request->topics_count; index++) {
@@ -229,7 +230,8 @@ static void grow_topic(struct kafka_call *call,
     bool is_valid = check_existing_name(wanted->name, KAFKA_OUTCOME(row));
 
     op->is_dry_run = request->validate_only;
-    op->partition_count = wanted->count != 0 ? wanted->count : -1; /* 0 would mean no change. */
+    /* The service takes 0 as "no change", so pass -1 to have the count rejected. */
+    op->partition_count = wanted->count != 0 ? wanted->count : -1;
     op->assignment.partition_count = wanted->assignments_count;
     if (is_valid && wanted->assignments && wanted->assignments_count == 0) {
         is_valid = kafka_reject(KAFKA_OUTCOME(row), KAFKA_INVALID_REPLICA_ASSIGNMENT,

@@ -44,7 +44,7 @@ static enum pyr_err fetch_in(struct fetch_op *fetch,
                              const struct wire_fetch *args,
                              struct pyr_error *reterr)
 {
-    fetch->bounds.start = -1; /* Unless the fetch reaches its log. */
+    fetch->bounds.start = -1; /* Reported if the fetch fails before it reaches its partition. */
     if (args->level > READ_QUORUM) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid read level %u: expected 0 (local), 1 (leader) or 2 (quorum)",
@@ -79,7 +79,7 @@ static enum pyr_err log_trim_in(struct produce_op *produce,
                                 const struct wire_log_trim *args,
                                 struct pyr_error *reterr)
 {
-    if (args->offset < 0) { /* The service would take -1 for the high watermark. */
+    if (args->offset < 0) { /* The service would interpret -1 as the high watermark. */
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "cannot trim a log to a negative offset");
     }
     address(&produce->op, OP_DELETE_RECORDS, &args->log, args->timeout_ms);

@@ -136,7 +136,8 @@ static void read_metadata(struct metadata_op *op, struct broker_shard *broker)
         return;
     }
     response_fill(&rows, view, args, &response.as.metadata_response);
-    /* Clients trust the controller when it says that a topic does not exist. */
+    /* Clients trust the controller when it says that a topic does not exist, so this node names
+     * itself as the controller only while it holds the leader lease. */
     if (has_missing && node_id_equal(view->controller, broker_node_of(broker)->self.node) &&
         !service_controller_has_lease(broker)) {
         response.as.metadata_response.controller.value = 0;
@@ -159,7 +160,8 @@ void native_metadata_in(struct native_metadata *metadata,
 
     (void)partitions_count(service_metadata(broker), args, &has_missing);
     op->kind = OP_METADATA;
-    op->shard_key = has_missing ? 0 : broker_index(broker); /* Only shard 0 knows of a lease. */
+    /* Reporting a missing topic needs the controller's lease, which only shard 0 can check. */
+    op->shard_key = has_missing ? 0 : broker_index(broker);
     metadata->op.read = read_metadata;
     metadata->args = (struct wire_metadata){names, args->topic_count};
     for (uint32_t index = 0; names && index < args->topic_count; index++) {

@@ -49,7 +49,7 @@ struct native_request {
     uint64_t correlation;
     enum wire_kind kind;
     uint8_t version;
-    bool is_large; /* It counts against the session's limit on large responses. */
+    bool is_large; /* True if the request counts against LARGE_RESPONSES_MAX. */
 
     struct response response;
     struct bytes_mut head; /* The encoded response without its batches; empty until then. */

@@ -21,8 +21,8 @@ ASSERT_STATIC(WIRE_OFFSETS_MAX * sizeof(struct wire_group_offset) <= BROKER_ROWS
 bool native_has_response(const struct native_request *request)
 {
     enum status status = request->as.op.status;
-    /* A producer that asks for no acknowledgement is told only if its batch did not reach the log's
-     * checks for duplicates and append conditions. */
+    /* A producer that asks for no acknowledgement gets a response only if its batch failed before
+     * the log checked it for duplicates and append conditions. */
     bool was_checked = status == STATUS_OK || status == STATUS_TOO_MANY_PRODUCERS ||
                        status_error(status) == PYR_ERR_CONDITION || status == STATUS_TOKEN_FENCED;
 
@@ -213,7 +213,7 @@ static void result_out(const struct native_request *request, struct wire_message
             OUTCOME(op), .producer = is_ok ? request->as.producer_id.producer : -1,
             .epoch = is_ok ? request->as.producer_id.epoch : 0};
         break;
-    case WIRE_METADATA: /* A successful one is already encoded. */
+    case WIRE_METADATA: /* Only for failures; a successful response is already encoded. */
         response->as.metadata_response = (struct wire_metadata_response){OUTCOME(op)};
         break;
     case WIRE_NODE_STATUS:
@@ -273,7 +273,8 @@ void native_encode(struct native_request *request, struct wire_message *response
 
 void native_encode_result(struct native_request *request)
 {
-    /* If the results cannot be encoded, the second attempt encodes the reason. */
+    /* If the results cannot be encoded, the operation fails, and the second attempt encodes that
+     * error. */
     for (int attempt = 0; attempt < 2 && request->head.count == 0; attempt++) {
         struct wire_message response = {0};
         result_out(request, &response);

@@ -46,7 +46,8 @@ static enum pyr_err frame_bytes(const uint8_t *prefix, size_t *ret_bytes, struct
     return PYR_OK;
 }
 
-/* Every client can decode a handshake response of the oldest protocol version. */
+/* Return a handshake response that carries @error. It has the oldest protocol version, which every
+ * client can decode. */
 static struct wire_message rejection_of(const struct broker_node *node,
                                         const struct pyr_error *error)
 {
@@ -303,7 +304,8 @@ static void session_close(struct protocol_session *session)
     session->is_closed = true;
     while (session->waiting_first) {
         struct native_request *request = waiting_pop(session);
-        request->is_large = false; /* It never started. */
+        /* The request never started, so large_count does not include it. */
+        request->is_large = false;
         request_finish(request, false);
     }
     session_cancel(&session->session);
