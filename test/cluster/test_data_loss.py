@@ -96,7 +96,7 @@ class Loss(unittest.TestCase):
         self.succeed("topic", "create", "unused")
         # `cluster check` counts lag in records, so it does not wait for the first internal entry of an empty topic.
         harness.wait_for("node 3 has the first entry of the empty topic", lambda: any(
-            row["topic"] == "unused" and row.get("written") for row in self.cluster.nodes[3].status()["partitions"]), SECONDS_MAX)
+            row["topic"] == "unused" and row["bytes"] > 0 for row in self.cluster.nodes[3].status()["partitions"]), SECONDS_MAX)
         self.empty(1, 2)  # The client contacts these empty nodes first.
         self.wait_why("only node 3 is available", "Node 1 is up but has lost its replica", "cluster elect")
         harness.wait_for("why says the same of a topic without records", lambda: any(
