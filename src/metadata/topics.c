@@ -483,7 +483,7 @@ static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
     int32_t wanted = alteration->partition_count;
     int32_t before = topic->partition_count;
     if (wanted == before && alteration->is_incremental) {
-        return err_set(reterr, PYR_ERR_INVALID, "it already has %s",
+        return err_set(reterr, PYR_ERR_INVALID, "it already has %s; the new count must be higher",
                        plural((uint64_t)before, "partition").text);
     }
     if (!is_changed(wanted, before)) {
