@@ -306,10 +306,18 @@ def transactions(clients):
         raise AssertionError("init_transactions succeeded")
 
 
+def readme(clients):
+    """the Python program in the README writes its record"""
+    program = (interop.harness.ROOT / "README.md").read_text().split("```python")[1].split("```")[0]
+    topic = clients.topic()
+    exec(program.replace("localhost:9092", clients.settings["bootstrap.servers"]).replace("orders", topic), {})
+    expect([(message.key(), message.value()) for message in clients.read(topic, 1)], [(b"order-17", b"paid")])
+
+
 def run(target, report):
     clients = Clients(target)
     report.functions([codecs, append_time, rejected_records, offsets, topics, configs, cluster, rebalances, static_members,
-                      group_offsets], clients)
+                      group_offsets, readme], clients)
     if target.cluster:
         report.functions([consumer_protocol, transactions, failover], clients)
 
