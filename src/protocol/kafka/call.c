@@ -9,7 +9,17 @@
 #include "node/service/metadata_view.h"
 #include "protocol/kafka/session.h"
 
-enum { FORMAT_BYTES_MAX = 1024, METADATA_POLL_MS = 2 };
+enum {
+    FORMAT_BYTES_MAX = 1024,
+    METADATA_POLL_MS = 2,
+    /* How many operations of one call the service has at a time. Without this limit, one request
+     * could reach REQUESTS_MAX and stop its shard from reading any client. The limit is lower for
+     * group operations, because each may have a very large result. */
+    WINDOW_OPS = 1024,
+    WINDOW_GROUP_OPS = 16,
+    /* How long an operation without a timeout may wait for its turn. */
+    QUEUED_MS_DEFAULT = 20000,
+};
 
 /* An operation that a call has submitted. */
 struct call_op {
@@ -18,7 +28,8 @@ struct call_op {
     struct op *op;
     kafka_op_fn *on_done;
     void *ctx;
-    bool is_pending;
+    struct call_op *next_queued;
+    uint64_t deadline_ns; /* When the operation times out if it is still queued. */
 };
 
 /* -- Running the handler's code -- */
@@ -68,6 +79,7 @@ void call_abort(struct call_state *state)
 {
     state->is_aborted = true;
     state->step = NULL;
+    state->queued = NULL;
     io_timer_stop(state->session->loop, &state->sleep);
     kafka_cancel_ops(&state->call);
 }
@@ -122,15 +134,50 @@ struct bytes kafka_format(struct kafka_call *call, const char *format, ...)
 
 /* -- Operations and steps -- */
 
+static uint64_t now_ns(const struct call_state *state)
+{
+    return io_now_mono_ns(state->region.io);
+}
+
+/* Return whether the service may get @op now. Produce calls must submit their writes in order
+ * (KAF-2), and a Fetch must wait for all of its partitions at once. */
+static bool is_in_window(const struct call_state *state, const struct op *op)
+{
+    bool is_group_op = op->kind >= OP_OFFSETS_COMMIT && op->kind <= OP_GROUP_DELETE;
+
+    return state->header.key == KAFKA_API_Produce || state->header.key == KAFKA_API_Fetch ||
+           state->pending_count < (is_group_op ? WINDOW_GROUP_OPS : WINDOW_OPS);
+}
+
+/* Submit the queued operations that fit into the window, with what is left of their timeouts. */
+static void submit_queued(struct call_state *state)
+{
+    while (state->queued && is_in_window(state, state->queued->op)) {
+        struct call_op *entry = state->queued;
+        struct op *op = entry->op;
+        int64_t left_ms = (int64_t)(entry->deadline_ns - now_ns(state)) / (int64_t)NS_PER_MS;
+        state->queued = entry->next_queued;
+        if (left_ms > 0) {
+            op->timeout_ms = op->timeout_ms > 0 ? (uint32_t)left_ms : 0;
+            state->pending_count++;
+            service_submit(state->call.session, op);
+        } else if (entry->on_done) {
+            op->status = STATUS_TIMEOUT;
+            op->message = "the request timed out before this part of it was started; retry";
+            run(state, entry);
+        }
+    }
+}
+
 static void on_op_done(struct op *op)
 {
     struct call_op *entry = op->ctx;
     struct call_state *state = entry->state;
-    entry->is_pending = false;
     state->pending_count--;
     if (entry->on_done && !state->is_aborted) {
         run(state, entry);
     }
+    submit_queued(state);
     call_run_steps(state);
     kafka_session_advance(state->session);
 }
@@ -139,20 +186,26 @@ void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, 
 {
     struct call_state *state = call_state_of(call);
     struct call_op *entry = KAFKA_NEW(call, struct call_op, 1);
-    *entry = (struct call_op){state->ops, state, op, on_done, ctx, .is_pending = true};
+    *entry = (struct call_op){state->ops, state, op, on_done, .ctx = ctx};
     state->ops = entry;
-    state->pending_count++;
     op->done = on_op_done;
     op->ctx = entry;
-    service_submit(call->session, op);
+    if (!state->queued && is_in_window(state, op)) {
+        state->pending_count++;
+        service_submit(call->session, op);
+        return;
+    }
+    uint32_t wait_ms = op->timeout_ms > 0 ? op->timeout_ms : QUEUED_MS_DEFAULT;
+    wait_ms = wait_ms < REQUEST_MS_MAX ? wait_ms : REQUEST_MS_MAX;
+    entry->deadline_ns = now_ns(state) + wait_ms * (uint64_t)NS_PER_MS;
+    *(state->queued ? &state->queued_last->next_queued : &state->queued) = entry;
+    state->queued_last = entry;
 }
 
 void kafka_cancel_ops(struct kafka_call *call)
 {
     for (struct call_op *entry = call_state_of(call)->ops; entry; entry = entry->next) {
-        if (entry->is_pending) {
-            service_cancel(entry->op);
-        }
+        service_cancel(entry->op);
     }
 }
 
@@ -166,11 +219,6 @@ static void on_sleep_end(struct io_timer *timer)
     struct call_state *state = timer->ctx;
     call_run_steps(state);
     kafka_session_advance(state->session);
-}
-
-static uint64_t now_ns(const struct call_state *state)
-{
-    return io_now_mono_ns(state->region.io);
 }
 
 void kafka_sleep(struct kafka_call *call, uint32_t delay_ms, kafka_step_fn *step)

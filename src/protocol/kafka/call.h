@@ -103,7 +103,11 @@ struct bytes kafka_format(struct kafka_call *call, const char *format, ...)
 
 /** Submit @op, which lies in the call's memory and is submitted only once. This sets its `done` and
  * `ctx`, and releases it when the call ends. @on_done may be NULL. It may submit more operations
- * and use every other function here. */
+ * and use every other function here.
+ *
+ * Except in Produce and Fetch, the service gets only a limited number of a call's operations at a
+ * time. The others wait in order. The wait counts toward their timeouts, and an operation whose
+ * time is up completes with STATUS_TIMEOUT without being started. */
 void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, void *ctx);
 
 /** Address @op to partition @index of the topic called @topic, and return KAFKA_NONE. If this node

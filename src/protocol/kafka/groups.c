@@ -11,10 +11,6 @@ enum {
     CREATE_WAIT_MS = 5000,
     ELECTION_WAIT_MS = 1000,
     POLL_MS = 20,
-    /* A request for many groups processes WINDOW_COUNT groups at a time, and starts no further
-     * group after WINDOWS_TIMEOUT_MS. */
-    WINDOW_COUNT = 16,
-    WINDOWS_TIMEOUT_MS = 20000,
 };
 
 /* -- Routing and errors -- */
@@ -51,8 +47,7 @@ struct group_op *kafka_group_op(struct kafka_call *call,
      * operations name no topics, so a group keeps its members while there is no controller. */
     bool names_topics =
         kind == OP_OFFSETS_COMMIT || kind == OP_OFFSETS_FETCH || kind == OP_OFFSETS_DELETE;
-    if (!partition || !view_is_ready(view) || (names_topics && !view->is_current) ||
-        kafka_remaining_ms(call, WINDOWS_TIMEOUT_MS) == 0) {
+    if (!partition || !view_is_ready(view) || (names_topics && !view->is_current)) {
         *ret_error = KAFKA_NOT_COORDINATOR;
         return NULL;
     }
@@ -77,36 +72,6 @@ int16_t kafka_group_error(const struct op *op)
     /* Any other failure may be transient, or may move the group to another node. NOT_COORDINATOR is
      * the only code that all clients retry in all group APIs. */
     return (int16_t)(is_final ? kafka_error_of(op->status) : KAFKA_NOT_COORDINATOR);
-}
-
-/* -- Requests for many groups -- */
-
-struct elements {
-    kafka_element_fn *start;
-    uint32_t next;
-    uint32_t count;
-};
-
-static void start_window(struct kafka_call *call)
-{
-    struct elements *elements = call->state;
-
-    for (uint32_t started = 0; started < WINDOW_COUNT && elements->next < elements->count;
-         started++) {
-        elements->start(call, elements->next++);
-    }
-    if (elements->next < elements->count) {
-        kafka_then(call, start_window);
-    }
-}
-
-void kafka_group_for_each(struct kafka_call *call, uint32_t count, kafka_element_fn *start)
-{
-    struct elements *elements = KAFKA_NEW(call, struct elements, 1);
-
-    *elements = (struct elements){.start = start, .count = count};
-    call->state = elements;
-    start_window(call);
 }
 
 /* -- FindCoordinator -- */

@@ -10,15 +10,13 @@
 #include "node/service/metadata_view.h"
 #include "protocol/kafka/call.h"
 
-/* Starts the work for element @index of the array in a request. */
-typedef void kafka_element_fn(struct kafka_call *call, uint32_t index);
-
 /** Return the topic `__offsets` in @view, or NULL if it has not been created. */
 const struct view_topic *kafka_offsets_topic(const struct metadata_view *view);
 
 /** Return a new operation of @kind that is addressed to the coordinator of @group, and store
  * KAFKA_NONE in @ret_error. If the name is invalid or this node cannot be the coordinator, store
- * the error code and return NULL. */
+ * the error code and return NULL. In a request for many groups, the callback must copy large
+ * results and release them at once, which bounds the memory of the request. */
 struct group_op *kafka_group_op(struct kafka_call *call,
                                 enum op_kind kind,
                                 struct bytes group,
@@ -26,10 +24,5 @@ struct group_op *kafka_group_op(struct kafka_call *call,
 
 /** Return the error code for the completed group operation @op. */
 int16_t kafka_group_error(const struct op *op);
-
-/** Call @start for each of @count elements, with only a few operations pending at a time. To bound
- * the memory of the request, callbacks must copy large results and release them at once. This uses
- * call->state. */
-void kafka_group_for_each(struct kafka_call *call, uint32_t count, kafka_element_fn *start);
 
 #endif /* KAFKA_GROUPS_H */

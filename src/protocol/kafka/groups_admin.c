@@ -92,7 +92,9 @@ void kafka_handle_describe_groups(struct kafka_call *call)
     uint32_t count = call->request.describe_groups.groups_count;
 
     KAFKA_ROWS(call, &call->response.describe_groups, groups, count);
-    kafka_group_for_each(call, count, start_describe);
+    for (uint32_t index = 0; index < count; index++) {
+        start_describe(call, index);
+    }
 }
 
 /* -- DeleteGroups -- */
@@ -124,7 +126,9 @@ void kafka_handle_delete_groups(struct kafka_call *call)
     uint32_t count = call->request.delete_groups.groups_names_count;
 
     KAFKA_ROWS(call, &call->response.delete_groups, results, count);
-    kafka_group_for_each(call, count, start_delete);
+    for (uint32_t index = 0; index < count; index++) {
+        start_delete(call, index);
+    }
 }
 
 /* -- ListGroups. Each node lists the groups that it coordinates, and clients ask all nodes. -- */

@@ -189,7 +189,9 @@ void kafka_handle_leave_group(struct kafka_call *call)
 
     if (call->version >= 3) {
         KAFKA_ROWS(call, response, members, request->members_count);
-        kafka_group_for_each(call, request->members_count, start_leave);
+        for (uint32_t index = 0; index < request->members_count; index++) {
+            start_leave(call, index);
+        }
         return;
     }
     struct group_op *leave =

@@ -314,5 +314,7 @@ void kafka_handle_offset_fetch(struct kafka_call *call)
         request->groups->topics_count = request->topics_count;
     }
     KAFKA_ROWS(call, &call->response.offset_fetch, groups, request->groups_count);
-    kafka_group_for_each(call, request->groups_count, start_fetch);
+    for (uint32_t index = 0; index < request->groups_count; index++) {
+        start_fetch(call, index);
+    }
 }

@@ -54,7 +54,10 @@ struct call_state {
 
     uint64_t start_ns;
     struct call_op *ops; /* All operations that were submitted, newest first. */
-    uint32_t pending_count;
+    /* The operations that wait for their turn, oldest first. Some others are pending meanwhile. */
+    struct call_op *queued;
+    struct call_op *queued_last;
+    uint32_t pending_count; /* The operations that the service has. */
     kafka_step_fn *step;
     /* The step that was passed to kafka_await_metadata or kafka_run_large. */
     kafka_step_fn *later_step;

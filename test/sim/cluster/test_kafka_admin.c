@@ -4,10 +4,13 @@
  * protocol/kafka/admin.c, protocol/kafka/topics.c, protocol/kafka/configs.c and
  * protocol/kafka/replicas.c, together with test/cluster/test_kafka_admin.py.
  */
+#include <stdio.h>
+
 #include "base/strbuf.h"
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/service/metadata_view.h"
+#include "node/service/service.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/kafka_client.h"
 
@@ -39,8 +42,10 @@ static void on_response(void *ctx,
     if (header->key == KAFKA_API_CreateTopics) {
         code = response->create_topics.topics->error_code;
     } else if (header->key == KAFKA_API_DeleteTopics) {
-        code = response->delete_topics.responses->error_code;
-        strbuf_put_bytes(&text, response->delete_topics.responses->name);
+        const struct kafka_delete_topics_result *last =
+            &response->delete_topics.responses[response->delete_topics.responses_count - 1];
+        code = last->error_code;
+        strbuf_put_bytes(&text, last->name);
     } else if (header->key == KAFKA_API_IncrementalAlterConfigs) {
         code = response->incremental_alter_configs.responses->error_code;
     } else if (header->key == KAFKA_API_AlterPartitionReassignments) {
@@ -67,7 +72,8 @@ static void on_close(void *ctx)
     CHECK(false);
 }
 
-/* Send @request to node @number, and check that the response is @expected. */
+/* Send @request to node @number, and check that the response is @expected, and that the node never
+ * has to stop reading other requests. */
 static void expect(struct cluster_sim *cluster,
                    int32_t number,
                    int16_t key,
@@ -84,6 +90,8 @@ static void expect(struct cluster_sim *cluster,
     kafka_client_send(&client, key, (int16_t)version, request);
     for (int turn = 0; turn < TIMEOUT_MS && !answer.has_response; turn++) {
         cluster_sim_run(cluster, NS_PER_MS);
+        CHECK(!service_is_overloaded(
+            cluster_sim_broker(cluster, number, 1 % cluster_sim_shard_count(cluster, number))));
     }
     kafka_client_disconnect(&client);
     kafka_client_deinit(&client);
@@ -236,5 +244,31 @@ TEST(kafka_admin, deletes_a_topic_by_id)
     memcpy(topic.topic_id.value, partition_of(cluster)->log.value, LOG_ID_TOPIC_BYTES);
     expect(cluster, 3, KAFKA_API_DeleteTopics, &request, ASK_TOPIC);
     expect(cluster, 3, KAFKA_API_DeleteTopics, &request, "error 100");
+    cluster_sim_destroy(cluster);
+}
+
+TEST(kafka_admin, works_through_a_large_request_without_overloading_the_shard)
+{
+    enum { TOPICS = REQUESTS_MAX + 1, FEWER_TOPICS = 2500 };
+
+    static char texts[TOPICS][8];
+    static struct kafka_delete_topics_request_topic topics[TOPICS];
+    struct cluster_sim *cluster = start_cluster();
+    union kafka_request request = {.delete_topics = {.topics = topics}};
+
+    for (int index = 0; index < TOPICS; index++) {
+        (void)snprintf(texts[index], sizeof texts[index], "t%d", index);
+        topics[index].name = ask_text(index == FEWER_TOPICS - 1 ? ASK_TOPIC : texts[index]);
+    }
+    request.delete_topics.topics_count = FEWER_TOPICS;
+    expect(cluster, 3, KAFKA_API_DeleteTopics, &request, ASK_TOPIC);
+
+    /* Without a controller, the whole request takes one timeout, not one for each window. */
+    for (int32_t number = 0; number < 3; number++) {
+        cluster_sim_crash(cluster, number);
+    }
+    request.delete_topics.topics_count = TOPICS;
+    topics[TOPICS - 1].name = ask_text("last, ");
+    expect(cluster, 3, KAFKA_API_DeleteTopics, &request, "last, error 7");
     cluster_sim_destroy(cluster);
 }
