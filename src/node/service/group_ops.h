@@ -64,6 +64,9 @@ struct group_op {
     /* The result of OP_OFFSETS_FETCH. The offset of a row is -1 if none is committed. */
     const struct group_offset *committed;
     uint32_t committed_count;
+    /* The group has an offset, requested or not, in a topic that is not in this node's metadata
+     * view. Either the topic was deleted, or the view is behind. */
+    bool has_unknown_topic;
 
     /* Results of OP_GROUP_JOIN and OP_GROUP_DESCRIBE. After a join, only the group leader is given
      * the members. */

@@ -253,6 +253,20 @@ static bool handle_offsets_delete(struct groups *groups, struct group_op *op)
     return write_offsets(groups, op, rows, count);
 }
 
+static bool has_unknown_topic(const struct groups *groups, struct bytes name)
+{
+    const struct metadata_view *view = service_metadata(groups->hosted->broker);
+    struct group_offset row = {.partition = -1};
+
+    while (offsets_next(groups->offsets, name, &row)) {
+        if (!view_topic_by_id(view, &row.topic)) {
+            return true;
+        }
+        row.partition = INT32_MAX; /* Continue with the next topic. */
+    }
+    return false;
+}
+
 /* Complete @op with the requested offsets (GRP-6). */
 static void handle_offsets_fetch(struct groups *groups, struct group_op *op)
 {
@@ -276,6 +290,7 @@ static void handle_offsets_fetch(struct groups *groups, struct group_op *op)
         rows[index] = row;
         rows[index].metadata = region_copy(&op->op.results, row.metadata);
     }
+    op->has_unknown_topic = has_unknown_topic(groups, op->group);
     op->committed = rows;
     op->committed_count = rows ? count : 0;
     op_complete(groups->hosted->broker, &op->op, STATUS_OK);

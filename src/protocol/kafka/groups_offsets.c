@@ -6,7 +6,11 @@
  */
 #include <string.h>
 
+#include "node/service/admin_ops.h"
 #include "protocol/kafka/groups.h"
+
+/* How long OffsetFetch waits for the controller to confirm this node's metadata. */
+enum { CONFIRM_MS = 2000 };
 
 /* -- OffsetCommit and OffsetDelete -- */
 
@@ -259,48 +263,105 @@ static void finish_fetch(struct kafka_call *call,
     }
 }
 
+/* The state of an OffsetFetch for one group. */
+struct group_fetch {
+    const struct kafka_offset_fetch_request_group *wanted;
+    struct kafka_offset_fetch_response_group *result;
+    struct group_offset *rows; /* One for each requested partition. */
+    uint32_t row_count;
+    bool is_confirmed; /* The metadata view has all topics that existed when the call started. */
+};
+
+static void submit_fetch(struct kafka_call *call, struct group_fetch *group);
+
+/* Address the rows of @group to the topics that have the requested names now. Return whether that
+ * changed any row. */
+static bool resolve_topics(struct kafka_call *call, struct group_fetch *group)
+{
+    struct group_offset *row = group->rows;
+    bool has_changed = false;
+
+    for (uint32_t at = 0; at < group->wanted->topics_count; at++) {
+        const struct kafka_topic_partitions *named = &group->wanted->topics[at];
+        const struct view_topic *topic =
+            view_topic_by_name(service_metadata(call->broker), named->name);
+        const struct topic_id id = topic ? topic->topic.id : (struct topic_id){0};
+        for (uint32_t index = 0; index < named->partition_indexes_count; index++, row++) {
+            /* The partition may be too new for the view. A group has no offset for number -1. */
+            int32_t number = named->partition_indexes[index];
+            has_changed |= memcmp(&row->topic, &id, sizeof id) != 0;
+            *row =
+                (struct group_offset){.topic = id, .partition = topic && number >= 0 ? number : -1};
+        }
+    }
+    return has_changed;
+}
+
+static void on_confirmed(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct group_fetch *group = ctx;
+
+    group->is_confirmed = op->status == STATUS_NOT_FOUND;
+    if (group->is_confirmed) {
+        submit_fetch(call, group);
+    } else {
+        group->result->error_code = KAFKA_NOT_COORDINATOR;
+        finish_fetch(call, group->result, NULL);
+    }
+}
+
 static void on_offsets_fetched(struct kafka_call *call, struct op *op, void *ctx)
 {
-    struct kafka_offset_fetch_response_group *result = ctx;
+    const struct group_op *fetch = op->status == STATUS_OK ? (const struct group_op *)op : NULL;
+    struct group_fetch *group = ctx;
 
-    result->error_code = kafka_group_error(op);
-    finish_fetch(call, result, op->status == STATUS_OK ? (const struct group_op *)op : NULL);
+    if (fetch && !group->is_confirmed &&
+        (fetch->has_unknown_topic || resolve_topics(call, group))) {
+        /* The group may have offsets in a topic that is too new for this node's view. A consumer
+         * that is told of none would reset its position. Ask the controller about a topic without
+         * a name: its refusal arrives only once the view has caught up with it (FWD-1). */
+        struct topic_op *probe = KAFKA_NEW(call, struct topic_op, 1);
+        probe->op.kind = OP_TOPIC_ALTER;
+        probe->op.timeout_ms = CONFIRM_MS;
+        probe->is_dry_run = true;
+        kafka_submit(call, &probe->op, on_confirmed, group);
+    } else {
+        group->result->error_code = kafka_group_error(op);
+        finish_fetch(call, group->result, fetch);
+    }
     service_release(op);
 }
 
-static void start_fetch(struct kafka_call *call, uint32_t group)
+static void submit_fetch(struct kafka_call *call, struct group_fetch *group)
 {
-    const struct kafka_offset_fetch_request_group *wanted =
-        &call->request.offset_fetch.groups[group];
-    struct kafka_offset_fetch_response_group *result = &call->response.offset_fetch.groups[group];
-    const struct metadata_view *view = service_metadata(call->broker);
     int16_t error = KAFKA_NONE;
-    struct group_op *fetch = kafka_group_op(call, OP_OFFSETS_FETCH, wanted->group_id, &error);
-    size_t count = 0;
+    struct group_op *fetch =
+        kafka_group_op(call, OP_OFFSETS_FETCH, group->wanted->group_id, &error);
 
-    result->group_id = wanted->group_id;
     if (!fetch) {
         /* A group with an invalid name is like any other group that does not exist. */
-        result->error_code = (int16_t)(error == KAFKA_INVALID_GROUP_ID ? KAFKA_NONE : error);
-        finish_fetch(call, result, NULL);
+        group->result->error_code = (int16_t)(error == KAFKA_INVALID_GROUP_ID ? KAFKA_NONE : error);
+        finish_fetch(call, group->result, NULL);
         return;
     }
-    for (uint32_t at = 0; at < wanted->topics_count; at++) {
-        count += wanted->topics[at].partition_indexes_count;
+    (void)resolve_topics(call, group);
+    fetch->offsets = group->rows;
+    fetch->offset_count = group->row_count;
+    kafka_submit(call, &fetch->op, on_offsets_fetched, group);
+}
+
+static void start_fetch(struct kafka_call *call, uint32_t index)
+{
+    struct group_fetch *group = KAFKA_NEW(call, struct group_fetch, 1);
+
+    group->wanted = &call->request.offset_fetch.groups[index];
+    group->result = &call->response.offset_fetch.groups[index];
+    group->result->group_id = group->wanted->group_id;
+    for (uint32_t at = 0; at < group->wanted->topics_count; at++) {
+        group->row_count += group->wanted->topics[at].partition_indexes_count;
     }
-    struct group_offset *rows = KAFKA_NEW(call, struct group_offset, count);
-    for (uint32_t at = 0; at < wanted->topics_count; at++) {
-        const struct kafka_topic_partitions *named = &wanted->topics[at];
-        const struct view_topic *topic = view_topic_by_name(view, named->name);
-        for (uint32_t index = 0; index < named->partition_indexes_count; index++) {
-            /* An unknown partition keeps the number -1, for which no group has an offset. */
-            struct group_offset *row = &rows[fetch->offset_count++];
-            row->partition = -1;
-            (void)row_init(row, topic, named->partition_indexes[index]);
-        }
-    }
-    fetch->offsets = rows;
-    kafka_submit(call, &fetch->op, on_offsets_fetched, result);
+    group->rows = KAFKA_NEW(call, struct group_offset, group->row_count);
+    submit_fetch(call, group);
 }
 
 void kafka_handle_offset_fetch(struct kafka_call *call)

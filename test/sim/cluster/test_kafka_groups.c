@@ -8,6 +8,7 @@
  */
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "node/service/metadata_view.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/group_clients.h"
 #include "sim/cluster/kafka_client.h"
@@ -312,6 +313,54 @@ TEST(kafka_groups, hide_the_offsets_of_a_topic_while_it_is_deleted)
         CHECK_INT(fetch_all(member), is_restored);
         CHECK_INT(fetch(member, 7)->topics[0].partitions[0].committed_offset, is_restored ? 7 : -1);
     }
+    stop();
+}
+
+static const struct metadata_view *view_of(int32_t number)
+{
+    return service_metadata(cluster_sim_broker(fixture.cluster, number, 0));
+}
+
+TEST(kafka_groups, do_not_deny_an_offset_in_a_topic_that_the_coordinator_does_not_know_yet)
+{
+    static struct readers readers;
+    struct member *member = start(0);
+    int32_t controller = view_of(0)->controller.value - 1;
+    int32_t behind = (controller + 1) % NODES;
+    struct wire_message response;
+    readers_begin(&readers, fixture.cluster, NODES, GROUP);
+    struct wire_message request = {.kind = WIRE_LEADER_MOVE,
+                                   .shard = readers.shard,
+                                   .as.leader_move = {readers.log, {behind + 1}}};
+    CHECK(cluster_sim_request(fixture.cluster, fixture.coordinator, &request, NS_PER_S, &response));
+    cluster_sim_run(fixture.cluster, NS_PER_S);
+    find_coordinator(behind);
+    CHECK_INT(fixture.coordinator, behind);
+
+    cluster_sim_cut(fixture.cluster, controller, behind, true);
+    CHECK_INT(ask_create(fixture.cluster, NODES, "new", 2), PYR_OK);
+    struct wire_group_offset row = {.offset = 7};
+    memcpy(row.topic.value,
+           view_topic_by_name(view_of(controller), ask_text("new"))->topic.id.value,
+           TOPIC_ID_BYTES);
+    request = (struct wire_message){.kind = WIRE_OFFSETS_COMMIT,
+                                    .shard = readers.shard,
+                                    .as.offsets = {.log = readers.log,
+                                                   .group = ask_text(GROUP),
+                                                   .offsets = &row,
+                                                   .offset_count = 1}};
+    CHECK(cluster_sim_request(fixture.cluster, behind, &request, NS_PER_S, &response));
+    CHECK_INT(response.as.offsets_response.error, PYR_OK);
+    CHECK(view_of(behind)->is_current && !view_topic_by_name(view_of(behind), ask_text("new")));
+
+    struct kafka_topic_partitions topic = {ask_text("new"), (const int32_t[]){0}, 1};
+    SEND(member, OffsetFetch, offset_fetch, 7, .group_id = ask_text(GROUP), .topics = &topic,
+         .topics_count = 1);
+    cluster_sim_run(fixture.cluster, 50 * NS_PER_MS);
+    cluster_sim_cut(fixture.cluster, controller, behind, false);
+    const struct kafka_offset_fetch_response *found = &await(member)->offset_fetch;
+    CHECK_INT(found->error_code, KAFKA_NONE);
+    CHECK_INT(found->topics[0].partitions[0].committed_offset, 7);
     stop();
 }
 
