@@ -44,6 +44,7 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
 {
     io->ops = ops;
     atomic_init(&io->seed_state, seed != 0 ? seed : seed_draw());
+    atomic_init(&io->syncs, 0);
     atomic_init(&io->allocations, 0);
     atomic_init(&io->allocations_live, 0);
     atomic_init(&io->allocation_fail_at, 0);
@@ -247,11 +248,18 @@ int io_write_at(struct io *io,
     return error;
 }
 
+/* Count a sync that returned @error, and return @error. */
+static int count_sync(struct io *io, int error)
+{
+    (void)atomic_fetch_add_explicit(&io->syncs, error == 0, memory_order_relaxed);
+    return error;
+}
+
 int io_sync(struct io *io, struct io_file *file)
 {
     ASSERT(file->io == io);
 
-    return io->ops->sync(io, file);
+    return count_sync(io, io->ops->sync(io, file));
 }
 
 int io_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes)
@@ -323,7 +331,7 @@ int io_create_dir(struct io *io, const char *path)
 
 int io_sync_dir(struct io *io, const char *path)
 {
-    return io->ops->sync_dir(io, path);
+    return count_sync(io, io->ops->sync_dir(io, path));
 }
 
 int io_list(struct io *io, const char *path, struct io_entries *ret_entries)

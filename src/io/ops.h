@@ -172,6 +172,7 @@ struct io {
     const struct io_ops *ops;
     /* State of the random generator that produces seeds for other generators. */
     _Atomic uint64_t seed_state;
+    _Atomic uint64_t syncs;            /* Successful calls of io_sync and io_sync_dir so far. */
     _Atomic uint64_t allocations;      /* Calls of io_alloc so far. */
     _Atomic uint64_t allocations_live; /* Allocations not yet freed. */
     /* Number of the io_alloc call that is made to fail; 0 for none. See io/testing.h. */

@@ -42,6 +42,12 @@ uint64_t kernel_suspended_ns(struct io *io);
 /** Return the wall clock. */
 int64_t kernel_now_wall_ms(struct io *io);
 
+/** Return how many blocking syncs of files and directories have succeeded, on all threads. */
+static inline uint64_t kernel_sync_count(struct io *io)
+{
+    return atomic_load(&io->syncs);
+}
+
 /** Start @job on the pool. */
 void kernel_job_start(struct io_loop *loop, struct io_job *job);
 

@@ -26,12 +26,11 @@
 /* Time allowed for an opened shard to start running. */
 #define START_NS (60 * NS_PER_S)
 
-/* Timeouts for transferring leaderships at shutdown, and for the rest of it. They add up to less
- * than 10 s. */
+/* Time allowed for transferring leaderships at shutdown. */
 #define QUIET_NS (6 * NS_PER_S)
-#define END_NS   (3500 * NS_PER_MS)
 
-/* A shard whose event loop has not run for this long is considered stalled. */
+/* A shard whose event loop has not run for this long is considered stalled. So is a shutdown
+ * that has synced no file for this long. */
 #define STALL_NS (30 * NS_PER_S)
 
 /* How far startup got, and so what must be undone. */
@@ -430,6 +429,16 @@ static void log_recovery(const struct server *server, uint64_t start_ns)
         LOGGER_STRING("backend", io_describe(server->io)));
 }
 
+/* Return whether all shard threads reach their requested state by @deadline_ns. */
+static bool workers_await(struct server *server, uint64_t deadline_ns)
+{
+    bool is_reached = true;
+    for (uint32_t index = 0; index < server->worker_count; index++) {
+        is_reached = worker_await(&server->workers[index], deadline_ns) && is_reached;
+    }
+    return is_reached;
+}
+
 /* Move all shard threads to @state. Return false if that is not done by @deadline_ns. */
 static bool workers_set_state(struct server *server, enum worker_state state, uint64_t deadline_ns)
 {
@@ -437,11 +446,7 @@ static bool workers_set_state(struct server *server, enum worker_state state, ui
     for (uint32_t index = 0; index < server->worker_count; index++) {
         worker_request_state(&server->workers[index], state);
     }
-    bool is_reached = true;
-    for (uint32_t index = 0; index < server->worker_count; index++) {
-        is_reached = worker_await(&server->workers[index], deadline_ns) && is_reached;
-    }
-    return is_reached;
+    return workers_await(server, deadline_ns);
 }
 
 static void on_loop_iteration(void *ctx)
@@ -528,6 +533,19 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
 
 /* -- Stopping -- */
 
+/* Move all shard threads to @state. Closing thousands of logs can take long, so keep waiting while
+ * files are being synced. Return false if a shard hangs or has failed. */
+static bool workers_advance_shutdown(struct server *server, enum worker_state state)
+{
+    uint64_t syncs = kernel_sync_count(server->io);
+    bool is_reached = workers_set_state(server, state, io_now_mono_ns(server->io) + STALL_NS);
+    while (!is_reached && syncs != kernel_sync_count(server->io)) {
+        syncs = kernel_sync_count(server->io);
+        is_reached = workers_await(server, io_now_mono_ns(server->io) + STALL_NS);
+    }
+    return is_reached;
+}
+
 /* Stop the shard threads and close the connections. */
 static bool workers_stop(struct server *server)
 {
@@ -537,9 +555,12 @@ static bool workers_stop(struct server *server)
             LOGGER_STRING("text", "timed out transferring leaderships"));
     }
     network_stop(&server->network);
-    uint64_t deadline_ns = io_now_mono_ns(server->io) + END_NS;
     for (enum worker_state state = WORKER_DRAINED; state <= WORKER_ENDED; state++) {
-        if (!workers_set_state(server, state, deadline_ns)) {
+        if (!workers_advance_shutdown(server, state)) {
+            LOG(server->options.logger, LOGGER_WARNING, "stop_is_stalled",
+                LOGGER_STRING("text",
+                              "a shard has failed, or has made no progress closing its logs "
+                              "for 30 s; check the disk. The next start runs recovery"));
             return false;
         }
     }

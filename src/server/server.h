@@ -33,7 +33,7 @@ MUST_CHECK enum pyr_err server_start(const struct server_options *options,
                                      struct server **ret_server,
                                      struct pyr_error *reterr);
 
-/** Stop and free @server within 10 s. Return false on timeout or failure; the process must then
+/** Stop and free @server. Return false if a shard hangs or has failed; the process must then
  * exit without cleanup. */
 MUST_CHECK bool server_stop(struct server *server);
 

@@ -56,6 +56,23 @@ class DiskErrors(unittest.TestCase):
         cluster.start()
         self.assertEqual(cluster.type("consume", "orders").stdout, "first\n")
 
+    def test_slow_shutdown(self):
+        """disk errors: a shutdown waits for a slow disk, but not for one that hangs"""
+        cluster = harness.Cluster(1, {**SMALL, "storage.backend": "posix"})
+        node = cluster.nodes[1]
+        preload.give(node, preload.SLOW)
+        self.start(cluster)
+        self.assertEqual(cluster.type("topic", "create", "--partitions=8", "wide").stderr, "")
+
+        for fault, status in ("slow", 0), ("hung", 1):
+            for partition in range(8):
+                self.assertEqual(cluster.type("produce", f"--partition={partition}", "wide", lines="record\n").stderr, "")
+            (node.directory / fault).touch()
+            node.process.terminate()
+            self.assertEqual(node.process.wait(harness.STOP_SECONDS_MAX), status, node.log_tail())
+            (node.directory / fault).unlink()
+            cluster.start()
+
     def test_rolling_restart(self):
         """disk errors: a rolling restart under load loses no records, and the replicas' digests match"""
         cluster = harness.Cluster(3, SMALL)

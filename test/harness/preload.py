@@ -33,6 +33,39 @@ ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off_t position
     return real(fd, parts, count, position, flags);
 }
 """
+# While a file named "slow" exists in the node's directory, the disk seems so slow that each wait for a shard times out after
+# five syncs. While a file named "hung" exists, syncs never return, and the wait times out at once.
+SLOW = """#define _GNU_SOURCE
+#include <errno.h>
+#include <semaphore.h>
+#include <time.h>
+#include <unistd.h>
+static _Atomic int syncs, is_hung;
+int fdatasync(int fd)
+{
+    usleep(access("slow", F_OK) == 0 ? 20000 : 0);
+    while (access("hung", F_OK) == 0) {
+        is_hung = 1;
+        sleep(1);
+    }
+    syncs++;
+    return 0;
+}
+int fsync(int fd)
+{
+    return fdatasync(fd);
+}
+int sem_clockwait(sem_t *semaphore, clockid_t clock, const struct timespec *until)
+{
+    for (int first = syncs; sem_trywait(semaphore) != 0; usleep(1000)) {
+        if (is_hung || (syncs >= first + 5 && access("slow", F_OK) == 0)) {
+            errno = ETIMEDOUT;
+            return -1;
+        }
+    }
+    return 0;
+}
+"""
 
 
 def give(node, source):
