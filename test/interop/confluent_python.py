@@ -5,7 +5,6 @@
 Unlike Debian's librdkafka, this one uses the flexible protocol versions, topic ids and leader epochs.
 """
 import importlib
-import logging
 import sys
 import time
 import uuid
@@ -278,20 +277,16 @@ def failover(clients):
 
 
 def consumer_protocol(clients):
-    """with group.protocol=consumer, librdkafka finds that the broker does not support it"""
-    # librdkafka sends no request that the broker could refuse. It retries forever, and says why only in its debug log.
-    lines, logger = [], logging.Logger("librdkafka")
-    logger.handle = lambda record: lines.append(record.getMessage())
-    consumer = ck.Consumer(clients.settings | {"group.id": "new-protocol", "group.protocol": "consumer", "debug": "cgrp",
-                                               "log_level": 7}, logger=logger)
+    """with group.protocol=consumer, the first poll fails with a fatal error"""
+    consumer = ck.Consumer(clients.settings | {"group.id": "new-protocol", "group.protocol": "consumer"})
     consumer.subscribe([clients.topic()])
-
-    def has_noticed():
-        consumer.poll(0.1)
-        return any("ConsumerGroupHeartbeatRequest not supported by broker" in line for line in lines)
-
-    eventually("librdkafka's log message", has_noticed)
-    expect(consumer.assignment(), [])
+    try:
+        message = consumer.poll(SECONDS_MAX)
+        error = message.error() if message is not None else None
+    except ck.KafkaException as exception:
+        error = exception.args[0]
+    print(f"# {error}")
+    assert "ConsumerGroupHeartbeat fatal error: Broker: API version not supported" in str(error), error
     consumer.close()
 
 

@@ -50,6 +50,9 @@ def our_layouts(program):
 
 def normalized(fields, message, oldest):
     for depth, name, kind, is_nullable, default in fields:
+        # The codec has no nullable structs. The only one is always null, which is a single byte.
+        if message == "ConsumerGroupHeartbeatResponse" and (name == "assignment" or depth > 1):
+            continue
         # Some clients cannot parse null records, so a node never sends them.
         is_nullable = is_nullable and (message, name) != ("FetchResponse", "records")
         needs_default = message.endswith("Request") and kind.startswith(("int", "bool")) and (depth, name) not in oldest

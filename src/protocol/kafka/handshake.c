@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The handlers for ApiVersions, and for the security APIs, which only tell the client that
- * authentication and authorization are not available.
+ * The handlers for ApiVersions, and for the APIs that only tell the client that authentication,
+ * authorization and the group protocol of KIP-848 are not available.
  */
 #include "base/strbuf.h"
 #include "protocol/kafka/session.h"
@@ -23,17 +23,27 @@ static bool is_software_name(struct bytes name)
     return name.count > 0;
 }
 
+/* Most clients report that ConsumerGroupHeartbeat is not advertised, or fall back to the classic
+ * protocol. With group.protocol=consumer, librdkafka instead waits silently and forever. It fails
+ * only if it can send the request and is refused. Its bindings send their own software names. */
+static bool is_advertised(const struct kafka_session *session, int32_t key)
+{
+    return kafka_handler_of(key) &&
+           (key != KAFKA_API_ConsumerGroupHeartbeat || strstr(session->software, "rdkafka") ||
+            strstr(session->software, "confluent-kafka"));
+}
+
 void kafka_handle_api_versions(struct kafka_call *call)
 {
     const struct kafka_api_versions_request *request = &call->request.api_versions;
     struct kafka_api_versions_response *response = &call->response.api_versions;
+    struct kafka_session *session = call_state_of(call)->session;
     if (call->version >= 3) {
         if (!is_software_name(request->client_software_name) ||
             !is_software_name(request->client_software_version)) {
             response->error_code = KAFKA_INVALID_REQUEST;
             return;
         }
-        struct kafka_session *session = call_state_of(call)->session;
         struct strbuf text = strbuf_of(session->software, sizeof session->software);
         strbuf_put_bytes(&text, request->client_software_name);
         strbuf_put(&text, " ");
@@ -46,11 +56,19 @@ void kafka_handle_api_versions(struct kafka_call *call)
     response->api_keys_count = 0;
     for (int32_t key = 0; key < KAFKA_API_KEY_END; key++) {
         const struct kafka_api *api = kafka_api_of(key);
-        if (api && kafka_handler_of(key) && (lists_all || key == KAFKA_API_ApiVersions)) {
+        if (api && is_advertised(session, key) && (lists_all || key == KAFKA_API_ApiVersions)) {
             rows[response->api_keys_count++] =
                 (struct kafka_api_version){api->key, api->version_first, api->version_last};
         }
     }
+}
+
+/* Kafka returns the same code if the protocol is disabled. */
+void kafka_handle_consumer_group_heartbeat(struct kafka_call *call)
+{
+    call->response.consumer_group_heartbeat.error_code = KAFKA_UNSUPPORTED_VERSION;
+    call->response.consumer_group_heartbeat.error_message = bytes_of_text(
+        "Pyralog does not support group.protocol=consumer; set group.protocol=classic");
 }
 
 /* Kafka's PLAINTEXT listeners return the same code. */

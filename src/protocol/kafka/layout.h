@@ -81,7 +81,7 @@ struct kafka_walk {
 };
 
 /* The keys of all known APIs are below this. */
-#define KAFKA_API_KEY_END 64
+#define KAFKA_API_KEY_END 69
 
 /** Return the API with the untrusted @key, or NULL. */
 const struct kafka_api *kafka_api_of(int32_t key);

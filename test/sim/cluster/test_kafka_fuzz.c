@@ -443,7 +443,9 @@ TEST(kafka_fuzz, responds_to_every_request_in_order)
     bool have_all_succeeded = true;
     for (int16_t key = 0; key < KAFKA_API_KEY_END && last - first + 1 >= SEEDS; key++) {
         const char *name = kafka_handler_of(key) ? kafka_api_of(key)->name : NULL;
-        if (name && !is_one_of(name, " SaslHandshake SaslAuthenticate DescribeAcls ")) {
+        if (name &&
+            !is_one_of(name,
+                       " SaslHandshake SaslAuthenticate DescribeAcls ConsumerGroupHeartbeat ")) {
             print_message("# %s succeeded %llu times\n", name, (unsigned long long)successes[key]);
             have_all_succeeded = have_all_succeeded && successes[key] > 0;
         }

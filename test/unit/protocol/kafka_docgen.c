@@ -16,7 +16,7 @@ static const char *const handlers[KAFKA_API_KEY_END] = {
 
 static void print_row(const struct kafka_api *api)
 {
-    if (strcmp(handlers[api->key], "NULL") == 0) {
+    if (strcmp(handlers[api->key], "NULL") == 0 || api->key == KAFKA_API_ConsumerGroupHeartbeat) {
         return;
     }
     printf("| %d | %s | %d", api->key, api->name, api->version_first);

@@ -180,7 +180,7 @@ TEST(kafka_decode_request, names_the_malformed_field)
         {"0003 0009 00000001 ffff 00 8080808080 00", "field 'topics' has a varint of more than 5"},
         {"0003 0009 00000001 ffff 00 00 000000 ffffffff0f", "field 'tagged_fields' extends past"},
         {"0003 000d 00000001 ffff", "this node supports only versions 0 to 12"},
-        {"0044 0000 00000001 ffff", "this node does not support that API"},
+        {"0045 0000 00000001 ffff", "this node does not support that API"},
         {"ffff 0000 00000001 ffff", "this node does not support that API"},
     };
 

@@ -420,8 +420,8 @@ TEST(kafka_session, disconnects_after_an_unknown_api_or_version_or_a_malformed_r
         uint8_t value;
         const char *reason;
     } cases[] = {
-        {5, 68,
-         "API key 68 from client 'app' (unknown software): this node does not support that "
+        {5, 69,
+         "API key 69 from client 'app' (unknown software): this node does not support that "
          "API; see docs/reference/kafka-apis.md"},
         {7, 13,
          "Metadata v13 from client 'app' (unknown software): this node supports only "
@@ -525,6 +525,22 @@ TEST(kafka_api_versions, lists_the_apis_or_tells_the_client_which_version_to_use
     CHECK_INT(one.error_code, KAFKA_UNSUPPORTED_VERSION);
     CHECK_INT(one.api_keys_count, 1);
     CHECK_BYTES(one.api_keys, (&(struct kafka_api_version){18, 0, 4}), sizeof *one.api_keys);
+    end();
+}
+
+TEST(kafka_api_versions, offers_the_refusal_of_kip_848_only_to_librdkafka)
+{
+    static const char *const names[] = {"librdkafka", "confluent-kafka-python", "kgo"};
+
+    begin(NULL);
+    for (int index = 0; index < 3; index++) {
+        deliver(api_versions(names[index]));
+        struct kafka_api_versions_response all = take_response(index, index).api_versions;
+        CHECK_INT(all.api_keys[all.api_keys_count - 1].api_key == KAFKA_API_ConsumerGroupHeartbeat,
+                  index < 2);
+    }
+    ask(KAFKA_API_ConsumerGroupHeartbeat);
+    CHECK_INT(take_response(3, 3).consumer_group_heartbeat.error_code, KAFKA_UNSUPPORTED_VERSION);
     end();
 }
 
