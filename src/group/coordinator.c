@@ -417,7 +417,6 @@ bool coordinator_sync(struct coordinator *coordinator,
     }
     ASSERT(member && group->state != GROUP_STATE_EMPTY);
     group_member_touch(member, caller->now_ns);
-    member->has_synced = true;
     if (group->state == GROUP_STATE_PREPARING_REBALANCE) {
         wait->result = GROUP_REBALANCING;
     } else if (group->state == GROUP_STATE_COMPLETING_REBALANCE) {
@@ -434,6 +433,7 @@ bool coordinator_sync(struct coordinator *coordinator,
             group_save(group); /* GRP-5 */
         }
     }
+    member->has_synced |= wait->result == GROUP_OK || wait->result == GROUP_PENDING;
     return true;
 }
 

@@ -383,6 +383,8 @@ static const struct {
      " A:1* B:1 A= B=x B?rejoin A:2* C:2 A= C=x B?unknown"},
     {"A leader that never sends assignments is removed.", "+A +B 250 =B 6000 +B =B",
      " A:1* B:1 B?rejoin B:2* B=x"},
+    {"A rejected sync does not save a leader that sends no assignments.",
+     "+A +B 250 +C =A +A +B =B =C 6000", " A:1* B:1 A?rejoin A:2* B:2 C:2 B?rejoin C?rejoin"},
     {"A commit from an earlier generation is rejected.", "+A 250 =A +B +A =B =A ~A !A",
      " A:1* A=x A:2* B:2 A= B=x A?old A!"},
     {"Commits are rejected until the assignments are known.", "+A +B 250 !A =A !A",
