@@ -56,6 +56,13 @@ static enum pyr_err claim_node_id(struct network *network,
     return PYR_OK;
 }
 
+static void release_node_id(struct network *network, struct node_id node)
+{
+    (void)pthread_mutex_lock(&network->lock);
+    peer_of(network, node)->connection_count--;
+    (void)pthread_mutex_unlock(&network->lock);
+}
+
 static enum pyr_err validate_handshake(struct network *network,
                                        const struct wire_message *hello,
                                        struct pyr_error *reterr)
@@ -99,16 +106,21 @@ static struct transport_buffer *encode_rejection(const struct network *network,
     return frame;
 }
 
-/* Give each shard thread a copy of the handshake @frame. */
-static void broadcast_handshake(struct network *network, const struct transport_buffer *frame)
+/* Give each shard thread a copy of the handshake @frame. Return false if a shard did not get one:
+ * it would ignore the peer's heartbeats for as long as the connection lasts. */
+static bool broadcast_handshake(struct network *network, const struct transport_buffer *frame)
 {
     for (uint32_t index = 0; index < network->worker_count; index++) {
         struct transport_buffer *copy = transport_buffer_acquire(network->transport, frame->count);
-        if (copy) {
-            memcpy(copy->data, frame->data, frame->count);
-            worker_post_peer(&network->workers[index], copy);
+        if (!copy) {
+            return false;
+        }
+        memcpy(copy->data, frame->data, frame->count);
+        if (!worker_post_peer(&network->workers[index], copy)) {
+            return false;
         }
     }
+    return true;
 }
 
 static enum pyr_err on_handshake(void *ctx,
@@ -141,8 +153,11 @@ static enum pyr_err on_handshake(void *ctx,
         }
         return err_set(reterr, err, "%s", error.message);
     }
+    if (!broadcast_handshake(network, frame)) {
+        release_node_id(network, hello.sender.node);
+        return err_set(reterr, PYR_ERR_BUSY, "this node is too busy; the peer will connect again");
+    }
     *ret_node = hello.sender.node;
-    broadcast_handshake(network, frame);
     return PYR_OK;
 }
 
@@ -211,7 +226,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
         transport_buffer_release(frame);
         return;
     }
-    worker_post_peer(&network->workers[header.shard % network->worker_count], frame);
+    (void)worker_post_peer(&network->workers[header.shard % network->worker_count], frame);
 }
 
 /* -- Connection events -- */
@@ -229,9 +244,7 @@ static void on_closed(void *ctx, const struct transport_from *from, const char *
 {
     struct network *network = ctx;
     if (from->kind == TRANSPORT_PEER_IN) {
-        (void)pthread_mutex_lock(&network->lock);
-        peer_of(network, from->node)->connection_count--;
-        (void)pthread_mutex_unlock(&network->lock);
+        release_node_id(network, from->node);
     } else if (from->kind == TRANSPORT_PEER_OUT) {
         LOG(network->logger, LOGGER_WARNING, "peer_lost", LOGGER_NUMBER("peer", from->node.value),
             LOGGER_STRING("address", from->address), LOGGER_STRING("reason", reason));

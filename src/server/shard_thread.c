@@ -63,16 +63,18 @@ static bool post(struct worker *worker, struct io_mailbox *mailbox, void *item)
     return false;
 }
 
-void worker_post_peer(struct worker *worker, struct transport_buffer *frame)
+bool worker_post_peer(struct worker *worker, struct transport_buffer *frame)
 {
     if (post(worker, &worker->peers, frame)) {
-        return;
+        return true;
     }
     /* On the shard's own thread, drain the full mailbox and retry. */
     bool is_own = pthread_equal(pthread_self(), worker->thread) != 0;
     if (!is_own || mailbox_deliver(&worker->peers) == 0 || !post(worker, &worker->peers, frame)) {
         transport_buffer_release(frame);
+        return false;
     }
+    return true;
 }
 
 bool worker_post_shard_msg(struct worker *worker, struct shard_msg *msg)

@@ -104,8 +104,8 @@ bool worker_await(struct worker *worker, uint64_t deadline_ns);
 /** Join the ended thread and free its resources. */
 void worker_join(struct worker *worker);
 
-/** Post a peer @frame, or release it if the mailbox is full. Thread-safe. */
-void worker_post_peer(struct worker *worker, struct transport_buffer *frame);
+/** Post a peer @frame, or release it and return false if the mailbox is full. Thread-safe. */
+bool worker_post_peer(struct worker *worker, struct transport_buffer *frame);
 
 /** Post @msg. If the mailbox is full, return false; the caller keeps it. Thread-safe. */
 MUST_CHECK bool worker_post_shard_msg(struct worker *worker, struct shard_msg *msg);
