@@ -44,7 +44,7 @@ enum pyr_err groups_open(struct hosted_partition *hosted, struct pyr_error *rete
     struct broker_shard *broker = hosted->broker;
     ASSERT(!hosted->groups);
 
-    if (strncmp(hosted->partition->name, prefix, sizeof prefix - 1) != 0) {
+    if (!hosted->is_internal || strncmp(hosted->partition->name, prefix, sizeof prefix - 1) != 0) {
         return PYR_OK;
     }
     struct groups *groups = io_alloc(broker->io, sizeof *groups, _Alignof(struct groups));
@@ -326,6 +326,8 @@ static void expire_idle_group(struct groups *groups)
     if (is_idle) {
         err = hosted_append(groups->hosted, batch.batch, batch.expected_end, &response, NULL);
         on_expiry_result(groups, err);
+    } else {
+        groups->pause_ns = 0;
     }
     io_free(io, memory);
 }
@@ -377,7 +379,8 @@ static void poll_waiting(struct groups *groups)
 }
 
 /* Process queued requests in order, keeping those that must wait. Offset commits wait behind a
- * pending group deletion; otherwise the deletion could starve. */
+ * pending group deletion, which could otherwise starve, and behind an earlier commit, which would
+ * otherwise overwrite them. */
 static void process_queued(struct groups *groups, bool is_ready)
 {
     struct broker_shard *broker = groups->hosted->broker;
@@ -394,7 +397,7 @@ static void process_queued(struct groups *groups, bool is_ready)
             is_ready = !backlog_slice_is_over(broker);
             continue;
         }
-        is_paused = is_paused || op->op.kind == OP_GROUP_DELETE;
+        is_paused = is_paused || op->op.kind == OP_GROUP_DELETE || op->op.kind == OP_OFFSETS_COMMIT;
         if (op->op.deadline_ns > broker->now_ns) {
             queue_push(&groups->queued, &op->op);
             continue;

@@ -204,8 +204,8 @@ static int16_t missing_error(const struct metadata_view *view, const struct want
     if (wanted->error != KAFKA_NONE) {
         return wanted->error;
     }
-    /* Pyralog reserves names that start with "__". They are legal in Kafka, and tools ask whether
-     * such topics exist, so do not report them as invalid. */
+    /* The names of Kafka's internal topics cannot be created. Tools ask whether such topics exist,
+     * so do not report them as invalid. */
     bool is_reserved = wanted->name.count >= 2 && memcmp(wanted->name.data, "__", 2) == 0;
     if (wanted->name.data && !is_reserved && !is_creatable(wanted->name)) {
         return KAFKA_INVALID_TOPIC_EXCEPTION;

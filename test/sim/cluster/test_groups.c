@@ -12,6 +12,7 @@
 #include "node/internal.h"
 #include "partition/shard/internal.h"
 #include "record/builder.h"
+#include "sim/cluster/client.h"
 #include "sim/cluster/group_clients.h"
 
 #define MS UINT64_C(1000000)
@@ -133,6 +134,24 @@ TEST(groups, reject_client_writes_to_their_log)
     for (uint32_t round = 0; round < 2 * READER_PARTITIONS; round++) {
         CHECK_INT(reader_step(&readers, round % 2), WIRE_VERDICT_DONE);
     }
+    cluster_sim_destroy(cluster);
+}
+
+/* Clients can write to such a topic, so a coordinator must not read it. */
+TEST(groups, are_not_kept_in_a_topic_with_a_similar_name)
+{
+    struct cluster_sim *cluster = cluster_sim_bootstrap(3, 4);
+    struct wire_message response;
+    struct wire_message request = {.kind = WIRE_GROUP_LIST,
+                                   .shard = dir_shard_key("__offsets-x-0")};
+    int32_t leader = 0;
+    CHECK_INT(ask_create(cluster, 3, "__offsets-x", 1), PYR_OK);
+    cluster_sim_run(cluster, 2 * S);
+    CHECK(ask_partition(cluster, 0, "__offsets-x", &request.as.group_list.log, &leader));
+
+    CHECK(cluster_sim_request(cluster, leader, &request, 6 * S, &response));
+
+    CHECK_INT(response.as.group_list_response.error, PYR_ERR_INVALID);
     cluster_sim_destroy(cluster);
 }
 
