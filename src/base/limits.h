@@ -763,15 +763,14 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define KAFKA_AUTO_CREATE_TOPICS_MAX 100
 #define KAFKA_AUTO_CREATE_MS         5000
 
-/* Kafka's defaults for socket.request.max.bytes and connections.max.idle.ms. */
-#define KAFKA_REQUEST_BYTES_MAX (100 * MIB)
-#define KAFKA_IDLE_MS           600000
+/* The largest request, without its size field. Kafka's default is 100 MiB. */
+#define KAFKA_REQUEST_BYTES_MAX ((int32_t)FRAME_FIELDS_BYTES_MAX)
+
+/* Kafka's default for connections.max.idle.ms. */
+#define KAFKA_IDLE_MS 600000
 
 /* Array elements in one request: enough to name every topic and partition of a cluster. */
 #define KAFKA_ELEMENTS_MAX 262144
-
-/* Memory for one request's decoded fields, operations and response, without its records. */
-#define KAFKA_CALL_BYTES_MAX ((size_t)(128 * MIB))
 
 /* A connection starts no further request while more than this much of its responses is unsent. */
 #define KAFKA_UNSENT_BYTES_MAX ((size_t)(256 * KIB))

@@ -38,6 +38,26 @@ struct response {
     struct response *next; /* For the host. */
 };
 
+/* The memory that the node's requests use apart from their frames and records: decoded fields,
+ * operations and responses that are being built. */
+struct working_memory {
+    int64_t bytes;
+    int64_t bytes_max;
+};
+
+/** Return whether so much of @memory is used that large requests must wait. One request may use
+ * half of the memory, so this leaves an eighth for small requests. */
+static inline bool working_memory_is_short(struct working_memory memory)
+{
+    return memory.bytes > memory.bytes_max / 8 * 3;
+}
+
+/** Return whether so much of @memory is used that all requests must wait. */
+static inline bool working_memory_is_full(struct working_memory memory)
+{
+    return memory.bytes > memory.bytes_max / 8 * 7;
+}
+
 /* What a front end can ask of its host. @connection is the pointer that was passed to `open`. The
  * functions never call `receive` or `close` before they return. */
 struct protocol_host {
@@ -51,6 +71,9 @@ struct protocol_host {
     /** Called once after `close`, possibly from inside it, when all frames and responses have been
      * released. The session no longer exists, and the host may free @connection. */
     void (*closed)(void *connection);
+    /** Add @bytes, which may be 0 or negative, to the node's working memory, and return the new
+     * total. The front end enforces the limit. */
+    struct working_memory (*charge)(void *connection, int64_t bytes);
 };
 
 /* A front end. Listeners differ only by this table. */
@@ -79,6 +102,9 @@ struct protocol {
                                      const char *address);
     /** Handle an untrusted @frame, which includes its prefix, and take ownership of it. */
     void (*receive)(struct protocol_session *session, const struct broker_frame *frame);
+    /** Answer the requests that only wait for records now, because they hold memory that other
+     * clients need. The host calls this periodically while memory is short. May be NULL. */
+    void (*end_long_polls)(struct protocol_session *session);
     /** End @session, because its connection has closed. */
     void (*close)(struct protocol_session *session);
 };

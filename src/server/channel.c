@@ -351,11 +351,17 @@ static void host_frame_release(void *connection, const struct broker_frame *fram
     }
 }
 
+static struct working_memory host_charge(void *connection, int64_t bytes)
+{
+    return processor_charge(((struct channel *)connection)->processor, bytes);
+}
+
 static const struct protocol_host host = {
     .send = host_send,
     .frame_release = host_frame_release,
     .disconnect = host_disconnect,
     .closed = host_closed,
+    .charge = host_charge,
 };
 
 /* Discard the complete prefix if it is a keepalive, and otherwise validate it. */
@@ -629,10 +635,20 @@ static void release_nothing(struct response *response)
     (void)response;
 }
 
+static bool is_memory_short(const struct channel *channel, uint64_t now_ns)
+{
+    const struct client_memory *memory = &channel->processor->server->memory;
+    return now_ns < memory->requests.short_until_ns || now_ns < memory->responses.short_until_ns;
+}
+
 void channel_tick(struct channel *channel, uint64_t now_ns)
 {
     const struct protocol *protocol = channel->protocol;
     struct pyr_error error;
+    if (channel->state == CHANNEL_OPEN && channel->pending_count > 0 && protocol->end_long_polls &&
+        is_memory_short(channel, now_ns)) {
+        protocol->end_long_polls(channel->session);
+    }
     if (channel->state != CHANNEL_OPEN) {
         channel->ending_ms -= channel->ending_ms > 0 ? CHANNEL_TICK_MS : 0;
         schedule_flush(channel);

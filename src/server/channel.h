@@ -117,6 +117,7 @@ struct processor {
     uint64_t unsent_reserved;
     bool lacked_request_memory; /* True if memory for a request was refused since the last tick. */
     bool lacked_response_memory;
+    int64_t working_bytes; /* The change that is not yet in socket_server.working_bytes. */
 
     /* Other threads read these. */
     _Atomic uint32_t socket_count; /* Shard 0 increments this for each socket that it adds. */
@@ -139,6 +140,7 @@ struct client_listener {
 struct socket_server {
     struct socket_server_options options;
     struct client_memory memory;
+    _Atomic int64_t working_bytes; /* See struct working_memory. */
     struct client_listener listeners[SOCKET_SERVER_LISTENERS];
     _Atomic uint32_t listener_count;
     _Atomic uint32_t open_count; /* Channels in CHANNEL_OPEN. */
@@ -148,6 +150,9 @@ struct socket_server {
 
 /** Return whether the channels of @processor must not start another request for now. */
 bool processor_is_overloaded(struct processor *processor);
+
+/** Add @bytes to the node's working memory, and return the total as @processor knows it. */
+struct working_memory processor_charge(struct processor *processor, int64_t bytes);
 
 /** Count the new @channel as open, and start its session unless @refusal is set. */
 void channel_open(struct channel *channel, const struct pyr_error *refusal);

@@ -13,6 +13,11 @@
 #define CHANNEL_SHARE_EIGHTHS 3
 #define CHANNEL_SMALL_BYTES   ((size_t)(16 * KIB))
 
+/* The node's working memory (protocol/protocol.h) comes in addition to the network memory. A shard
+ * updates the node's total only when its own use has changed by CHANNEL_WORKING_STEP_BYTES. */
+#define CHANNEL_WORKING_BYTES(network_bytes) ((network_bytes) / 2)
+#define CHANNEL_WORKING_STEP_BYTES           ((int64_t)(64 * KIB))
+
 /* The memory budgeted for one idle client connection with its session, and for a protocol's state
  * for one request or response. */
 #define CHANNEL_IDLE_BYTES ((uint64_t)(1 * KIB))

@@ -39,6 +39,8 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
              each * COMPACTIONS_MAX * (COMPACT_MAP_BYTES + (uint64_t)SEGMENT_READ_BYTES));
     /* Memory for the incoming and outgoing frames of all connections. */
     pool_add(&plan, "network", (uint64_t)config->node.network_bytes_max);
+    /* Decoded Kafka requests and their operations. */
+    pool_add(&plan, "requests", CHANNEL_WORKING_BYTES((uint64_t)config->node.network_bytes_max));
     /* Idle client connections, and each shard's buffers for reading and writing them. */
     pool_add(&plan, "connections",
              (uint64_t)config->node.connections_max * CHANNEL_IDLE_BYTES +

@@ -171,6 +171,18 @@ bool processor_is_overloaded(struct processor *processor)
     return server->options.is_overloaded(processor->broker);
 }
 
+struct working_memory processor_charge(struct processor *processor, int64_t bytes)
+{
+    struct socket_server *server = processor->server;
+    processor->working_bytes += bytes;
+    if (imaxabs(processor->working_bytes) >= CHANNEL_WORKING_STEP_BYTES) {
+        (void)atomic_fetch_add(&server->working_bytes, processor->working_bytes);
+        processor->working_bytes = 0;
+    }
+    return (struct working_memory){server->working_bytes + processor->working_bytes,
+                                   (int64_t)CHANNEL_WORKING_BYTES(server->options.network_bytes)};
+}
+
 /* Record the new events of all sockets. Return whether the `other_fd` of processor_start is
  * readable. */
 static bool poll_events(struct processor *processor)
@@ -236,9 +248,11 @@ static void tick(struct processor *processor, uint64_t now_ns)
     if (processor->lacked_request_memory) {
         server->memory.requests.short_until_ns = until_ns;
     }
-    /* Disconnect slow readers before their responses stop all reading or all fetches. */
+    /* Disconnect slow readers before their responses stop all reading or all fetches. A request
+     * also holds its working memory until its response is sent. */
     if (processor->lacked_response_memory || responses->bytes > responses->bytes_max / 2 ||
-        server->options.lacks_fetch_memory(processor->broker)) {
+        server->options.lacks_fetch_memory(processor->broker) ||
+        working_memory_is_short(processor_charge(processor, 0))) {
         responses->short_until_ns = until_ns;
     }
     processor->lacked_request_memory = false;

@@ -21,6 +21,10 @@ enum {
     QUEUED_MS_DEFAULT = 20000,
 };
 
+/* How long kafka_run_large waits for memory. The waiting calls hold memory themselves, so without a
+ * limit they could wait for each other forever. */
+enum { MEMORY_WAIT_MS = 10000 };
+
 /* An operation that a call has submitted. */
 struct call_op {
     struct call_op *next;
@@ -41,6 +45,7 @@ static void run(struct call_state *state, const struct call_op *done)
     jmp_buf on_no_memory;
     jmp_buf *outer = state->on_no_memory; /* Not NULL only inside kafka_run_large. */
     state->on_no_memory = &on_no_memory;
+    (void)call_charge(state);
     if (setjmp(on_no_memory) != 0) {
         kafka_disconnect(&state->call, "the node is out of memory, or the request needs more "
                                        "memory than one request may use");
@@ -92,14 +97,36 @@ void call_release(struct call_state *state)
         service_release(entry->op);
     }
     region_clear(&state->region);
+    state->results_bytes = 0;
+    (void)call_charge(state);
 }
 
 /* -- Memory -- */
 
+struct working_memory call_charge(struct call_state *state)
+{
+    const struct kafka_session *session = state->session;
+    int64_t bytes = (int64_t)(state->region.bytes + state->results_bytes);
+    struct working_memory node =
+        session->host->charge(session->connection, bytes - (int64_t)state->charged_bytes);
+    int64_t node_left = node.bytes_max - node.bytes;
+    int64_t call_left = (node.bytes_max / 2) - bytes;
+    int64_t left = node_left < call_left ? node_left : call_left;
+
+    state->charged_bytes = (size_t)bytes;
+    state->region.bytes_max = state->region.bytes + (left > 0 ? (size_t)left : 0);
+    return node;
+}
+
 static void *check_memory(struct kafka_call *call, void *memory)
 {
+    struct call_state *state = call_state_of(call);
+
     if (!memory) {
-        longjmp(*call_state_of(call)->on_no_memory, 1);
+        longjmp(*state->on_no_memory, 1);
+    }
+    if (state->region.bytes + state->results_bytes != state->charged_bytes) {
+        (void)call_charge(state);
     }
     return memory;
 }
@@ -177,6 +204,10 @@ static void on_op_done(struct op *op)
     if (entry->on_done && !state->is_aborted) {
         run(state, entry);
     }
+    if (op->results.bytes > 0) { /* The callback has not released them. */
+        state->results_bytes += op->results.bytes;
+        (void)call_charge(state);
+    }
     submit_queued(state);
     call_run_steps(state);
     kafka_session_advance(state->session);
@@ -252,12 +283,26 @@ void kafka_await_metadata(struct kafka_call *call, kafka_step_fn *step)
     poll_metadata(call);
 }
 
+static void await_turn(struct kafka_call *call);
+
+/* If the node has no memory for a large response, make @call try again later, and return true. */
+static bool waits_for_memory(struct kafka_call *call)
+{
+    bool waits = working_memory_is_full(call_charge(call_state_of(call))) &&
+                 kafka_remaining_ms(call, MEMORY_WAIT_MS) > 0;
+
+    if (waits) {
+        kafka_sleep(call, KAFKA_MEMORY_POLL_MS, await_turn);
+    }
+    return waits;
+}
+
 static void on_turn(struct metadata_op *op, struct broker_shard *broker)
 {
     struct call_state *state = ((struct call_op *)op->op.ctx)->state;
     (void)broker;
 
-    if (!state->is_aborted) {
+    if (!state->is_aborted && !waits_for_memory(&state->call)) {
         state->step = state->later_step;
         run(state, NULL);
     }
@@ -272,15 +317,23 @@ static void on_turn_end(struct kafka_call *call, struct op *op, void *ctx)
     }
 }
 
-void kafka_run_large(struct kafka_call *call, kafka_step_fn *step)
+static void await_turn(struct kafka_call *call)
 {
+    if (waits_for_memory(call)) {
+        return;
+    }
     struct metadata_op *turn = KAFKA_NEW(call, struct metadata_op, 1);
 
     turn->op.kind = OP_METADATA;
     turn->op.shard_key = broker_index(call->broker);
     turn->read = on_turn;
-    call_state_of(call)->later_step = step;
     kafka_submit(call, &turn->op, on_turn_end, NULL);
+}
+
+void kafka_run_large(struct kafka_call *call, kafka_step_fn *step)
+{
+    call_state_of(call)->later_step = step;
+    await_turn(call);
 }
 
 uint32_t kafka_remaining_ms(const struct kafka_call *call, int32_t timeout_ms)

@@ -54,12 +54,12 @@ struct kafka_call {
     union kafka_response response;
     void *state;          /* Whatever the handler's steps and callbacks share. */
     bool has_no_response; /* For Produce with acks=0. */
-    /* The call only waits for records. If a request of another API arrives behind it, the call's
-     * operations are canceled and its sleep is cut short. */
+    /* The call only waits for records. If a request of another API arrives behind it, or the node
+     * is short of memory, the call's operations are canceled and its sleep is cut short. */
     bool is_interruptible;
 
-    /* True once an interruptible call has been interrupted. The handler should then respond with
-     * what it has. */
+    /* True once an interruptible call has been interrupted, which can happen before it starts. The
+     * handler should then respond with what it has. */
     bool is_interrupted;
 };
 
@@ -130,8 +130,8 @@ void kafka_sleep(struct kafka_call *call, uint32_t delay_ms, kafka_step_fn *step
 void kafka_await_metadata(struct kafka_call *call, kafka_step_fn *step);
 
 /** Run @step, which builds a response that may be very large, in its turn among the shard's reads
- * (node/service/backlog.h). It may run at once. If the shard is stopping or its turn does not come
- * in time, the connection closes. */
+ * (node/service/backlog.h), and after waiting for memory if necessary. It may run at once. If the
+ * shard is stopping or its turn does not come in time, the connection closes. */
 void kafka_run_large(struct kafka_call *call, kafka_step_fn *step);
 
 /** Return how much is left of @timeout_ms, counted from the start of @call. A negative timeout

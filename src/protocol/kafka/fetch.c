@@ -250,8 +250,8 @@ static bool start_read(struct kafka_call *call,
         return false;
     }
     fetch->op.kind = OP_FETCH;
-    fetch->op.timeout_ms =
-        request->min_bytes > 0 && request->max_wait_ms > 0 ? (uint32_t)request->max_wait_ms : 0;
+    bool may_wait = request->min_bytes > 0 && request->max_wait_ms > 0 && !call->is_interrupted;
+    fetch->op.timeout_ms = may_wait ? (uint32_t)request->max_wait_ms : 0;
     fetch->op.leader_epoch = wanted->current_leader_epoch;
     fetch->op.has_leader_epoch = wanted->current_leader_epoch != -1;
     fetch->offset = wanted->fetch_offset;

@@ -5,8 +5,12 @@
 
 #include "base/endian.h"
 #include "base/strbuf.h"
+#include "base/time_units.h"
 
 enum { REASON_BYTES_MAX = 512 };
+
+/* A request is large if decoding it takes more memory than this: some 500 partitions. */
+enum { SMALL_REQUEST_BYTES = 16 << 10 };
 
 static kafka_step_fn *const handlers[KAFKA_API_KEY_END] = {
 #define API(key, Name, name, first, last, flexible, handler) [key] = (handler),
@@ -104,6 +108,27 @@ static struct call_state *call_at(struct kafka_session *session, struct list_nod
     return link == &session->calls.sentinel ? NULL : container_of(link, struct call_state, link);
 }
 
+/* Return whether the node has the working memory to start @state. If not, try again later. */
+static bool has_memory(struct kafka_session *session, struct call_state *state)
+{
+    struct working_memory memory = call_charge(state);
+    if (!working_memory_is_short(memory)) {
+        return true;
+    }
+    if (!state->is_large && !working_memory_is_full(memory)) {
+        struct region trial = {.io = state->region.io, .bytes_max = SMALL_REQUEST_BYTES};
+        state->is_large = kafka_decode_request(state->frame.bytes, &trial, &state->call.request,
+                                               NULL) == PYR_ERR_NO_MEMORY;
+        region_clear(&trial);
+        if (!state->is_large) {
+            return true;
+        }
+    }
+    io_timer_start(session->loop, &session->resume,
+                   io_now_mono_ns(state->region.io) + (KAFKA_MEMORY_POLL_MS * NS_PER_MS));
+    return false;
+}
+
 /* Return whether the call @state may start (KAF-2). No call starts while too many response bytes
  * are unsent, because a small request can have a large response. */
 static bool may_start(struct kafka_session *session, const struct call_state *state)
@@ -127,8 +152,10 @@ static void start(struct call_state *state)
         return;
     }
     struct pyr_error error;
+    (void)call_charge(state);
     enum pyr_err err =
         kafka_decode_request(state->frame.bytes, &state->region, &call->request, &error);
+    (void)call_charge(state);
     kafka_set_defaults(api->response, &call->response);
     if (err == PYR_ERR_UNSUPPORTED && api->key == KAFKA_API_ApiVersions) {
         /* Respond in version 0, which every client can parse. The response lists the versions to
@@ -177,8 +204,13 @@ static bool encode_response(struct call_state *state)
     }
     struct kafka_frame frame;
     struct pyr_error error;
-    if (kafka_encode_response(&state->header, &state->call.response, &state->region, &frame,
-                              &error) != PYR_OK) {
+    /* Other calls may have used up the node's working memory, but that must not cost this one its
+     * response. The host counts the encoded bytes as memory for responses. */
+    state->region.bytes_max = (size_t)call_charge(state).bytes_max / 2;
+    enum pyr_err err = kafka_encode_response(&state->header, &state->call.response, &state->region,
+                                             &frame, &error);
+    (void)call_charge(state);
+    if (err != PYR_OK) {
         err_wrap(&error, "cannot encode the response");
         kafka_disconnect(&state->call, error.message);
         return false;
@@ -215,7 +247,7 @@ static bool advance_once(struct kafka_session *session)
     struct call_state *waiting = session->waiting;
     if (first && first != waiting && call_is_finished(first)) {
         finish(first); /* KAF-1 */
-    } else if (waiting && may_start(session, waiting)) {
+    } else if (waiting && may_start(session, waiting) && has_memory(session, waiting)) {
         session->waiting = call_at(session, waiting->link.next);
         start(waiting);
     } else if (first && waiting && first->call.is_interruptible && !first->call.is_interrupted &&
@@ -275,7 +307,7 @@ static enum pyr_err frame_bytes(const uint8_t *prefix, size_t *ret_bytes, struct
     }
     return err_set(reterr, bytes > KAFKA_REQUEST_BYTES_MAX ? PYR_ERR_TOO_LARGE : PYR_ERR_CORRUPT,
                    "the request has a size of %d bytes, but a Kafka request must have %d to %d",
-                   bytes, KAFKA_HEADER_BYTES_MIN, (int)KAFKA_REQUEST_BYTES_MAX);
+                   bytes, KAFKA_HEADER_BYTES_MIN, KAFKA_REQUEST_BYTES_MAX);
 }
 
 static struct protocol_session *session_open(struct broker_shard *broker,
@@ -319,7 +351,7 @@ static void session_receive(struct protocol_session *opaque, const struct broker
     }
     state->session = session;
     state->frame = *frame;
-    state->region = (struct region){.io = io, .bytes_max = KAFKA_CALL_BYTES_MAX};
+    state->region = (struct region){.io = io};
     state->call.version = state->header.version;
     state->call.client_id =
         state->header.client_id.data ? state->header.client_id : bytes_of_text("");
@@ -329,6 +361,20 @@ static void session_receive(struct protocol_session *opaque, const struct broker
     session->call_count++;
     session->waiting = session->waiting ? session->waiting : state;
     kafka_session_advance(session);
+}
+
+static void session_end_long_polls(struct protocol_session *opaque)
+{
+    struct kafka_session *session = (struct kafka_session *)opaque;
+    struct call_state *first = call_at(session, session->calls.sentinel.next);
+    for (struct call_state *state = session->waiting; state;
+         state = call_at(session, state->link.next)) {
+        state->call.is_interrupted = true;
+    }
+    if (first && first->call.is_interruptible && !first->call.is_interrupted) {
+        call_interrupt(first);
+        kafka_session_advance(session);
+    }
 }
 
 static void session_close(struct protocol_session *opaque)
@@ -354,5 +400,6 @@ const struct protocol protocol_kafka = {
     .idle_ms = KAFKA_IDLE_MS,
     .open = session_open,
     .receive = session_receive,
+    .end_long_polls = session_end_long_polls,
     .close = session_close,
 };

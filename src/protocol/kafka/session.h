@@ -6,6 +6,9 @@
  * A call waits in its session's queue until it may start (KAF-2), runs until it has no operation,
  * step or sleep left, and leaves the queue from the front (KAF-1). It is freed when the host has
  * sent its response.
+ *
+ * A call's memory counts against the node's working memory (protocol/protocol.h) from its start
+ * until it is freed. Calls wait while there is too little (decision 0035).
  */
 #ifndef KAFKA_SESSION_H
 #define KAFKA_SESSION_H
@@ -22,6 +25,9 @@
 /* How many first batches of idempotent producers a connection tracks; see produce.c. */
 #define KAFKA_FIRST_BATCHES_MAX 128
 
+/* How often a call that waits for working memory tries again. */
+#define KAFKA_MEMORY_POLL_MS 50
+
 struct kafka_session {
     struct session service;
     struct io_loop *loop;
@@ -32,7 +38,7 @@ struct kafka_session {
     struct call_state *waiting; /* The first call that has not started, or NULL. */
     uint32_t call_count;        /* Includes finished calls whose responses are not sent yet. */
     size_t unsent_bytes;        /* Total size of the responses that are queued for sending. */
-    struct io_timer resume;     /* Starts `waiting` after the host has sent a response. */
+    struct io_timer resume;     /* Tries again to start `waiting`. */
     bool is_ending;             /* A call wants to disconnect, so no other call may start. */
     bool is_mute;               /* True once no further response may be sent. */
     bool is_closed;             /* The host has called `close`. */
@@ -51,6 +57,8 @@ struct call_state {
     struct kafka_header header;
     struct region region;
     struct response response;
+    size_t results_bytes; /* The memory in the results of the completed operations. */
+    size_t charged_bytes; /* What the host has counted of the region and of those results. */
 
     uint64_t start_ns;
     struct call_op *ops; /* All operations that were submitted, newest first. */
@@ -67,6 +75,7 @@ struct call_state {
     jmp_buf *on_no_memory;
     bool is_aborted;  /* The handler's code no longer runs, and there is no response. */
     bool disconnects; /* The connection closes after this call. */
+    bool is_large;    /* The call must not start while working memory is short. */
 };
 
 /** Return the private state of @call. */
@@ -85,6 +94,10 @@ kafka_step_fn *kafka_handler_of(int32_t key);
 void kafka_session_advance(struct kafka_session *session);
 
 /* -- call.c -- */
+
+/** Tell the host how much memory @state uses now, and let its region grow only by as much as the
+ * node has left. Return the node's total. */
+struct working_memory call_charge(struct call_state *state);
 
 /** Run the steps of @state that are due. */
 void call_run_steps(struct call_state *state);

@@ -78,13 +78,23 @@ static void host_closed(void *ctx)
     struct cluster_sim_connection *connection = ctx;
     ASSERT(!connection->session && !connection->has_ended);
     ASSERT(connection->frame_count == 0 && !connection->unsent); /* FRO-1 */
+    ASSERT(connection->working_bytes == 0);
     connection->has_ended = true;
+}
+
+/* The simulator checks the accounting, but lets every connection have the whole working memory. */
+static struct working_memory host_charge(void *ctx, int64_t bytes)
+{
+    struct cluster_sim_connection *connection = ctx;
+    connection->working_bytes += bytes;
+    return (struct working_memory){connection->working_bytes, 128 * MIB};
 }
 
 static const struct protocol_host host = {.send = host_send,
                                           .frame_release = host_frame_release,
                                           .disconnect = host_disconnect,
-                                          .closed = host_closed};
+                                          .closed = host_closed,
+                                          .charge = host_charge};
 
 static struct cluster_sim_frame *unread_pop(struct cluster_sim_connection *connection)
 {

@@ -48,6 +48,7 @@ struct cluster_sim_connection {
     struct response *unsent;
     struct response *unsent_last;
     uint32_t frame_count; /* Frames that the front end has not released. */
+    int64_t working_bytes;
     bool is_stalled;
     bool is_rejected; /* The node's end is about to close. */
     bool is_closed;   /* The client's end has closed. */

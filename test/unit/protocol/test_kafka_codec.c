@@ -25,7 +25,7 @@ static struct pyr_error error;
 static void begin(void)
 {
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
-    region = (struct region){.bytes_max = KAFKA_CALL_BYTES_MAX};
+    region = (struct region){.bytes_max = 128 * MIB};
     CHECK_INT(io_create(&options, &region.io, NULL), PYR_OK);
 }
 

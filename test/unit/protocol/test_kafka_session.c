@@ -11,11 +11,12 @@
 #include "generate.h"
 #include "io/testing.h"
 #include "lib/case.h"
+#include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
 #include "protocol/kafka/session.h"
 #include "sim/io/io.h"
 
-enum { CALLS_MAX = 16, TEXT_BYTES = 512, POLL_MS = 5 };
+enum { CALLS_MAX = 16, TEXT_BYTES = 512, POLL_MS = 5, WORKING_BYTES = 16 << 20 };
 
 static struct world {
     struct sim_disk *disk;
@@ -34,8 +35,11 @@ static struct world {
     bool is_canceled[CALLS_MAX];
     int released_count;
     int callback_count;
+    int interrupted_count;
     struct response *responses[CALLS_MAX];
     int response_count;
+    int64_t charged_bytes;
+    int64_t other_bytes; /* The working memory of other connections. */
     char reason[TEXT_BYTES];
     bool is_closed;
 } world;
@@ -48,13 +52,13 @@ struct io_loop *broker_loop(const struct broker_shard *broker)
     return world.loop;
 }
 
-/* The handlers of this test do not use the metadata. */
 uint32_t broker_index(const struct broker_shard *broker)
 {
     (void)broker;
-    abort();
+    return 0;
 }
 
+/* The handlers of this test do not use the metadata. */
 const struct metadata_view *service_metadata(struct broker_shard *broker)
 {
     (void)broker;
@@ -113,6 +117,13 @@ static void on_closed(void *connection)
     world.is_closed = true;
 }
 
+static struct working_memory on_charge(void *connection, int64_t bytes)
+{
+    (void)connection;
+    world.charged_bytes += bytes;
+    return (struct working_memory){world.charged_bytes + world.other_bytes, WORKING_BYTES};
+}
+
 /* -- Handlers -- */
 
 /* The definitions in handshake.c replace theirs. */
@@ -133,7 +144,7 @@ static void on_done(struct kafka_call *call, struct op *op, void *ctx)
     CHECK(ctx == call);
     world.callback_count++;
     if (op->status == STATUS_NO_MEMORY) {
-        KAFKA_NEW(call, char, KAFKA_CALL_BYTES_MAX);
+        KAFKA_NEW(call, char, WORKING_BYTES / 2);
         fail();
     } else if (op->status != STATUS_OK) {
         kafka_disconnect(call, "the write\nfailed");
@@ -167,13 +178,25 @@ static void respond_at_length(struct kafka_call *call)
     KAFKA_ROWS(call, &call->response.metadata, brokers, KAFKA_UNSENT_BYTES_MAX / 4);
 }
 
+static void respond_in_turn(struct kafka_call *call)
+{
+    kafka_run_large(call, respond_at_length);
+}
+
+static void count_interrupted(struct kafka_call *call)
+{
+    world.interrupted_count += call->is_interrupted;
+    submit_one(call);
+}
+
 /* -- The client -- */
 
 static const union kafka_request empty_request;
 
 static void begin(kafka_step_fn *handler)
 {
-    static const struct protocol_host host = {on_send, on_frame_release, on_disconnect, on_closed};
+    static const struct protocol_host host = {on_send, on_frame_release, on_disconnect, on_closed,
+                                              on_charge};
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
     world = (struct world){.disk = sim_disk_create(), .handler = handler};
     world.sim = sim_create(&(struct sim_options){.disk = world.disk});
@@ -204,6 +227,7 @@ static void end(void)
     }
     CHECK(world.is_closed);
     CHECK_INT(world.frames_held, 0);
+    CHECK_INT(world.charged_bytes, 0);
     CHECK_INT(world.released_count, world.op_count);
     CHECK(io_loop_timer_ns(world.loop) == IO_TIME_NEVER);
     region_clear(&world.region);
@@ -372,6 +396,79 @@ TEST(kafka_session, starts_no_call_while_a_large_response_is_unsent)
     end();
 }
 
+/* -- Working memory -- */
+
+static void run_next_timer(void)
+{
+    CHECK(io_loop_timer_ns(world.loop) != IO_TIME_NEVER);
+    sim_set_now(world.sim, io_loop_timer_ns(world.loop));
+    io_loop_dispatch(world.loop);
+}
+
+TEST(kafka_session, pauses_large_requests_first_when_memory_runs_short)
+{
+    static struct bytes names[10000];
+    const union kafka_request large = {.delete_groups = {names, 10000}};
+    begin(submit_one);
+    world.other_bytes = WORKING_BYTES;
+    ask(KAFKA_API_DeleteGroups);
+    deliver(encode(KAFKA_API_DeleteGroups, 2, large));
+    run_next_timer();
+    CHECK_INT(world.op_count + world.charged_bytes, 0);
+
+    world.other_bytes = WORKING_BYTES / 2;
+    run_next_timer();
+    CHECK_INT(world.op_count, 1);
+    complete(0, STATUS_OK);
+    take_response(0, 0);
+    run_next_timer();
+    CHECK_INT(world.op_count + world.charged_bytes, 1);
+
+    world.other_bytes = 0;
+    run_next_timer();
+    CHECK(world.charged_bytes > (int64_t)sizeof names);
+    world.other_bytes = WORKING_BYTES; /* A call that has started still gets its response. */
+    world.ops[1]->results.bytes = MIB;
+    complete(1, STATUS_OK);
+    CHECK(world.charged_bytes > MIB);
+    take_response(1, 1);
+    end();
+}
+
+TEST(kafka_session, builds_a_large_response_only_when_there_is_memory)
+{
+    begin(respond_in_turn);
+    ask(KAFKA_API_Metadata);
+    for (int index = 0; index < 2; index++) {
+        struct metadata_op *turn = (struct metadata_op *)world.ops[index];
+        world.other_bytes = index == 0 ? WORKING_BYTES : 0;
+        turn->read(turn, NULL);
+        complete(index, STATUS_OK);
+        CHECK_INT(world.response_count, index);
+        world.other_bytes = 0;
+        run_timers();
+    }
+    CHECK(take_response(0, 0).metadata.brokers_count > 0);
+    end();
+}
+
+TEST(kafka_session, ends_the_running_and_the_queued_long_polls_on_request)
+{
+    begin(count_interrupted);
+    ask(KAFKA_API_Fetch);
+    ask(KAFKA_API_Fetch);
+
+    protocol_kafka.end_long_polls(world.session);
+
+    CHECK(world.is_canceled[0]);
+    ask(KAFKA_API_Fetch);
+    complete(0, STATUS_OK);
+    CHECK_INT(world.interrupted_count, 1);
+    complete(1, STATUS_OK);
+    CHECK_INT(world.interrupted_count, 1);
+    end();
+}
+
 /* -- Closing -- */
 
 TEST(kafka_session, cancels_everything_but_writes_without_acks_when_the_client_closes)
@@ -489,7 +586,7 @@ TEST(kafka_frame_bytes, recognizes_clients_of_other_protocols)
 {
     static const char *const cases[][2] = {
         {"\x16\x03\x01\x02", "speaks TLS"},       {"GET ", "speaks HTTP"},
-        {"\x2c\x00\x00\x00", "native protocol"},  {"\x06\x40\x00\x01", "size of 104857601 bytes"},
+        {"\x2c\x00\x00\x00", "native protocol"},  {"\x01\x80\x00\x01", "size of 25165825 bytes"},
         {"\x00\x00\x00\x09", "size of 9 bytes"},  {"\x00\x00\x00\x00", "size of 0 bytes"},
         {"\xff\xff\xff\xff", "size of -1 bytes"},
     };
@@ -500,9 +597,10 @@ TEST(kafka_frame_bytes, recognizes_clients_of_other_protocols)
               PYR_OK);
         CHECK(strstr(error.message, cases[index][1]));
     }
-    CHECK_INT(protocol_kafka.frame_bytes((const uint8_t *)"\x06\x40\x00\x00", &bytes, NULL),
+    CHECK_INT(protocol_kafka.frame_bytes((const uint8_t *)"\x01\x80\x00\x00", &bytes, NULL),
               PYR_OK);
     CHECK_INT(bytes, KAFKA_REQUEST_BYTES_MAX + 4);
+    CHECK(bytes <= FRAME_BYTES_MAX); /* The host accepts it too. */
 }
 
 TEST(kafka_api_versions, lists_the_apis_or_tells_the_client_which_version_to_use)

@@ -163,6 +163,12 @@ static void echo_close(struct protocol_session *session)
     session_free_if_unused(session);
 }
 
+static void echo_end_long_polls(struct protocol_session *session)
+{
+    (void)session;
+    respond_to_parked();
+}
+
 /* -- The node -- */
 
 static bool is_overloaded(const struct broker_shard *broker)
@@ -649,6 +655,30 @@ TEST(socket_server, slow_reader_stays_until_fetches_lack_memory)
     CHECK_INT(node.sessions, 0);
     CHECK_INT(close(fd), 0);
     node_stop(1, "too slow to read its response");
+}
+
+TEST(socket_server, ends_long_polls_while_any_memory_is_short)
+{
+    for (int kind = 0; kind < 3; kind++) {
+        node_start(2, 10);
+        node.protocol.end_long_polls = echo_end_long_polls;
+        node.parks = true;
+        int fd = connect_from(HOST_ONE);
+        send_frame(fd, 1, 1);
+        RUN_UNTIL(node.received == 1);
+        pass_ms(CHANNEL_PROGRESS_MS);
+        CHECK(!list_is_empty(&node.parked));
+
+        node.lacks_fetch_memory = kind == 0;
+        processor_at(1)->lacked_request_memory = kind == 1;
+        (void)processor_charge(processor_at(1), kind == 2 ? NETWORK_BYTES_MIN / 4 : 0);
+        CHECK(working_memory_is_short(processor_charge(processor_at(0), 0)) == (kind == 2));
+        pass_ms(2 * CHANNEL_TICK_MS);
+
+        CHECK(list_is_empty(&node.parked));
+        CHECK_INT(close(fd), 0);
+        node_stop(0, NULL);
+    }
 }
 
 /* -- Connections -- */
