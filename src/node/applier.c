@@ -3,8 +3,7 @@
 
 #include "node/internal.h"
 
-/* Log @error and back off, so that a failing disk is not retried in a tight loop. */
-static void applier_fail(struct applier *applier, const struct pyr_error *error)
+void applier_fail(struct applier *applier, const struct pyr_error *error)
 {
     struct broker_shard *broker = applier->hosted->broker;
 

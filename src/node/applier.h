@@ -34,4 +34,8 @@ struct applier {
  * segment read. The partition is woken when that read completes. */
 void applier_step(struct applier *applier);
 
+/** Log @error and pause for APPLIER_RETRY_NS, so that a failing disk, or a record that `apply`
+ * cannot get past, is not retried in a tight loop. */
+void applier_fail(struct applier *applier, const struct pyr_error *error);
+
 #endif /* NODE_APPLIER_H */

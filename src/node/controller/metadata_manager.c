@@ -29,7 +29,7 @@ static void apply_batches(void *ctx, struct bytes batches)
 
     struct pyr_error error;
     if (metadata_image_apply_batches(manager->meta, batches, &error) != PYR_OK) { /* OFC-1 */
-        broker_log(manager->broker, "metadata_unreadable", "%s", error.message);
+        applier_fail(&manager->applier, &error);
         manager->has_partial_change |= error.code == PYR_ERR_NO_MEMORY;
     }
 }

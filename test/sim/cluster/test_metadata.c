@@ -12,6 +12,7 @@
 #include "node/peer/heartbeat.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/shard.h"
+#include "record/builder.h"
 #include "sim/cluster/client.h"
 
 #define MS UINT64_C(1000000)
@@ -417,5 +418,47 @@ TEST(cluster_sim, restores_a_topic_with_a_corrupt_last_segment)
 
     ask_read(cluster, 0, &log, text);
     CHECK_INT(strlen(text), count);
+    cluster_sim_destroy(cluster);
+}
+
+static void count_unreadable(void *ctx, int32_t number, const char *event, const char *text)
+{
+    int *count = ctx;
+    (void)number;
+    (void)text;
+    *count += strcmp(event, "metadata_unreadable") == 0;
+    CHECK(*count < 30);
+}
+
+/* The node reads the record from the cache at first, and from a segment after its restart. */
+TEST(cluster_sim, retries_a_malformed_metadata_record_once_per_second)
+{
+    int count = 0;
+    uint8_t memory[256];
+    struct builder builder;
+    struct replica_response response;
+    struct cluster_sim *cluster =
+        cluster_sim_create(&(struct cluster_sim_options){.nodes = 1,
+                                                         .seed = 1,
+                                                         .link_ns = MS / 5,
+                                                         .on_log = count_unreadable,
+                                                         .ctx = &count});
+    cluster_sim_start(cluster, 0);
+    cluster_sim_run(cluster, 10 * S);
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    CHECK_INT(builder_add(&builder, &(struct record){.timestamp = 1, .key = ask_text("")}, NULL),
+              PYR_OK);
+    CHECK_INT(hosted_append(manager_at(cluster, 0)->log,
+                            builder_seal(&builder, &BATCH_IDENTITY_NONE), -1, &response, NULL),
+              PYR_OK);
+
+    for (int round = 0; round < 2; round++) {
+        count = 0;
+        cluster_sim_run(cluster, 10 * S);
+        CHECK(count >= 5);
+        count = 0;
+        cluster_sim_crash(cluster, 0);
+        cluster_sim_start(cluster, 0);
+    }
     cluster_sim_destroy(cluster);
 }
