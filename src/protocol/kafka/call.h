@@ -42,6 +42,7 @@
 #include "protocol/kafka/messages.h"
 
 struct cluster_node;
+struct view_partition;
 
 struct kafka_call {
     int16_t version;
@@ -113,6 +114,19 @@ void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, 
 /** Address @op to partition @index of the topic called @topic, and return KAFKA_NONE. If this node
  * knows no such partition, return the error code for the response. */
 int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, int32_t index);
+
+/* A hash set of the partitions that a request has named so far. */
+struct kafka_partition_set {
+    const struct view_partition **slots;
+    uint32_t slot_count;
+};
+
+/** Return an empty set for up to @count partitions. Use it only in the current step. */
+struct kafka_partition_set kafka_partition_set_create(struct kafka_call *call, uint32_t count);
+
+/** Add @partition to @set, and return false if it was there already. NULL is always new. */
+bool kafka_partition_set_add(struct kafka_partition_set set,
+                             const struct view_partition *partition);
 
 /** Make the pending operations of @call complete soon, as service_cancel does. */
 void kafka_cancel_ops(struct kafka_call *call);

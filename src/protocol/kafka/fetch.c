@@ -7,6 +7,10 @@
  * the other operations are canceled. Until then, a partition that has returned records gets another
  * operation, which continues where the last one ended.
  *
+ * As in Kafka, the first partition of the request that has records returns at least one batch,
+ * whatever the limits are. The operations run concurrently, so a later partition may have used that
+ * exception or the budget. The first partition is then read once more.
+ *
  * Pyralog creates no fetch sessions, so every request names all of its partitions.
  */
 #include "base/limits.h"
@@ -22,10 +26,16 @@ enum { READ_COMMITTED = 1, VERSION_STORAGE_ERROR = 6 };
  * This bounds the memory of a request that collects a large min_bytes from tiny batches. */
 enum { EXACT_READS_MAX = 1024 };
 
+ASSERT_STATIC(CLUSTER_PARTITIONS_MAX < LONG_POLLS_MAX, "one fetch cannot take all long polls");
+
 struct fetch {
     struct fetch_budget budget;
     struct fetch_budget no_records; /* An exhausted budget, to check an offset without reading. */
     int64_t bytes_missing;          /* How many more bytes are needed to reach min_bytes. */
+    /* The first read of the first partition that has records, or NULL, and its row. */
+    const struct partition_read *first;
+    struct kafka_fetch_response_partition *first_row;
+    uint32_t partition_count;
     uint32_t continued_count;
     bool is_ready; /* The response is due as soon as the pending operations have completed. */
 };
@@ -35,6 +45,7 @@ struct partition_read {
     struct fetch_op fetch;
     struct partition_read *previous; /* The read of the same partition that this one continues. */
     struct node_id nearer;           /* The replica to send the client to, or 0. */
+    uint32_t position; /* Of the partition in the request; set only in its first read. */
 };
 
 static void on_read(struct kafka_call *call, struct op *op, void *ctx);
@@ -127,6 +138,22 @@ static void set_ready(struct kafka_call *call)
     }
 }
 
+/* Return a read of one batch that starts where @done has ended, and does not wait. */
+static struct partition_read *read_after(struct kafka_call *call, const struct fetch_op *done)
+{
+    struct partition_read *next = KAFKA_NEW(call, struct partition_read, 1);
+
+    next->fetch = (struct fetch_op){.op = {.kind = OP_FETCH,
+                                           .log = done->op.log,
+                                           .shard_key = done->op.shard_key,
+                                           .leader_epoch = done->op.leader_epoch,
+                                           .has_leader_epoch = done->op.has_leader_epoch},
+                                    .offset = done->offset_next,
+                                    .level = done->level,
+                                    .cleaned_to = INT64_MAX};
+    return next;
+}
+
 /* Start a read that continues @read. Return false instead if the response is due, or if @read
  * returned nothing or reached its size limit. */
 static bool continue_read(struct kafka_call *call, struct partition_read *read, void *row)
@@ -139,21 +166,13 @@ static bool continue_read(struct kafka_call *call, struct partition_read *read, 
         done->bytes >= done->bytes_max) {
         return false;
     }
-    struct partition_read *next = KAFKA_NEW(call, struct partition_read, 1);
+    struct partition_read *next = read_after(call, done);
     bool is_exact = fetch->continued_count++ < EXACT_READS_MAX;
     next->previous = read;
-    next->fetch = (struct fetch_op){.op = {.kind = OP_FETCH,
-                                           .log = done->op.log,
-                                           .shard_key = done->op.shard_key,
-                                           .timeout_ms = wait_ms,
-                                           .leader_epoch = done->op.leader_epoch,
-                                           .has_leader_epoch = done->op.has_leader_epoch},
-                                    .offset = done->offset_next,
-                                    .level = done->level,
-                                    .bytes_min = is_exact ? 1 : (uint32_t)fetch->bytes_missing,
-                                    .bytes_max = done->bytes_max - (uint32_t)done->bytes,
-                                    .budget = &fetch->budget,
-                                    .cleaned_to = INT64_MAX};
+    next->fetch.op.timeout_ms = wait_ms;
+    next->fetch.bytes_min = is_exact ? 1 : (uint32_t)fetch->bytes_missing;
+    next->fetch.bytes_max = done->bytes_max - (uint32_t)done->bytes;
+    next->fetch.budget = &fetch->budget;
     kafka_submit(call, &next->fetch.op, on_read, row);
     return true;
 }
@@ -177,6 +196,12 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
         set_ready(call);
         return;
     }
+    if (!read->previous && read->nearer.value == 0 &&
+        read->fetch.offset < read->fetch.bounds.committed &&
+        (!fetch->first || read->position < fetch->first->position)) {
+        fetch->first = read;
+        fetch->first_row = row;
+    }
     fetch->bytes_missing -= (int64_t)read->fetch.bytes;
     bool is_full = read->fetch.bytes > 0 && atomic_load(&fetch->budget.bytes_left) <= 0;
     bool has_skipped = read->fetch.bytes == 0 && read->fetch.offset_next > read->fetch.offset;
@@ -185,6 +210,50 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
     }
     if (!continue_read(call, read, row)) {
         fill_row(call, read, row);
+    }
+}
+
+/* -- Progress for the first partition -- */
+
+/* Take the size of @records from *@bytes_left, or remove the records if they do not fit. */
+static void keep_if_fitting(struct kafka_records *records, int64_t *bytes_left)
+{
+    int64_t bytes = 0;
+
+    for (uint32_t index = 0; index < records->piece_count; index++) {
+        bytes += (int64_t)records->pieces[index].count;
+    }
+    if (bytes > *bytes_left) {
+        records->piece_count = 0;
+    } else {
+        *bytes_left -= bytes;
+    }
+}
+
+static void on_first_batch(struct kafka_call *call, struct op *op, void *ctx)
+{
+    const struct partition_read *read = container_of(op, struct partition_read, fetch.op);
+    struct kafka_fetch_response *response = &call->response.fetch;
+    int64_t bytes_left = call->request.fetch.max_bytes - (int64_t)read->fetch.bytes;
+
+    if (op->status != STATUS_OK) {
+        return; /* The client's next request will find the error. */
+    }
+    for (uint32_t t = 0; t < response->responses_count && read->fetch.bytes > 0; t++) {
+        for (uint32_t p = 0; p < response->responses[t].partitions_count; p++) {
+            keep_if_fitting(&response->responses[t].partitions[p].records, &bytes_left);
+        }
+    }
+    fill_row(call, read, ctx);
+}
+
+static void ensure_progress(struct kafka_call *call)
+{
+    const struct fetch *fetch = call->state;
+
+    if (fetch->first && fetch->first->fetch.offset_next == fetch->first->fetch.offset) {
+        kafka_submit(call, &read_after(call, &fetch->first->fetch)->fetch.op, on_first_batch,
+                     fetch->first_row);
     }
 }
 
@@ -241,9 +310,11 @@ static bool start_read(struct kafka_call *call,
                        struct kafka_fetch_response_partition *row)
 {
     const struct kafka_fetch_request *request = &call->request.fetch;
+    struct fetch *shared = call->state;
     struct partition_read *read = KAFKA_NEW(call, struct partition_read, 1);
     struct fetch_op *fetch = &read->fetch;
 
+    read->position = shared->partition_count++;
     row->partition_index = wanted->partition;
     row->error_code = kafka_route(call, &fetch->op, topic, wanted->partition);
     if (row->error_code != KAFKA_NONE) {
@@ -258,13 +329,46 @@ static bool start_read(struct kafka_call *call,
     fetch->level = READ_LEADER;
     fetch->bytes_min = 1;
     fetch->bytes_max = wanted->partition_max_bytes > 0 ? (uint32_t)wanted->partition_max_bytes : 0;
-    fetch->budget = &((struct fetch *)call->state)->budget;
+    fetch->budget = &shared->budget;
     fetch->cleaned_to = INT64_MAX;
     if (request->rack_id.count > 0) {
         choose_replica(call, topic, wanted->partition, read);
     }
     kafka_submit(call, &fetch->op, on_read, row);
     return true;
+}
+
+/* Start a read of every partition. As in Kafka, one that is named twice is answered once. Return
+ * false if this node does not know all of them. */
+static bool start_reads(struct kafka_call *call)
+{
+    const struct kafka_fetch_request *request = &call->request.fetch;
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct kafka_fetch_response_topic *topics =
+        KAFKA_ROWS(call, &call->response.fetch, responses, request->topics_count);
+    bool are_all_known = true;
+    uint32_t count = 0;
+
+    for (uint32_t t = 0; t < request->topics_count; t++) {
+        count += request->topics[t].partitions_count;
+    }
+    struct kafka_partition_set seen = kafka_partition_set_create(call, count);
+    for (uint32_t t = 0; t < request->topics_count; t++) {
+        const struct kafka_fetch_request_topic *topic = &request->topics[t];
+        const struct view_topic *known = count > 1 ? view_topic_by_name(view, topic->topic) : NULL;
+        struct kafka_fetch_response_partition *rows =
+            KAFKA_ROWS(call, &topics[t], partitions, topic->partitions_count);
+        topics[t].topic = topic->topic;
+        topics[t].partitions_count = 0;
+        for (uint32_t p = 0; p < topic->partitions_count; p++) {
+            const struct kafka_fetch_request_partition *wanted = &topic->partitions[p];
+            if (kafka_partition_set_add(seen, view_partition(known, wanted->partition))) {
+                are_all_known &=
+                    start_read(call, topic->topic, wanted, &rows[topics[t].partitions_count++]);
+            }
+        }
+    }
+    return are_all_known;
 }
 
 void kafka_handle_fetch(struct kafka_call *call)
@@ -288,18 +392,8 @@ void kafka_handle_fetch(struct kafka_call *call)
     call->state = fetch;
     call->is_interruptible = true;
 
-    struct kafka_fetch_response_topic *topics =
-        KAFKA_ROWS(call, &call->response.fetch, responses, request->topics_count);
-    bool are_all_known = true;
-    for (uint32_t t = 0; t < request->topics_count; t++) {
-        const struct kafka_fetch_request_topic *topic = &request->topics[t];
-        struct kafka_fetch_response_partition *rows =
-            KAFKA_ROWS(call, &topics[t], partitions, topic->partitions_count);
-        topics[t].topic = topic->topic;
-        for (uint32_t p = 0; p < topic->partitions_count; p++) {
-            are_all_known &= start_read(call, topic->topic, &topic->partitions[p], &rows[p]);
-        }
-    }
+    kafka_then(call, ensure_progress);
+    bool are_all_known = start_reads(call);
     atomic_fetch_add(&fetch->budget.bytes_left, held_back);
     if (!are_all_known) {
         set_ready(call);

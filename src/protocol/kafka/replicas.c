@@ -325,6 +325,7 @@ static void start_election(struct kafka_call *call,
 }
 
 static void start_topic_elections(struct kafka_call *call,
+                                  struct kafka_partition_set seen,
                                   const struct kafka_topic_partitions *wanted,
                                   struct kafka_elect_leaders_response_topic *result)
 {
@@ -340,6 +341,9 @@ static void start_topic_elections(struct kafka_call *call,
             &result->partition_result[result->partition_result_count];
         const struct view_partition *partition =
             view_partition(topic, wanted->partition_indexes[at]);
+        if (!kafka_partition_set_add(seen, partition)) {
+            continue;
+        }
         row->partition_id = wanted->partition_indexes[at];
         if (partition) {
             start_election(call, partition, row);
@@ -359,9 +363,14 @@ static void start_elections(struct kafka_call *call)
         select_partitions(call, request->topic_partitions, request->topic_partitions_count);
     struct kafka_elect_leaders_response_topic *results =
         KAFKA_ROWS(call, &call->response.elect_leaders, replica_election_results, wanted.count);
+    uint32_t count = 0;
 
     for (uint32_t index = 0; index < wanted.count; index++) {
-        start_topic_elections(call, &wanted.topics[index], &results[index]);
+        count += wanted.topics[index].partition_indexes_count;
+    }
+    struct kafka_partition_set seen = kafka_partition_set_create(call, count);
+    for (uint32_t index = 0; index < wanted.count; index++) {
+        start_topic_elections(call, seen, &wanted.topics[index], &results[index]);
     }
     poll_elections(call);
 }

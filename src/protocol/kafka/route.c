@@ -15,3 +15,25 @@ int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, 
     op->shard_key = partition->shard_key;
     return KAFKA_NONE;
 }
+
+struct kafka_partition_set kafka_partition_set_create(struct kafka_call *call, uint32_t count)
+{
+    uint32_t slot_count = (2 * count) + 1;
+
+    return (struct kafka_partition_set){kafka_alloc(call, slot_count, sizeof(void *)), slot_count};
+}
+
+bool kafka_partition_set_add(struct kafka_partition_set set, const struct view_partition *partition)
+{
+    if (!partition) {
+        return true;
+    }
+    uint32_t hash = (uint32_t)(((uintptr_t)partition * UINT64_C(0x9e3779b97f4a7c15)) >> 32);
+    uint32_t at = hash % set.slot_count;
+    while (set.slots[at] && set.slots[at] != partition) {
+        at = (at + 1) % set.slot_count;
+    }
+    bool is_new = !set.slots[at];
+    set.slots[at] = partition;
+    return is_new;
+}

@@ -40,6 +40,9 @@ if dep_cmocka.found()
   test('kafka_metadata', executable('test_kafka_metadata', 'client.c', 'kafka_client.c', 'test_kafka_metadata.c',
     dependencies: [cluster_sim_dep, kafka_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
+  test('kafka_records', executable('test_kafka_records', 'client.c', 'kafka_client.c', 'test_kafka_records.c',
+    dependencies: [cluster_sim_dep, kafka_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
   test('kafka_fuzz', executable('test_kafka_fuzz', 'test_kafka_fuzz.c', '../../unit/protocol/generate.c',
     dependencies: [cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)

@@ -51,6 +51,7 @@ static void on_response(void *ctx,
     } else if (header->key == KAFKA_API_AlterPartitionReassignments) {
         code = response->alter_partition_reassignments.responses->partitions->error_code;
     } else if (header->key == KAFKA_API_ElectLeaders) {
+        CHECK_INT(response->elect_leaders.replica_election_results->partition_result_count, 1);
         code = response->elect_leaders.replica_election_results->partition_result->error_code;
     } else if (header->key == KAFKA_API_DescribeLogDirs) {
         strbuf_format(&text, "%u topics", response->describe_log_dirs.results->topics_count);
@@ -175,8 +176,8 @@ TEST(kafka_admin, elects_the_preferred_leader)
 {
     struct cluster_sim *cluster = start_cluster();
     struct kafka_topic_partitions topic = {.name = ask_text(ASK_TOPIC),
-                                           .partition_indexes = (const int32_t[]){0},
-                                           .partition_indexes_count = 1};
+                                           .partition_indexes = (const int32_t[]){0, 0},
+                                           .partition_indexes_count = 2}; /* It is answered once. */
     const union kafka_request request = {.elect_leaders = {.topic_partitions = &topic,
                                                            .topic_partitions_count = 1,
                                                            .timeout_ms = TIMEOUT_MS}};

@@ -23,6 +23,8 @@ struct connection {
     int64_t offset; /* The produced offset, the listed offset, or the end of the fetched batches. */
     int32_t record_count;
     size_t bytes;
+    size_t first_bytes; /* Of the first partition of a fetch. */
+    uint32_t partition_count;
 };
 
 static void add_batches(struct connection *connection, const struct kafka_records *records)
@@ -32,6 +34,7 @@ static void add_batches(struct connection *connection, const struct kafka_record
         connection->bytes += rest.count;
         while (rest.count > 0) {
             struct batch_header header;
+            CHECK_INT(batch_header_read(rest, &header, NULL), PYR_OK);
             CHECK_INT(batch_verify(rest, &header, NULL), PYR_OK);
             connection->offset = batch_offset_end(&header);
             connection->record_count += header.record_count;
@@ -59,7 +62,9 @@ static void on_response(void *ctx,
         for (uint32_t index = 0; index < response->fetch.responses->partitions_count; index++) {
             connection->error = response->fetch.responses->partitions[index].error_code;
             add_batches(connection, &response->fetch.responses->partitions[index].records);
+            connection->first_bytes = index == 0 ? connection->bytes : connection->first_bytes;
         }
+        connection->partition_count = response->fetch.responses->partitions_count;
     }
 }
 
@@ -139,21 +144,30 @@ static int16_t produce(struct connection *connection, int32_t partition, int32_t
     return connection->error;
 }
 
-/* Fetch both partitions from offset 0. */
+/* Fetch the partitions whose numbers are the digits of @partitions from offset 0. */
+static void fetch_with(struct connection *connection,
+                       const char *partitions,
+                       int32_t partition_max_bytes,
+                       struct kafka_fetch_request request)
+{
+    struct kafka_fetch_request_partition rows[8];
+    struct kafka_fetch_request_topic topic = {.topic = ask_text(ASK_TOPIC), .partitions = rows};
+    for (; *partitions; partitions++) {
+        rows[topic.partitions_count++] =
+            (struct kafka_fetch_request_partition){.partition = *partitions - '0',
+                                                   .current_leader_epoch = -1,
+                                                   .partition_max_bytes = partition_max_bytes};
+    }
+    request.max_wait_ms = WAIT_MS;
+    request.topics = &topic;
+    request.topics_count = 1;
+    send_request(connection, KAFKA_API_Fetch, 12, &(union kafka_request){.fetch = request});
+}
+
 static void fetch(struct connection *connection, int32_t min_bytes)
 {
-    struct kafka_fetch_request_partition rows[] = {
-        {.partition = 0, .current_leader_epoch = -1, .partition_max_bytes = MIB},
-        {.partition = 1, .current_leader_epoch = -1, .partition_max_bytes = MIB}};
-    struct kafka_fetch_request_topic topic = {.topic = ask_text(ASK_TOPIC),
-                                              .partitions = rows,
-                                              .partitions_count = 2};
-    const union kafka_request request = {.fetch = {.max_wait_ms = WAIT_MS,
-                                                   .min_bytes = min_bytes,
-                                                   .max_bytes = MIB,
-                                                   .topics = &topic,
-                                                   .topics_count = 1}};
-    send_request(connection, KAFKA_API_Fetch, 12, &request);
+    fetch_with(connection, "01", MIB,
+               (struct kafka_fetch_request){.min_bytes = min_bytes, .max_bytes = MIB});
 }
 
 TEST(kafka_records, second_batch_does_not_overtake_a_refused_first_one)
@@ -200,6 +214,49 @@ TEST(kafka_records, min_bytes_counts_all_partitions)
     CHECK(consumer->has_response);
     CHECK_INT(consumer->record_count, 5);
     close_all(both, 2);
+}
+
+TEST(kafka_records, answers_a_repeated_partition_once)
+{
+    struct connection connection;
+    connect_to(&connection, cluster_sim_bootstrap(1, 4));
+    create_topic(connection.cluster, (struct wire_settings){0});
+    CHECK_INT(produce(&connection, 0, -1), KAFKA_NONE);
+
+    fetch_with(&connection, "001010", MIB, (struct kafka_fetch_request){.max_bytes = MIB});
+
+    CHECK_INT(connection.partition_count, 2);
+    CHECK_INT(connection.record_count, 1);
+    close_all(&connection, 1);
+}
+
+TEST(kafka_records, first_partition_exceeds_the_limits_on_any_shard)
+{
+    struct cluster_sim *cluster =
+        cluster_sim_create(&(struct cluster_sim_options){.nodes = 1,
+                                                         .seed = 5,
+                                                         .link_ns = NS_PER_MS / 5,
+                                                         .shards = {CLUSTER_SIM_SHARDS_MAX}});
+    struct connection connections[CLUSTER_SIM_SHARDS_MAX];
+    cluster_sim_start(cluster, 0);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    create_topic(cluster, (struct wire_settings){0});
+
+    for (uint32_t shard = 0; shard < CLUSTER_SIM_SHARDS_MAX; shard++) {
+        struct connection *connection = &connections[shard];
+        connect_to(connection, cluster);
+        kafka_client_disconnect(&connection->client);
+        CHECK(kafka_client_connect(&connection->client, cluster, 0, shard));
+        CHECK_INT(produce(connection, 0, -1), KAFKA_NONE);
+        CHECK_INT(produce(connection, 1, -1), KAFKA_NONE);
+        for (int order = 0; order < 2; order++) {
+            fetch_with(connection, order == 0 ? "01" : "10", 1,
+                       (struct kafka_fetch_request){.min_bytes = 1, .max_bytes = 1});
+            CHECK(connection->first_bytes > 0);
+            CHECK_INT(connection->record_count, 1);
+        }
+    }
+    close_all(connections, CLUSTER_SIM_SHARDS_MAX);
 }
 
 /* Kafka Streams and Connect wait until their position has reached the end offset. */
