@@ -362,10 +362,9 @@ static bool start_reads(struct kafka_call *call)
         topics[t].partitions_count = 0;
         for (uint32_t p = 0; p < topic->partitions_count; p++) {
             const struct kafka_fetch_request_partition *wanted = &topic->partitions[p];
-            if (kafka_partition_set_add(seen, view_partition(known, wanted->partition))) {
-                are_all_known &=
-                    start_read(call, topic->topic, wanted, &rows[topics[t].partitions_count++]);
-            }
+            bool is_new = kafka_partition_set_add(seen, view_partition(known, wanted->partition));
+            are_all_known &= !is_new || start_read(call, topic->topic, wanted,
+                                                   &rows[topics[t].partitions_count++]);
         }
     }
     return are_all_known;
