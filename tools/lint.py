@@ -167,7 +167,7 @@ def check_cppcheck(tap):
                               "-Iinclude", "-Isrc", module])
         return output if status != 0 else ""
 
-    modules = sorted(path for path in (ROOT / "src").iterdir() if any(path.glob("*.c")))
+    modules = sorted(path for path in (ROOT / "src").iterdir() if any(path.rglob("*.c")))
     for module, problem in zip(modules, parallel_map(check, modules)):
         tap.case(name_of(module), problem)
 

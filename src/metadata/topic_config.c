@@ -144,7 +144,7 @@ static enum pyr_err parse_value(const struct topic_config_info *info,
 /* The inverse of parse_value. */
 static struct topic_config_value format_value(const struct topic_config_info *info, int64_t number)
 {
-    struct topic_config_value value;
+    struct topic_config_value value = {0};
     struct strbuf text = strbuf_of(value.text, sizeof value.text);
 
     if (info->type == TOPIC_CONFIG_TYPE_LIST) {

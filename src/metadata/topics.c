@@ -249,8 +249,9 @@ static enum pyr_err configure(const struct controller_ctx *ctx,
 {
     const struct cluster_topic defaults = default_topic(ctx, topic->rules.voter_count);
     enum pyr_err err = check_quorums_and_settings(topic, reterr);
+    before = before ? before : &defaults;
     if (err == PYR_OK && before != topic) {
-        err = topic_configs_record(topic, before ? before : &defaults, reterr);
+        err = topic_configs_record(topic, before, reterr);
     }
     if (err == PYR_OK) {
         err = topic_configs_change(topic, &defaults, changes, reterr);

@@ -456,7 +456,7 @@ struct node_id manager_controller(const struct metadata_manager *manager)
     bool is_behind = consensus->role == CONSENSUS_LEADER &&
                      (consensus->epoch_start_offset < 0 ||
                       metadata_image_end(manager->meta) <= consensus->epoch_start_offset);
-    return is_behind ? (struct node_id){0} : hosted_leader(manager->log);
+    return (struct node_id){is_behind ? 0 : hosted_leader(manager->log).value};
 }
 
 void manager_fail_requests(struct metadata_manager *manager)

@@ -345,5 +345,5 @@ uint32_t kafka_remaining_ms(const struct kafka_call *call, int32_t timeout_ms)
 
 struct bytes kafka_message_of(const struct op *op)
 {
-    return op->status == STATUS_OK ? (struct bytes){0} : bytes_of_text(op->message);
+    return op->status != STATUS_OK ? bytes_of_text(op->message) : (struct bytes){0};
 }

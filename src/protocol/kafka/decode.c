@@ -92,8 +92,10 @@ static int64_t take_length(struct decoder *decoder, bool is_string, bool is_null
 static struct bytes take_text(struct decoder *decoder, bool is_string, bool is_nullable)
 {
     int64_t length = take_length(decoder, is_string, is_nullable);
-    return length < 0 ? (struct bytes){0}
-                      : (struct bytes){take(decoder, (size_t)length), (size_t)length};
+    if (length < 0) {
+        return (struct bytes){0};
+    }
+    return (struct bytes){take(decoder, (size_t)length), (size_t)length};
 }
 
 static void *check_memory(struct decoder *decoder, void *memory)

@@ -350,9 +350,13 @@ static void resolve(struct kafka_call *call)
         struct topic_id id;
         memcpy(id.value, named->topic_id.value, TOPIC_ID_BYTES);
         const struct view_topic *topic = has_id(named) ? view_topic_by_id(view, &id) : NULL;
-        topics[index] = topic           ? (struct wanted){.name = kafka_copy(call, topic->name)}
-                        : has_id(named) ? (struct wanted){.id = named->topic_id}
-                                        : (struct wanted){.name = named->name};
+        if (topic) {
+            topics[index].name = kafka_copy(call, topic->name);
+        } else if (has_id(named)) {
+            topics[index].id = named->topic_id;
+        } else {
+            topics[index].name = named->name;
+        }
     }
     qsort(topics, request->topics_count, sizeof *topics, wanted_compare);
     for (uint32_t index = 0; index < request->topics_count; index++) {
