@@ -53,10 +53,12 @@ enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
     return build_result(ctx, &record, is_known, ret_result, reterr);
 }
 
-/* Set the storage id of @partition's replica on @node to the node's current storage id. Returns
- * false if nothing changed. */
+/* Set the storage id of @partition's replica on @node to the node's current disk. Returns false if
+ * nothing changed. The replica keeps the assignment epoch that it had on @old_disk, so that its
+ * data is recognized if that disk comes back. */
 static bool update_replica_storage(struct cluster_partition *partition,
-                                   const struct cluster_node *node)
+                                   const struct cluster_node *node,
+                                   const struct storage_id *old_disk)
 {
     ASSERT(storage_id_is_set(&node->storage));
 
@@ -66,7 +68,10 @@ static bool update_replica_storage(struct cluster_partition *partition,
         struct replica_id *replica = &partition->replicas[index];
         if (node_id_equal(replica->node, node->id) &&
             !storage_id_same_disk(&replica->storage, &node->storage)) {
-            replica->storage = node->storage;
+            uint32_t epoch = storage_id_same_disk(&replica->storage, old_disk)
+                                 ? storage_id_assignment_epoch(&replica->storage, old_disk)
+                                 : 0;
+            replica->storage = storage_id_for_assignment(&node->storage, epoch);
             is_new = true;
         }
     }
@@ -77,10 +82,11 @@ static bool update_replica_storage(struct cluster_partition *partition,
     return is_new;
 }
 
-/* Reassign some more partitions from the old disk of @node to its new one. @ret_result has no
+/* Reassign some more partitions from the @old_disk of @node to its new one. @ret_result has no
  * records when none remain. */
 static enum pyr_err reassign_to_new_disk(const struct controller_ctx *ctx,
                                          const struct cluster_node *node,
+                                         const struct storage_id *old_disk,
                                          struct controller_result *ret_result,
                                          struct pyr_error *reterr)
 {
@@ -92,7 +98,7 @@ static enum pyr_err reassign_to_new_disk(const struct controller_ctx *ctx,
     while (err == PYR_OK && count < DISK_REASSIGNMENTS_MAX &&
            metadata_image_next_hosted(ctx->meta, node->id, &hosted)) {
         struct metadata_record record = {.kind = METADATA_RECORD_PARTITION, .as.partition = hosted};
-        if (update_replica_storage(&record.as.partition, node)) {
+        if (update_replica_storage(&record.as.partition, node, old_disk)) {
             err = controller_result_add(ret_result, &record, reterr);
             count++;
         }
@@ -141,7 +147,7 @@ enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
     struct cluster_node known;
     bool is_found = metadata_image_node(ctx->meta, node->id, &known);
     if (is_found && !storage_id_equal(&known.storage, &node->storage)) {
-        enum pyr_err err = reassign_to_new_disk(ctx, node, ret_result, reterr);
+        enum pyr_err err = reassign_to_new_disk(ctx, node, &known.storage, ret_result, reterr);
         if (err != PYR_OK || ret_result->batch.count > 0) {
             return err;
         }

@@ -49,6 +49,12 @@ static enum pyr_err clear_name_conflict(struct broker_shard *broker,
         }
     }
     enum pyr_err err = shard_partition_restore(broker->shard, msg->name, &msg->log, reterr);
+    if (err == PYR_ERR_NOT_FOUND && deleted_has(broker->shard, &msg->log)) {
+        /* An earlier replica is expired or half removed. Its directory must be gone before the log
+         * is created again, because recovery ignores all data of a log that is in the trash. */
+        shard_deleted_expire(broker->shard, &msg->log, UINT32_MAX);
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being removed", msg->name);
+    }
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
 
@@ -107,18 +113,6 @@ static enum pyr_err delete_old_assignment(struct broker_shard *broker,
     return err;
 }
 
-/* Return whether an earlier replica of log @id is still being removed. Its WAL entries would be
- * mistaken for the new replica's. */
-static bool is_being_removed(const struct broker_shard *broker, const struct log_id *id)
-{
-    const struct deleted *deleted = shard_deleted_first(broker->shard);
-
-    while (deleted && !(deleted->is_expired && log_id_equal(&deleted->id, id))) {
-        deleted = deleted->next;
-    }
-    return deleted != NULL;
-}
-
 /* Before starting the replica that @msg describes, remove any local replica left from an earlier
  * assignment. Sets *@ret_is_due to false if the replica must not be started: @msg is outdated, or
  * this node's metadata has not caught up yet. */
@@ -145,9 +139,7 @@ static enum pyr_err prepare_assignment(struct broker_shard *broker,
                                        "removing the previous replica of log '%s'", msg->name)
                              : err;
     }
-    return is_being_removed(broker, &msg->log)
-               ? err_set(reterr, PYR_ERR_BUSY, "log '%s' is being removed", msg->name)
-               : PYR_OK;
+    return PYR_OK;
 }
 
 static enum pyr_err start_replica(struct broker_shard *broker,

@@ -357,6 +357,76 @@ TEST(cluster_sim, keeps_a_readded_replica_across_restarts)
     cluster_sim_destroy(cluster);
 }
 
+/* DEL-1: recovery ignores the WAL entries of a log that has a directory in the trash, so a new
+ * replica must wait until the half-removed directory of the previous one is gone. */
+TEST(cluster_sim, keeps_a_replica_that_follows_a_half_removed_one)
+{
+    const int32_t nodes = 3;
+    struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 35);
+    char values[TEXT_BYTES];
+    create(cluster, nodes, &(struct wire_settings){.replication_factor = 1});
+    const struct assignment assignment = get_assignment(cluster, 0);
+    const int32_t home = assignment.nodes[0];
+    const int32_t other = (home + 1) % nodes;
+    const struct sim_fault fault = {.kind = SIM_REMOVE,
+                                    .name = "-deleted/partition.metadata",
+                                    .times = UINT64_MAX};
+    CHECK_INT(ask_produce(cluster, home, &assignment.log, "a").error, PYR_OK);
+    cluster_sim_disk_fault(cluster, home, &fault);
+    CHECK_INT(move(cluster, nodes, &other, 0), PYR_OK);
+    cluster_sim_run(cluster, 10 * S);
+    CHECK(has_log(cluster, home, &assignment.log));
+    CHECK_INT(move(cluster, nodes, &home, other), PYR_OK);
+    cluster_sim_run(cluster, 2 * S);
+
+    cluster_sim_stop(cluster, home);
+    cluster_sim_run(cluster, 10 * S);
+    cluster_sim_start(cluster, home);
+    await_move(cluster, nodes, other);
+    uint32_t shard = ASK_SHARD % cluster_sim_shard_count(cluster, home);
+    CHECK(!deleted_has(cluster_sim_broker(cluster, home, shard)->shard, &assignment.log));
+    CHECK_INT(ask_produce(cluster, home, &assignment.log, "b").error, PYR_OK);
+    cluster_sim_crash(cluster, home);
+    cluster_sim_start(cluster, home);
+    cluster_sim_run(cluster, 10 * S);
+
+    ask_read(cluster, home, &assignment.log, values);
+    CHECK_TEXT(values, "ab");
+    cluster_sim_destroy(cluster);
+}
+
+/* A node runs with an empty disk for a while, as if the wrong one had been mounted. The replica on
+ * its own disk, which a reassignment created, must then be usable again. */
+TEST(cluster_sim, takes_back_a_moved_replica_with_its_old_disk)
+{
+    const int32_t nodes = 3;
+    struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 35);
+    char values[TEXT_BYTES];
+    create(cluster, nodes, &(struct wire_settings){.replication_factor = 1});
+    const struct assignment assignment = get_assignment(cluster, 0);
+    const int32_t first = assignment.nodes[0];
+    const int32_t home = (first + 1) % nodes;
+    CHECK_INT(ask_produce(cluster, first, &assignment.log, "a").error, PYR_OK);
+    CHECK_INT(move(cluster, nodes, &home, 0), PYR_OK);
+    await_move(cluster, nodes, 0);
+    cluster_sim_crash(cluster, home);
+    struct sim_disk *own = sim_disk_copy(cluster_sim_disk(cluster, home));
+    cluster_sim_disk_replace(cluster, home);
+    cluster_sim_start(cluster, home);
+    cluster_sim_run(cluster, 20 * S);
+
+    cluster_sim_crash(cluster, home);
+    cluster_sim_disk_restore(cluster, home, own);
+    cluster_sim_start(cluster, home);
+    cluster_sim_run(cluster, 20 * S);
+
+    CHECK_INT(ask_produce(cluster, home, &assignment.log, "b").error, PYR_OK);
+    ask_read(cluster, home, &assignment.log, values);
+    CHECK_TEXT(values, "ab");
+    sim_disk_destroy(own);
+    cluster_sim_destroy(cluster);
+}
+
 /* FRM-3: the backup shows node 1 as the only voter of every log, so nothing on the disk says that
  * it needs a peer. Records that it acknowledged while it was cut off would be lost. */
 TEST(cluster_sim, refuses_writes_on_a_backup_of_a_single_node)
