@@ -157,7 +157,8 @@ enum pyr_cleanup {
 struct pyr_compaction {
     uint64_t min_lag_ms; /* Leave younger records uncompacted. Default: no minimum. */
     uint64_t max_lag_ms; /* Compact once a record is this old. Default: no maximum. */
-    /* Keep a tombstone this long after it was compacted, or PYR_FOREVER. Default: one day. */
+    /* How long to keep a tombstone after compaction first processes it, or PYR_FOREVER. Default:
+     * one day. */
     uint64_t tombstone_retention_ms;
     uint32_t dirty_percent; /* Compact once this share of the log is new. Default: 50. */
 };

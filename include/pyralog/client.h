@@ -46,8 +46,8 @@ extern "C" {
 struct pyr_client_options {
     const char *name;    /* Client name shown in the nodes' logs. Copied. */
     uint32_t timeout_ms; /* Default timeout for calls that do not take one. */
-    /* Connections per node. Consumers open the same number again. More than 1 can help above 1
-     * GB/s. */
+    /* Connections to each node. Consumers use a separate set of connections of the same size. More
+     * than 1 can help at throughputs above 1 GB/s. */
     uint32_t connections;
     uint64_t memory_bytes_max; /* Limit on memory for in-flight requests and responses. */
 };
@@ -205,7 +205,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_restore(struct pyr_client *client,
                                                       struct pyr_error *reterr);
 
 /** Delete the records of @partition of @topic below @offset permanently; @offset becomes the log
- * start offset. Consumers that reach the deleted range receive a gap. Thread-safe. Blocks.
+ * start offset. A consumer that reaches the deleted range is told which offsets are missing (see
+ * enum pyr_gap). Thread-safe. Blocks.
  * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_OUT_OF_RANGE: @offset is past the
  * acknowledged records. PYR_ERR_TIMEOUT: the outcome is unknown. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_delete_before(struct pyr_client *client,

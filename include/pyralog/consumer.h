@@ -53,8 +53,8 @@ enum pyr_level {
 /* Why a range of offsets has no records. */
 enum pyr_gap {
     PYR_GAP_NONE = 0,
-    /* The log start offset has moved past the range, through retention, explicit deletion, or
-     * compaction (which copies live records to the end of the log). */
+    /* The missing offsets are below the log start offset, which has advanced through retention,
+     * explicit deletion, or compaction (which copies live records to the end of the log). */
     PYR_GAP_DELETED = 1,
     /* The log never had these records, or lost them when a quorum of replicas failed. The consumer
      * has rewound to gap_first. Any records that it read at or after that offset are gone, and
@@ -83,7 +83,8 @@ struct pyr_batch {
     bool is_end;
     /* The consumer has read this partition to its end. The batch may be empty. */
     bool is_partition_end;
-    enum pyr_gap gap;  /* Set if this batch reports a gap instead of records. */
+    /* If set, this batch has no records and reports why a range of offsets is missing. */
+    enum pyr_gap gap;
     int64_t gap_first; /* First missing offset. The gap ends before offset_next. */
 };
 

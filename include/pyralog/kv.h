@@ -55,8 +55,8 @@ struct pyr_kv_index {
     const char *name;
     enum pyr_kv_index_kind kind;
     const char *field; /* JSON field, such as "city", or "address.city" for a nested one. */
-    size_t first;      /* PYR_KV_INDEX_BYTES: position of the range in the value. */
-    size_t bytes;      /* PYR_KV_INDEX_BYTES: length of the range, 1 to 1024. */
+    size_t first;      /* PYR_KV_INDEX_BYTES: offset of the indexed bytes within the value. */
+    size_t bytes;      /* PYR_KV_INDEX_BYTES: number of indexed bytes, 1 to 1024. */
 };
 
 /*
@@ -151,7 +151,9 @@ struct pyr_kv_stat {
     uint64_t misses;            /* Lookups that did not find the key. */
     uint64_t keys_evicted;      /* Keys evicted to free memory. */
     uint64_t evictions_skipped; /* Times that a key escaped eviction because it had been read. */
-    uint64_t bytes_target; /* Current memory target: bytes_max, or less with cache_hit_percent. */
+    /* Current memory target: bytes_max, or less if the table is a cache that reaches its target hit
+     * rate (cache_hit_percent) with less memory. */
+    uint64_t bytes_target;
     /* Changes accepted, and changes rejected because the table was full, since it was opened. */
     uint64_t changes_accepted;
     uint64_t changes_rejected;
@@ -185,8 +187,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open(struct pyr_store *store,
  *
  * @options may be NULL; only is_ordered, memory_max_size and indexes are used. The caller must
  * close the view with pyr_kv_close before closing @kv. If @version falls inside an atomic write,
- * the view contains only part of that write; to avoid this, use a receipt's offset_end or the
- * result of pyr_kv_pin. Values that have expired by now are not visible.
+ * the view contains only part of that write. To avoid this, pass the offset_end that a write
+ * returned, or the result of pyr_kv_pin. Values that have expired by now are not visible.
  *
  * Errors: those of pyr_kv_open; PYR_ERR_OUT_OF_RANGE if @version does not exist yet, or if the
  * records needed to rebuild it were compacted or deleted.
@@ -406,8 +408,8 @@ PYR_API void pyr_kv_watch_close(struct pyr_kv_watch *watch);
  * Return the next change, waiting up to @timeout_ms for one (forever if negative).
  *
  * The record's offset is the version of the change. A NULL value means that the key was deleted. A
- * NULL key marks an event; events are delivered only to watchers of all keys. The record is valid
- * until the next call on @watch.
+ * NULL key marks an event: a message published with pyr_kv_txn_event, which changes no key. Only
+ * watchers of all keys receive events. The record is valid until the next call on @watch.
  *
  * Changes are delivered in order and without gaps, except that compaction may have reduced old
  * changes to the latest one per key. A lookup made after receiving a change sees that change or a
@@ -484,16 +486,16 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
  * Begin a transaction. The caller must end it with pyr_kv_txn_commit or pyr_kv_txn_abort before
  * closing the table.
  *
- * A transaction is not thread-safe. It counts as a pinned reader, so overwritten values stay in
- * memory until it ends. Errors: those of pyr_kv_reader_open.
+ * A transaction is not thread-safe. It counts as one of the table's readers and holds a snapshot,
+ * so overwritten values stay in memory until it ends. Errors: those of pyr_kv_reader_open.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
                                                      struct pyr_kv_txn **ret_txn,
                                                      struct pyr_error *reterr);
 
 /** Look up @key in the transaction's own writes and then in its snapshot, and return whether it
- * exists. @ret_entry may be NULL. It is valid until @txn ends or writes the key. Entries written by
- * @txn itself have version -1. */
+ * exists. The entry is stored in @ret_entry, unless that is NULL, and stays valid until @txn ends
+ * or writes the key. Entries written by @txn itself have version -1. */
 PYR_API bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
                             const void *key,
                             size_t key_bytes,
@@ -504,7 +506,7 @@ PYR_API bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
 PYR_API void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range);
 
 /** Advance the scan and return whether there is another key. @ret_entry is as for pyr_kv_txn_get.
- * The scan sees keys that @txn writes ahead of the current position. */
+ * If @txn writes a key that the scan has not reached yet, the scan will see that write. */
 PYR_API bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_entry);
 
 /** Set @key to @value when @txn commits. Both are copied. */

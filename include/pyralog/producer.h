@@ -98,7 +98,8 @@ struct pyr_producer;
 
 /* Records to append atomically. */
 struct pyr_append {
-    int32_t partition; /* With PYR_PARTITION_ANY, the first record selects the partition. */
+    /* With PYR_PARTITION_ANY, all records go to the partition chosen for the first record. */
+    int32_t partition;
     const struct pyr_record *records;
     size_t record_count;
     int64_t expected_end; /* Required end offset, or PYR_END_ANY; see pyr_producer_append_if. */

@@ -34,8 +34,8 @@ enum { SLICES = 8, BYTE_VALUES = 256, CRC_BITS = 32 };
     ENTRIES_64(0U, __VA_ARGS__), ENTRIES_64(64U, __VA_ARGS__), ENTRIES_64(128U, __VA_ARGS__), \
         ENTRIES_64(192U, __VA_ARGS__)
 
-/* tables[k][b] is the checksum register after the byte b and k zero bytes. Each line holds the
- * entries of the eight single bits. */
+/* tables[k][b] is the CRC state after processing the byte b and then k zero bytes. Only the entries
+ * for b = 1, 2, 4, ..., 128 are listed; ENTRIES_256 derives the others by XOR. */
 static const uint32_t tables[SLICES][BYTE_VALUES] = {
     {ENTRIES_256(0xF26B8303U,
                  0xE13B70F7U,
@@ -134,7 +134,7 @@ uint64_t checksum_digest64(uint64_t previous, struct bytes data)
 {
     ASSERT(data.data || data.count == 0);
 
-    /* Include the length, so that an empty input still changes the digest. */
+    /* Include the length, so that an empty input still changes the running hash. */
     uint8_t link[3 * sizeof(uint64_t)];
     put_le64(link, previous);
     put_le64(link + sizeof(uint64_t), data.count);

@@ -37,7 +37,7 @@ uint64_t checksum_hash64(uint64_t seed, struct bytes data);
 /** Return the XXH32 hash of @data with seed 0, as used by LZ4 frames. */
 uint32_t checksum_xxh32(struct bytes data);
 
-/** Return the digest @previous (initially 0) extended with @data. */
+/** Add @data to the running 64-bit hash @previous (0 at the start), and return the new hash. */
 uint64_t checksum_digest64(uint64_t previous, struct bytes data);
 
 /* -- Individual implementations, exposed for tests -- */

@@ -28,8 +28,8 @@
 /* Maximum decompressed size of a batch, to reject decompression bombs. */
 #define BATCH_DECOMPRESSED_BYTES_MAX (64 * MIB)
 
-/* Bytes that a shard's thread decompresses in one step to validate produced batches, which takes a
- * few milliseconds at most. Other batches wait for the next step or go to the job pool. */
+/* Bytes that a shard decompresses per event loop iteration to validate produced batches (a few
+ * milliseconds of work). Further batches wait for the next iteration or go to a worker thread. */
 #define VALIDATE_STEP_BYTES_MAX ((size_t)(2 * MIB))
 
 /* Maximum segment size, because file positions are unsigned 32-bit numbers. A topic may also be
@@ -42,12 +42,12 @@
 /* Bytes of batches between two entries of a segment's index: Kafka's index.interval.bytes. */
 #define SEGMENT_INDEX_INTERVAL_BYTES 4096
 
-/* Interval, in offsets, at which a segment stores a digest of the log so far. Replicas compare
- * these digests to detect divergence. */
+/* Interval, in offsets, at which a segment stores a running hash of all batches so far. Replicas
+ * compare these hashes to detect divergence. */
 #define SEGMENT_STRIDE_OFFSETS INT64_C(65536)
 
-/* Segments, besides the active one, that one sync job trims and fsyncs. The rest wait for the next
- * job. */
+/* Maximum number of rolled segments that one background job truncates to their final size and
+ * fsyncs, in addition to the active segment. The rest wait for the next job. */
 #define SEGMENT_SYNC_SEGMENTS_MAX 9
 
 /* Maximum new leader epochs in one segment append. At this limit only a prefix of the batches is
@@ -70,11 +70,11 @@
 /* Buffers for direct writes, kept for reuse. */
 #define SEGMENT_DIRECT_BUFFERS_MAX 2
 
-/* Digest and index entries that an append buffers before writing them. */
+/* Entries per segment index file that an append buffers before writing them. */
 #define SEGMENT_ENTRIES_BUFFERED 128
 
-/* Bounds on the doubling preallocation step of a segment: few extents for a busy partition, little
- * waste for an idle one. */
+/* Minimum and maximum disk space that a segment preallocates at a time. The amount doubles as the
+ * segment grows, so a busy partition gets few extents and an idle one wastes little space. */
 #define SEGMENT_ALLOCATE_BYTES_MIN (256 * KIB)
 #define SEGMENT_ALLOCATE_BYTES_MAX (64 * MIB)
 
@@ -109,8 +109,8 @@
  * a native producer has at most this many in flight. */
 #define PRODUCER_BATCHES_REMEMBERED 16
 
-/* Producer state expires after this much idle time on the log's clock (Kafka's
- * producer.id.expiration.ms). */
+/* Producer state expires after this much idle time (Kafka's producer.id.expiration.ms), measured by
+ * the times that the leader records in the log. */
 #define PRODUCER_EXPIRY_MS INT64_C(86400000)
 
 /* Number of producer ids that the controller gives a node at a time, as in Kafka. */
@@ -167,9 +167,9 @@
 #define WAL_FILES_MIN     2
 #define WAL_FILES_MAX     1024
 
-/* Extra WAL files that appends may not use, so that a full WAL can still be checkpointed. Other
- * entries may leave the first file partly used. The second is kept for the entry that completes the
- * checkpoint, which frees a file. */
+/* Spare WAL files that appends may not use, so that a full WAL can still be checkpointed. The first
+ * spare takes non-append entries, such as truncations. The second is only for the entry that
+ * completes a checkpoint, after which older files can be reused. */
 #define WAL_FILES_RESERVED 2
 
 /* WAL flushes in flight. Two keep the device busy while the next one accumulates. */
@@ -183,7 +183,7 @@
 /* A WAL flush is submitted at this size; devices gain little from larger writes. */
 #define WAL_FLUSH_BYTES_TARGET_DEFAULT (1 * MIB)
 
-/* With sync policy os, buffered entries are written to the kernel at this size. */
+/* With PYR_SYNC_OS, buffered WAL entries are written to the kernel once they reach this size. */
 #define WAL_WRITTEN_BYTES_MAX (256 * KIB)
 
 /* Maximum non-append entries, such as truncations, per WAL write. The next write repeats them for
@@ -203,8 +203,8 @@
 #define CACHE_CHUNK_BYTES_MIN ((size_t)(16 * KIB))
 #define CACHE_CHUNK_BYTES_MAX ((size_t)(1 * MIB))
 
-/* Size of the arenas that large chunks come from. An arena fits seven batches of just over 1 MiB,
- * wasting only an eighth. */
+/* Size of the arenas from which the write cache allocates large buffers. An arena fits seven
+ * batches of just over 1 MiB, wasting only an eighth. */
 #define CACHE_ARENA_BYTES_MAX ((size_t)(8 * MIB))
 
 /* A small cache is divided into at least this many chunks, so that one log cannot take all of
@@ -215,7 +215,7 @@
  * them. */
 #define CACHE_CHUNK_LARGE_STEP_BYTES ((size_t)(64 * KIB))
 
-/* Freed large chunks are kept for reuse up to this size, to avoid page faults. */
+/* Freed cache memory is kept for reuse, up to this many bytes in total, to avoid page faults. */
 #define CACHE_FREE_BYTES_MAX ((uint64_t)(64 * MIB))
 
 /* Batches per shard that may wait for the WAL. Further appends are blocked. */
@@ -232,8 +232,8 @@
 #define FLUSH_QUIET_NS    UINT64_C(5000000)
 #define FLUSH_YIELD_SHARE 4
 
-/* Below this append rate (a tenth of a fast disk), segment flushes are not postponed in favor of
- * WAL writes: that gains nothing and would stall appends later. */
+/* Segment flushes are postponed in favor of WAL writes only above this append rate (a tenth of a
+ * fast disk's speed). At lower rates, postponing gains nothing and would stall appends later. */
 #define FLUSH_BURST_BYTES_PER_US 64
 
 /* Concurrent background jobs per shard. */
@@ -243,8 +243,8 @@
  * sync several in parallel. */
 #define CHECKPOINT_LOOK_AHEAD 64
 
-/* Maximum open segments per shard. Each uses two file descriptors, so 1,000 logs still work with a
- * limit of 256 open files. */
+/* Maximum open segments per shard, at two file descriptors each. Others are opened on demand, so a
+ * shard with 1,000 logs still works with a limit of 256 open files. */
 #define SHARD_SEGMENT_HANDLES_MAX 64
 
 /* epoch = round * EPOCH_NODES + leader's node id. Kafka batches store epochs as signed 32-bit,
@@ -253,8 +253,8 @@
 #define EPOCH_NODE_EMBEDDED 1
 #define EPOCH_ROUNDS_MAX    ((INT32_MAX / EPOCH_NODES) - 1)
 
-/* An epoch more than this many rounds ahead of the receiver's is rejected, so that one bad value
- * cannot exhaust the range. Election backoff keeps real gaps smaller. */
+/* An epoch more than this many election rounds ahead of the receiver's is rejected, so that one bad
+ * value cannot use up all epochs. Election backoff keeps legitimate gaps smaller. */
 #define EPOCH_ROUNDS_AHEAD_MAX 65536
 
 /* Voters per configuration. Nine tolerate four failures, and more only slow down commits. Joint
@@ -281,17 +281,17 @@
 #define FOLLOWER_FAR_BEHIND_BYTES (16 * MIB)
 
 /* Limits on uncommitted data, which exists only in memory, the WAL and checkpoints. A shard may use
- * half of the cache for it, up to UNCOMMITTED_BYTES_MAX. One log may use half of the shard's limit.
- * On a follower, a log may use twice as much, so that it can accept everything that its leader
- * has. */
+ * half of the cache for it, up to UNCOMMITTED_BYTES_MAX. A log's leader may use half of the shard's
+ * limit. A follower may use twice as much as a leader, so that it can accept everything that its
+ * leader has. */
 #define UNCOMMITTED_SHARE          2
 #define UNCOMMITTED_LOG_SHARE      2
 #define UNCOMMITTED_FOLLOWER_SLACK 2
 #define UNCOMMITTED_BYTES_MAX      ((uint64_t)(32 * MIB))
 
-/* A higher limit on uncommitted bytes, for batches of earlier epochs that a follower needs before
- * anything can commit. The limit is enough for the uncommitted data of three leaders. Without it,
- * nodes could deadlock waiting for each other's commits to free space. */
+/* A new leader can commit nothing until its followers have all of its batches from earlier epochs.
+ * Those batches get this higher limit on uncommitted bytes. Otherwise two nodes could deadlock,
+ * each too full of uncommitted data to accept the other's. */
 #define UNCOMMITTED_OLD_BYTES_MAX (3 * UNCOMMITTED_BYTES_MAX)
 ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
               "it fits a checkpoint");
@@ -300,8 +300,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * CACHE_GROWTH_BYTES_MAX). That log loses its turn if its leader is silent for this long. */
 #define UNCOMMITTED_TURN_NS UINT64_C(1000000000)
 
-/* How far the cache may exceed its configured size to hold uncommitted batches of earlier epochs
- * (see UNCOMMITTED_OLD_BYTES_MAX). */
+/* How far the cache may exceed its configured size, so that a follower can accept the uncommitted
+ * batches of earlier epochs that a new leader must replicate before it can commit. */
 #define CACHE_GROWTH_BYTES_MAX (UNCOMMITTED_SHARE * UNCOMMITTED_OLD_BYTES_MAX)
 
 /* Defaults and bounds for the options of an embedded store. */
@@ -333,8 +333,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define READ_BYTES_GROWTH  4
 #define READ_BYTES_DEFAULT ((size_t)(1 * MIB))
 
-/* Poll interval of the housekeeper thread while a store is busy, and retry interval when waiting
- * for space. */
+/* How often an embedded store's background thread polls while I/O is in flight, and the retry
+ * interval when waiting for space. */
 #define HOUSEKEEPER_POLL_NS UINT64_C(1000000)
 #define SPACE_RETRY_NS      UINT64_C(20000000)
 
@@ -385,16 +385,16 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TRASH_POLL_NS           UINT64_C(1000000000)
 #define TRASH_RETRY_NS          UINT64_C(60000000000)
 
-/* Interval between writes of a shard's hints file, which saves scrub progress and how much of each
- * deleted log's grace period has elapsed. Between scrub passes, the interval is at least 1/64 of
- * the grace period. The file lists at most HINTS_ROWS_MAX deleted logs; any others restart their
- * grace period at each startup. */
+/* How often a shard saves its hints file: the progress of the background corruption scan, and how
+ * long each deleted log has waited for removal. While no scan runs, the interval is at least 1/64
+ * of the deletion grace period. The file lists at most HINTS_ROWS_MAX deleted logs; any others
+ * restart their grace period at each startup. */
 #define HINTS_INTERVAL_NS UINT64_C(60000000000)
 #define HINTS_GRACE_SHARE 64
 #define HINTS_ROWS_MAX    65536
 
-/* Scrub tuning: bytes read per step, minimum cost charged per step (opening files is work too),
- * delay before the first pass, and delay when the disk is busy. */
+/* Background corruption scan: bytes read per step, minimum bytes that a step counts against the
+ * rate limit, delay before the first pass, and delay when the disk is busy. */
 #define SCRUB_STEP_BYTES     ((size_t)(256 * KIB))
 #define SCRUB_COST_BYTES_MIN ((uint64_t)(16 * KIB))
 #define SCRUB_FIRST_NS       UINT64_C(60000000000)
@@ -443,8 +443,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Default memory limit of a table: about seven million 16-byte keys with 100-byte values. */
 #define KV_TABLE_BYTES_DEFAULT ((uint64_t)(1024 * MIB))
 
-/* Key-value tables allocate memory in slabs, each holding equal-sized slots or part of the index.
- * An entry too large for any slot is allocated individually. */
+/* Key-value tables allocate memory in slabs of KV_UNIT_BYTES, for their entries and hash index. An
+ * entry larger than KV_SLOT_BYTES_MAX gets its own allocation instead. */
 #define KV_UNIT_BYTES     ((size_t)(64 * KIB))
 #define KV_SLOT_BYTES_MAX ((size_t)(8 * KIB))
 
@@ -452,30 +452,30 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * free space. */
 #define KV_POOL_URGENT_BYTES ((uint64_t)(1 * MIB))
 
-/* Maximum reader slots per key-value table. Each reader uses two slots, and each slot takes a cache
- * line. */
+/* Maximum reader registrations per key-value table. Each open reader registers twice, and each
+ * registration takes one cache line of memory. */
 #define KV_READERS_MAX 512
 
-/* A key-value table tries to free unused memory each time this many unused objects, or bytes, have
- * accumulated. */
+/* A key-value table defers freeing replaced objects. It tries to free them each time
+ * KV_RETIRED_ROUND objects or KV_RETIRED_BYTES bytes have accumulated. */
 #define KV_RETIRED_ROUND 64
 #define KV_RETIRED_BYTES ((uint64_t)(64 * KIB))
 
 /* Log2 of the maximum number of subtables in a hash index; enough for about 300 million keys. */
 #define KV_INDEX_DEPTH_MAX 16
 
-/* Maximum B-tree height, ample even with nodes one-third full. One update queues at most one node
- * per level and one separator key for deferred freeing. */
+/* Maximum B-tree height, ample even with nodes one-third full, and maximum objects that one update
+ * leaves to be freed later: one node per level, plus one separator key. */
 #define KV_ORDER_LEVELS_MAX  8
 #define KV_ORDER_RETIRED_MAX (KV_ORDER_LEVELS_MAX + 1)
 
-/* Table snapshots are written in checksummed blocks and synced in chunks, so that a WAL write waits
- * for at most one chunk. */
+/* Key-value snapshots are written in checksummed blocks and fsynced every KV_SAVED_SYNC_BYTES, so
+ * that a WAL write on the same disk never queues behind more snapshot data than that. */
 #define KV_SAVED_BLOCK_BYTES ((size_t)(1 * MIB))
 #define KV_SAVED_SYNC_BYTES  ((int64_t)(16 * MIB))
 
-/* A table is snapshotted once its log has grown by both this amount and the size of the last
- * snapshot. On close, a quarter of that suffices. */
+/* A key-value table is snapshotted once its log has grown by both this amount and the size of the
+ * last snapshot. When the table is closed, both thresholds are a quarter as large. */
 #define KV_SAVE_BYTES       ((uint64_t)(64 * MIB))
 #define KV_SAVE_CLOSE_SHARE 4
 
@@ -498,9 +498,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define KV_TXN_BYTES_MAX ((uint64_t)(2 * BATCH_BYTES_MAX))
 #define KV_TXN_TRIES_MAX 1000
 
-/* KV_FIELDS_MAX limits the secondary indexes per table. Only the first KV_TEXT_BYTES_MAX bytes of a
- * string are indexed. Encoded, they take up to KV_FIELD_BYTES_MAX, because a zero byte takes
- * two. */
+/* A table has at most KV_FIELDS_MAX secondary indexes. Only the first KV_TEXT_BYTES_MAX bytes of a
+ * string are indexed. In an index key, each zero byte is escaped as two bytes, so the string can
+ * grow to KV_FIELD_BYTES_MAX. */
 #define KV_FIELDS_MAX      8
 #define KV_TEXT_BYTES_MAX  ((size_t)(1 * KIB))
 #define KV_FIELD_BYTES_MAX ((size_t)(2 * KV_TEXT_BYTES_MAX + 2))
@@ -563,7 +563,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TRANSPORT_BUFFER_BYTES_DEFAULT ((uint64_t)(256 * MIB))
 #define TRANSPORT_RECEIVED_QUARTERS    3
 
-/* After a frame of this size, a connection reads only a little ahead. */
+/* A frame this large limits read-ahead: the next is likely large too, and would need copying. */
 #define TRANSPORT_LARGE_BYTES ((uint32_t)(16 * KIB))
 
 /* Free buffers kept for reuse; small, so that an idle node releases its memory. */
@@ -572,8 +572,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Maximum handshake size; small because any client can send one. */
 #define TRANSPORT_HANDSHAKE_BYTES_MAX ((uint32_t)(64 * KIB))
 
-/* Per-connection limits on unprocessed received bytes and on queued outgoing bytes: two of the
- * largest frames. Each higher priority may exceed the send limit by another eighth. */
+/* Per-connection limits on unprocessed received bytes and on queued outgoing bytes; each fits two
+ * maximum-size batches. The send limit is 1/8 higher for each priority level above the lowest. */
 #define TRANSPORT_WINDOW_BYTES_DEFAULT  ((uint64_t)(2 * BATCH_BYTES_MAX))
 #define TRANSPORT_PENDING_BYTES_DEFAULT ((uint64_t)(2 * BATCH_BYTES_MAX))
 #define TRANSPORT_PENDING_SHARE         8
@@ -581,7 +581,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Queued outgoing frames per connection and priority. At the limit the queue takes 512 KiB. */
 #define TRANSPORT_PENDING_FRAMES_MAX 65536
 
-/* Limits on inbound and outbound connections. A connection id has 16 bits for its slot. */
+/* Limits on inbound and outbound connections. A connection id holds a 16-bit table index. */
 #define TRANSPORT_CONNECTIONS_DEFAULT 1024
 #define TRANSPORT_CONNECTIONS_MAX     16384
 #define TRANSPORT_OUTBOUND_MAX        4096
@@ -619,8 +619,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* -- Consumer groups -- */
 
-/* Maximum group name, metadata per committed offset (as in Kafka), and partitions per group. All of
- * a group's offsets must be deletable in one batch. */
+/* Maximum length of a group name, length of a committed offset's metadata (as in Kafka), partitions
+ * per group, and size of a batch, which must fit the tombstones for all of a group's offsets. */
 #define GROUP_NAME_BYTES_MAX       255
 #define OFFSETS_METADATA_BYTES_MAX 4096
 #define OFFSETS_GROUP_ROWS_MAX     16384
@@ -638,7 +638,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define GROUP_MEMBERS_MAX 1024
 #define GROUP_BYTES_MAX   (4 * MIB)
 
-/* The length of a member's ids and of a protocol's name, and the protocols per member. */
+/* Maximum length of a group member's ids and assignor names, and maximum assignors per member. */
 #define GROUP_ID_BYTES_MAX  256
 #define GROUP_PROTOCOLS_MAX 16
 
@@ -687,7 +687,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Nodes that can bootstrap a cluster; more can join later. */
 #define CONFIG_NODES_MAX 16
 
-/* Default ports, and the step between nodes on one machine. */
+/* Default ports. Each further node on the same machine adds PORT_STEP to them. */
 #define PORT_KAFKA   9092
 #define PORT_CLIENTS 9192
 #define PORT_PEERS   9193
@@ -717,7 +717,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CONFIG_PROBLEM_BYTES_MAX 512
 #define CONFIG_SHOWN_BYTES_MAX   48
 
-/* Maximum replication factor, and the default for clusters of three or more nodes. */
+/* Replication factor: the maximum allowed, and the default used with three or more nodes. */
 #define REPLICATION_FACTOR_MAX     7
 #define REPLICATION_FACTOR_DEFAULT 3
 
@@ -747,8 +747,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define WIRE_LEADERS_MAX        512
 #define WIRE_OFFSETS_MAX        16384
 
-/* Consumer group messages: bytes per subscription or assignment, members, protocols, and groups per
- * response. */
+/* Limits in consumer group messages, in order: the size of one subscription or assignment, the
+ * members of a group, the assignment protocols of a member, and the groups in one response. */
 #define WIRE_GROUP_BYTES_MAX (4 * MIB)
 #define WIRE_MEMBERS_MAX     GROUP_MEMBERS_MAX
 #define WIRE_PROTOCOLS_MAX   GROUP_PROTOCOLS_MAX
@@ -797,8 +797,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define WORKER_MSGS_MAX       16384
 #define WORKER_SHARD_MSGS_MAX 4096
 
-/* How long a node with an empty directory retries while a peer says that its id is in use. Longer
- * than TRANSPORT_IDLE_MS_DEFAULT, which a peer needs to notice that a machine has lost power. */
+/* How long a node with an empty directory retries if a peer says that its node id is in use.
+ * Exceeds TRANSPORT_IDLE_MS_DEFAULT, so the peer can notice that the id's old holder is dead. */
 #define SERVER_DUPLICATE_ID_MS 8000
 
 /* Threads per node for blocking disk jobs, such as reading, writing and creating segments. */
@@ -822,8 +822,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Voters of the metadata log. Five tolerate two failures; other nodes are learners. */
 #define METADATA_VOTERS_MAX 5
 
-/* A shard stops reading requests while this many operations of its connections are pending.
- * Fetches, joins and syncs that may wait have their own limit, beyond which they do not wait. */
+/* A shard stops reading requests while REQUESTS_MAX are pending. Long polls (fetch, group join,
+ * group sync) count against LONG_POLLS_MAX instead; any beyond that are answered at once. */
 #define REQUESTS_MAX   32768
 #define LONG_POLLS_MAX 131072
 
@@ -833,12 +833,12 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* How soon a shard posts operations again after another shard's mailbox was full. */
 #define MAIL_RETRY_NS UINT64_C(1000000)
 
-/* A shard's memory for fetch results that are not sent yet (node/service/fetch_result.h), and the
- * number of accounts in which it tracks how much each session holds. */
+/* A shard's memory for unsent fetch results (node/service/fetch_result.h), and the number of
+ * counters that track each session's share of it (indexed by session id modulo this number). */
 #define FETCH_MEMORY_BYTES_DEFAULT ((uint64_t)(64 * MIB))
 #define FETCH_ACCOUNTS             4093
 
-/* Maximum time that any request waits at a node, so that a dead client's slots are freed. */
+/* Maximum time that a request waits at a node, so that a dead client's requests get freed. */
 #define REQUEST_MS_MAX 60000
 
 /* How long a shard serves reads before it does its other work; see node/service/backlog.h. */
@@ -871,7 +871,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define BROKER_SCRATCH_BYTES ((size_t)(4 * MIB))
 #define BROKER_ROWS_BYTES    ((size_t)(2 * MIB))
 
-/* Replicas per status response from a shard, which takes 1 to 2 ms to build. */
+/* Maximum replicas in a shard's status response. A full response takes 1 to 2 ms to build. */
 #define STATUS_ROWS_MAX 1000
 
 /* Interval at which a shard polls for conditions that raise no event. */
@@ -955,7 +955,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Interval between checks for new partitions of a topic. */
 #define CLIENT_TOPICS_NS UINT64_C(30000000000)
 
-/* Connections from one client to each node. Each costs buffers and a slot on both sides. */
+/* Maximum connections from one client to each node. Each uses memory on both sides. */
 #define CLIENT_CONNECTIONS_MAX 64
 
 /* Producer defaults: linger time, batch size, in-flight batches per partition (as in Kafka) and

@@ -17,7 +17,8 @@ static const char *const mutant_names[MUTANT_END] = {
 #undef X
 };
 
-/* Return the mutant named in the environment. Aborts on an unknown name. */
+/* Return the mutant (a deliberate bug for mutation testing) that the environment selects. Aborts on
+ * an unknown name. */
 static enum mutant read_mutant_from_env(void)
 {
     const char *wanted = getenv(MUTANT_VARIABLE);

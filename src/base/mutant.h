@@ -30,7 +30,8 @@ enum mutant {
 
 #ifdef PYR_MUTANTS
 
-/** Return whether @mutant is enabled in this process. Thread-safe. */
+/** Return whether @mutant, a deliberate bug for mutation testing, is enabled in this process.
+ * Thread-safe. */
 bool mutant_is_enabled(enum mutant mutant);
 
 #define MUTANT(name) mutant_is_enabled(MUTANT_##name)

@@ -48,7 +48,8 @@ static inline bool storage_id_is_set(const struct storage_id *id)
     return !storage_id_equal(id, &none);
 }
 
-/* Leading bytes of a storage id that identify the disk; the rest vary with the assignment epoch. */
+/* A storage id identifies one replica. This many leading bytes identify its disk; the rest change
+ * each time the partition is assigned to the node again. */
 #define STORAGE_ID_DISK_BYTES 12
 
 /** Return the storage id of a replica: the disk's id @disk, combined with @assignment_epoch, which
@@ -64,7 +65,8 @@ static inline struct storage_id storage_id_for_assignment(const struct storage_i
     return id;
 }
 
-/** Return whether @left and @right are on the same disk, ignoring assignment epochs. */
+/** Return whether the storage ids @left and @right name the same disk. The bytes that tell apart
+ * successive assignments of a partition to that disk are ignored. */
 static inline bool storage_id_same_disk(const struct storage_id *left,
                                         const struct storage_id *right)
 {

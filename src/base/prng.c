@@ -95,7 +95,8 @@ bool prng_chance(struct prng *prng, uint64_t hits, uint64_t tries)
 
 double prng_unit(struct prng *prng)
 {
-    /* A double holds 53 bits exactly, so that the result cannot round up to 1. */
+    /* Use only 53 random bits, which a double holds exactly. With more, the result could round up
+     * to 1. */
     return (double)(prng_next(prng) >> (WORD_BITS - UNIT_BITS)) /
            (double)(UINT64_C(1) << UNIT_BITS);
 }

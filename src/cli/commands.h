@@ -58,7 +58,7 @@ MUST_CHECK enum pyr_err commands_find(int argc,
 /** Return whether @noun is the first word of any command. */
 bool commands_has_noun(const char *noun);
 
-/** Return the one-line summary of the command group @noun, which is @bytes long. */
+/** Return the one-line summary of the command group named by the first @bytes bytes of @noun. */
 const char *commands_group_summary(const char *noun, size_t bytes);
 
 /** Print the list of commands that begin with @noun, all if it is NULL. */

@@ -172,7 +172,7 @@ static enum pyr_err addresses_add(struct client *client, const char *text, struc
                : err;
 }
 
-/* Initialize the locks and start the housekeeper with all signals blocked. */
+/* Initialize the client's locks and start its background thread with all signals blocked. */
 static enum pyr_err housekeeper_start(struct client *client, struct pyr_error *reterr)
 {
     sigset_t all;
@@ -188,7 +188,7 @@ static enum pyr_err housekeeper_start(struct client *client, struct pyr_error *r
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "start the client's thread");
 }
 
-/* Free @client. Its housekeeper must not be running. */
+/* Free @client. Its background thread must not be running. */
 static void client_free(struct client *client)
 {
     struct io *io = client->io;

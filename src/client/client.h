@@ -127,8 +127,8 @@ struct client_partition *client_topic_partition(struct client *client,
 /** Return the log ID that identifies @partition in requests. */
 struct log_id client_partition_log(struct client *client, const struct client_partition *partition);
 
-/** Return the shard key for partition @number of @topic. Must match dir_shard_key in
- * src/partition. */
+/** Return the hash that decides which shard (server thread) owns partition @number of @topic. Must
+ * match dir_shard_key in src/partition. */
 uint32_t client_shard(const char *topic, uint32_t number);
 
 /* -- Calls -- */
@@ -201,8 +201,9 @@ struct client_stream {
 };
 
 /**
- * Start @call with the request @message, which is only used during this function. Set its kind,
- * body and payload, and also its shard for a CLIENT_NODE request about a log.
+ * Start @call with the request @message, which is only used during this function. The caller must
+ * set the message's kind, body and payload. If the request is about a log and goes to a specific
+ * node (CLIENT_NODE), the caller must also set the message's shard.
  *
  * @frame is NULL, or a buffer from client_frame_acquire that already holds the payload. The client
  * takes ownership of it, even on error.

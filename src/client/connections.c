@@ -6,8 +6,8 @@
  * metadata supplies the other nodes. A bootstrap address is never replaced by the node's advertised
  * address, because only the former is known to be reachable.
  *
- * Requests may follow the handshake without waiting for its response. Only the housekeeper
- * connects, one link at a time, with exponential backoff after failures.
+ * Requests may follow the handshake without waiting for its response. Only the client's background
+ * (housekeeper) thread opens connections, one at a time, with exponential backoff after failures.
  */
 #include <stdio.h>
 #include <string.h>
@@ -210,8 +210,8 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     ASSERT(link->connection == 0);
 
     memcpy(address, node->address, sizeof address);
-    /* This thread cannot retry requests while it connects, so use a short timeout for the first two
-     * attempts. */
+    /* While this thread is blocked connecting, it cannot retry other requests. The first two
+     * connection attempts therefore use a short timeout. */
     uint32_t timeout_ms =
         link->failures < 2 ? CLIENT_CONNECT_MS_MIN * (link->failures + 1) : CLIENT_CONNECT_MS_MAX;
     client_unlock(client);
@@ -219,7 +219,8 @@ static void link_open(struct client *client, struct client_node *node, struct cl
         transport_connect(client->transport, address, timeout_ms, &connection, &error);
     client_lock(client);
     if (err == PYR_OK) {
-        /* Send under the lock, so that the link is set up before the response is handled. */
+        /* Hold the lock while sending, so that link->connection is set before another thread
+         * handles the response. */
         err = send_handshake(client, connection, &error);
     }
     /* The connection was opened but the handshake was not sent, so close it to avoid a leak. */
@@ -240,7 +241,8 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     calls_relink(client);
 }
 
-/* Return the link at @index, counting across all nodes, and its node. */
+/* Return connection number @index, counting the connections to all nodes, and store its node in
+ * *@ret_node. */
 static struct client_link *link_at(const struct client *client,
                                    uint32_t index,
                                    struct client_node **ret_node)
@@ -268,7 +270,8 @@ bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns
     return false;
 }
 
-/* Return the link that uses @connection and its node, or NULL. */
+/* Return the client_link whose connection id is @connection, or NULL. *@ret_node receives the node
+ * at the other end. */
 static struct client_link *link_of(const struct client *client,
                                    uint64_t connection,
                                    struct client_node **ret_node)
@@ -360,7 +363,8 @@ void links_on_handshake(struct client *client,
         (void)snprintf(reason, sizeof reason, "%s", client->last_error.message);
         client->was_rejected = true;
         struct client_link *link = link_of(client, connection.value, &node);
-        /* Skip a node that has never completed a handshake; links_on_closed delays that retry. */
+        /* Delay reconnecting. If the node has never completed a handshake (version 0),
+         * links_on_closed() adds the delay instead. */
         if (link && node->version > 0) {
             link_back_off(client, link);
         }

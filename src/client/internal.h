@@ -139,9 +139,9 @@ static inline void client_unlock(struct client *client)
     ASSERT(error == 0);
 }
 
-/** Return the connection index for the caller's @lane. Fetches use separate connections: unconsumed
- * prefetched data can stall a connection, which would deadlock a program that waits for an append
- * before it polls again. */
+/** Return the index of the connection to use. @lane is a number with which the caller chooses among
+ * the connections to a node. Fetches use separate connections: unconsumed prefetched data can stall
+ * a connection, which would deadlock a program that waits for an append before it polls again. */
 static inline uint32_t lane_of(uint32_t lane, bool is_read)
 {
     return (2 * lane) + is_read;
@@ -163,7 +163,8 @@ void links_set_address(struct client *client, int32_t id, struct bytes address);
 /** Return connection number @lane to node @id, or NULL if the node is unknown. */
 struct client_link *links_find(struct client *client, int32_t id, uint32_t lane);
 
-/** Return connection number @lane of any node, preferring one that is connected. */
+/** Choose any node, preferably a connected one, and return a connection to it. The client has
+ * several connections to each node; @lane is the index of the one to return. */
 struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now_ns);
 
 /** Return connection number @lane to the next node in round-robin order, skipping nodes that are
@@ -173,24 +174,27 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
 /** Return whether @link is unresponsive or backing off. */
 bool link_is_down(const struct client_link *link, uint64_t now_ns);
 
-/** Open one requested connection whose retry delay has passed, releasing the lock meanwhile. If
- * there is none, lower *@ret_next_ns to the time of the next attempt and return false. */
+/** Open one connection that the client needs and whose reconnect backoff has expired, and return
+ * true. The client's lock is released meanwhile. If no connection is due, lower *@ret_next_ns to
+ * the time of the next attempt and return false. */
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
 
-/** Send a ping on the connected @link, to the shard with the key @shard. */
+/** Send a ping on the connected @link. @shard is a hash that selects the server thread that
+ * answers. */
 void link_ping(struct client *client, struct client_link *link, uint32_t shard, uint64_t now_ns);
 
 /** Record that a response arrived on @connection, which belongs to @link unless that is NULL. */
 void links_on_response(struct client *client, struct client_link *link, uint64_t connection);
 
-/** Check like client_check_addresses, with the lock already held. */
+/** Return PYR_ERR_IO if the client's addresses appear to point at the wrong port. Same as
+ * client_check_addresses, but the caller holds the client's lock. */
 MUST_CHECK enum pyr_err links_check_addresses(const struct client *client,
                                               struct pyr_error *reterr);
 
 /** Record that @connection, the client's connection to a node, has closed. */
 void links_on_closed(struct client *client, uint64_t connection);
 
-/** Handle the handshake response @frame. Call this without the lock. */
+/** Handle the handshake response @frame. The caller must not hold the client's mutex. */
 void links_on_handshake(struct client *client,
                         struct connection_id connection,
                         const struct transport_buffer *frame);

@@ -30,7 +30,8 @@ static bool topic_was_recreated(const struct client_topic *topic, const struct w
                   LOG_ID_TOPIC_BYTES) != 0;
 }
 
-/* Update a partition from @row. Return false if out of memory. */
+/* Update the client's metadata for partition @index of @topic from @row, an entry of a metadata
+ * response. Return false if out of memory. */
 static bool partition_update(struct client *client,
                              struct client_topic *topic,
                              uint32_t index,
@@ -301,7 +302,7 @@ static void topic_release(struct client *client, struct client_topic *topic)
     io_free(client->io, topic);
 }
 
-/* Report why the wait for @topic timed out, under the lock. */
+/* Report why waiting for the metadata of @topic timed out. The caller holds the client's lock. */
 static enum pyr_err topic_timeout_error(struct client *client,
                                         const struct client_topic *topic,
                                         struct pyr_error *reterr)
@@ -482,7 +483,8 @@ struct client_partition *client_topic_partition(struct client *client,
                                                 uint32_t number)
 {
     client_lock(client);
-    /* A recreated topic may have fewer partitions than the caller saw. */
+    /* Check against the capacity, which never shrinks. The partition count can shrink after the
+     * caller read it, if the topic is recreated. */
     ASSERT(number < topic->capacity);
     struct client_partition *partition = topic->partitions[number].partition;
     client_unlock(client);

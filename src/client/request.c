@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The lifecycle of a call: sending, retrying, expiring and completing.
+ * The lifecycle of a call (one request to a node): sending, retrying, expiring and completing.
  *
  *                    +--------------------- retry ------------------+
  *                    v                                              |
@@ -11,9 +11,10 @@
  * A frame is encoded once and resent unchanged, with the same correlation ID. A response is
  * accepted only from the connection that the call was last sent on.
  *
- * A producer's sequence numbers must reach the log without gaps. When one call of a stream needs a
- * retry, the client waits for the later calls, which the log rejects because of the gap, and then
- * resends all of them in order. If a call fails permanently, the rest of its stream fails too.
+ * A producer's sequence numbers must reach the log without gaps, so its calls to a partition form
+ * an ordered stream. When one call needs a retry, the client waits for the stream's later calls,
+ * which the log rejects because of the gap, and then resends all of them in order. If a call fails
+ * permanently, the rest of its stream fails too.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -201,8 +202,8 @@ static void call_on_send_result(struct client *client, struct client_call *call,
     }
 }
 
-/* Return a connected link for @call. If there is none, request a connection or a metadata refresh
- * and return NULL. */
+/* Return an open connection to the node that @call must go to. If there is none, ask for one to be
+ * opened (or for fresh metadata, if that node is unknown) and return NULL. */
 static struct client_link *call_find_connected_link(struct client *client,
                                                     struct client_call *call,
                                                     uint64_t now_ns)
@@ -224,7 +225,7 @@ static struct client_link *call_find_connected_link(struct client *client,
     return NULL;
 }
 
-/* Send @call if possible, under the lock. Return false if it is still waiting. */
+/* Try to send @call; return false if it must keep waiting. The caller holds the client's lock. */
 static bool call_send(struct client *client, struct client_call *call, uint64_t now_ns)
 {
     struct client_link *link = call_find_connected_link(client, call, now_ns);
@@ -239,7 +240,8 @@ static bool call_send(struct client *client, struct client_call *call, uint64_t 
     return call->state != CALL_WAITING;
 }
 
-/* Send the due calls of @stream in order, stopping at the first that must wait. */
+/* Send the unsent requests of @stream (an ordered sequence of requests to one log). Stop at the
+ * first one whose send time has not come or that cannot be sent yet. */
 static void stream_send(struct client *client, struct client_stream *stream, uint64_t now_ns)
 {
     struct client_call *next = NULL;
@@ -411,7 +413,8 @@ static enum pyr_err call_encode(struct client *client,
     return wire_encode(message, (struct bytes_mut){frame->data, head}, &bytes, reterr);
 }
 
-/* Allocate a slot and a correlation ID for @call. Return false if no slot is free. */
+/* Reserve an entry for @call in the table of in-flight requests, and assign its correlation ID.
+ * Return false if the table is full. */
 static bool slot_acquire(struct client *client, struct client_call *call)
 {
     uint32_t index = client->slots_used;
@@ -436,8 +439,9 @@ static bool stream_is_flowing(const struct client_stream *stream)
     return is_sent && !stream->is_draining && !stream->is_broken;
 }
 
-/* Register @call, under the lock. If the caller should send it, return a reference to its frame and
- * set @ret_connection. Return NULL if it was already sent or must wait. */
+/* Add @call to the client's pending calls. The caller must hold the client lock. If the caller must
+ * now send the request, return a reference to its frame and set @ret_connection. Return NULL if the
+ * request has been sent already or cannot be sent yet. */
 static struct transport_buffer *call_register(struct client *client,
                                               struct client_call *call,
                                               struct connection_id *ret_connection)
@@ -473,8 +477,8 @@ static struct transport_buffer *call_register(struct client *client,
     return transport_buffer_retain(call->frame);
 }
 
-/* Send @frame without the lock. The call may complete concurrently, so it is looked up again by
- * @correlation. */
+/* Send the request @frame without holding the client's lock. Another thread may complete the
+ * request meanwhile, so afterward it is looked up by its correlation id, @correlation. */
 static void call_send_unlocked(struct client *client,
                                uint64_t correlation,
                                struct connection_id connection,

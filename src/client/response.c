@@ -4,7 +4,7 @@
  *
  *      success                         complete
  *      not leader, busy, disk full     retry with exponential backoff
- *      not leader, topic deleted       fail; only the controller can confirm a deletion
+ *      not leader, topic deleted       fail, once the controller's metadata shows the deletion
  *      sequence gap                    retry if the earlier batch is still pending
  *      unknown producer                retry if the batch cannot be in the log already
  *      timeout or lost connection      outcome unknown: retry if idempotent, else fail
@@ -24,8 +24,9 @@ struct status {
     struct bytes message;
     struct node_id leader;
     bool has_no_metadata; /* The node has no metadata yet, so it is not the controller. */
-    /* Nonzero if the log does not know the batch's producer. A retry sends this value back in its
-     * PRODUCE request. */
+    /* Nonzero if the batch was rejected because the log does not know its producer. The client puts
+     * this opaque value in the retried PRODUCE request, to confirm that no earlier batch is
+     * pending. */
     int64_t resume_position;
 };
 
@@ -84,8 +85,9 @@ static struct status response_status(const struct wire_message *response)
 #undef STATUS
 }
 
-/* Put @position into the PRODUCE request of @call. Changing the frame in place is safe because
- * every attempt has been answered, so no connection is still sending it. */
+/* Set the resume_position field of @call's PRODUCE request, for a retry. Changing the encoded
+ * request in place is safe: every attempt has been answered, so no connection is still sending
+ * it. */
 static bool set_resume_position(struct client_call *call, int64_t position)
 {
     struct transport_buffer *frame = call->frame;
@@ -154,8 +156,9 @@ static bool can_retry(struct client *client, struct client_call *call, const str
             return false;
         }
         /* Retry if an earlier append is still pending, because resending that append fills the gap
-         * in sequence numbers. If the log no longer knows this producer, retry with resume_position
-         * set, unless an earlier attempt may have appended the batch (PRD-5). */
+         * in sequence numbers. If the leader has forgotten this producer, retry with
+         * resume_position, which assures the leader that the batch is not a duplicate. That is not
+         * allowed if an earlier attempt may have appended the batch (PRD-5). */
         return stream->first != call || (status->resume_position > 0 && !call->is_outcome_unknown &&
                                          set_resume_position(call, status->resume_position));
     default:
@@ -199,8 +202,8 @@ static bool call_apply_status(struct client *client,
         call_retry(client, call);
         return false;
     }
-    /* For an idempotent request, a definite rejection proves that its earlier attempts had no
-     * effect either. */
+    /* Had an earlier attempt of an idempotent request taken effect, this retry would have
+     * succeeded. So a definite rejection proves that no attempt had any effect. */
     bool is_sure = call->is_idempotent && status->err != PYR_ERR_TIMEOUT &&
                    status->resume_position <= 0 &&
                    (call->error.code != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
@@ -212,8 +215,8 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
 {
     ASSERT(call->state == CALL_SENT);
 
-    /* Forget the cached leader, so that the retry asks other nodes. A proxy may keep accepting
-     * connections to a dead node. */
+    /* Forget the cached leader, so that the retry asks other nodes. Reconnecting would not reveal
+     * that the leader is dead if a proxy in front of it still accepts connections. */
     if (call->target != CLIENT_LEADER ||
         links_find(client, call->partition->leader, call->lane) == call->link) {
         apply_leader_hint(client, call, (struct node_id){0});

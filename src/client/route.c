@@ -18,8 +18,8 @@
  */
 #include "client/internal.h"
 
-/* While a ping is overdue, the interval between metadata requests is 1/SILENCE_PARTS of the time
- * since the ping was sent. */
+/* While the leader is late in answering a ping, the client asks other replicas who leads. The
+ * interval between these requests is 1/SILENCE_PARTS of the time since the ping was sent. */
 enum { SILENCE_PARTS = 8 };
 
 /* Return the next replica of the partition of @call, preferring one that is not down. */
@@ -136,8 +136,9 @@ static uint64_t unresponsive_poll(struct client *client, struct client_call *cal
     const struct client_link *leader =
         partition ? links_find(client, partition->leader, call->lane) : NULL;
     bool has_other_replicas = partition && partition->replica_count > 1;
-    /* Give up early only if another node might be the right one. Wait longer after each attempt,
-     * or a distant client could give up on every node in turn. */
+    /* Stop waiting for this node early only if another node might be able to serve the call. Wait
+     * longer after each attempt, or a client with high network latency could give up on every node
+     * in turn. */
     uint64_t patience_ns = leader || (partition && !has_other_replicas)
                                ? CLIENT_PATIENCE_NS
                                : CLIENT_UNRESPONSIVE_NS << (call->tries < 4 ? call->tries : 4);
@@ -164,9 +165,9 @@ uint64_t call_watch(struct client *client, struct client_call *call, uint64_t no
     if (resend_ns <= now_ns) {
         return 0;
     }
-    /* Do not ping if a send has found the connection closed; calls_on_closed is about to retry the
-     * call. A ping would leave the link marked as unresponsive, and the link might never be
-     * reconnected. */
+    /* Do not ping if the connection that carried the call has closed; calls_on_closed is about to
+     * retry the call. The ping would go unanswered, so the client would mark the node as
+     * unresponsive and might never reconnect to it. */
     bool is_connected = call->link->connection == call->connection;
     if (is_connected && client->node_count > 1 && call->target != CLIENT_NODE) {
         next_ns = ping_poll(client, call, now_ns);

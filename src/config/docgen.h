@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Generates the JSON Schema, the Markdown reference and a listing of current values from the key
- * table.
+ * Generates the JSON Schema, the Markdown reference and a listing of current values from the table
+ * that defines all configuration keys.
  *
  * The schema (draft 2020-12) rejects unknown keys. It checks each key alone; cross-key rules are in
  * config/validate.h. Output is truncated if the caller's buffer is too small.

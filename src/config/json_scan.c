@@ -180,7 +180,8 @@ static void blank_out_comment(struct scanner *scanner)
     ASSERT(scanner->data[scanner->at] == '/');
 
     while (scanner->at < scanner->count && scanner->data[scanner->at] != '\n') {
-        /* Update the column first: blanking UTF-8 continuation bytes would change the count. */
+        /* Count this byte toward the column number before replacing it with a space. A UTF-8
+         * continuation byte takes no column, but a space would. */
         (void)advance_position(scanner, scanner->at);
         scanner->out->plain[scanner->at++] = ' ';
     }
@@ -513,7 +514,7 @@ static bool scan_all(struct scanner *scanner)
         return false;
     }
     if (scanner->at == scanner->count) {
-        return syntax_error(scanner, scanner->at, "the file is empty; allowed: one object, {...}");
+        return syntax_error(scanner, scanner->at, "the file is empty; expected a JSON object");
     }
     do {
         if (!step(scanner) || !skip_blanks(scanner)) {

@@ -45,8 +45,9 @@ struct config_token {
     enum config_kind kind;
     struct config_position key;   /* Position of its key; zero outside an object. */
     struct config_position value; /* Position of the value. */
-    struct bytes source;          /* Source text; only the opening bracket of an object or array. */
-    size_t end;                   /* Index of the first token after this value and its children. */
+    /* The value's text in the input. For an object or array, only its opening bracket. */
+    struct bytes source;
+    size_t end; /* Index of the first token after this value and its children. */
 };
 
 /* The scanned input and its tokens. */

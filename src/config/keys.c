@@ -140,7 +140,8 @@ struct candidate {
     size_t distance;
 };
 
-/* Update @best if @key or one of its enclosing sections is closer to @path. */
+/* Compare @key and the names of its enclosing sections with the misspelled @path. If one has a
+ * smaller edit distance than @best, store it in @best. */
 static void update_closest(struct bytes key, struct bytes path, struct candidate *best)
 {
     for (size_t end = 1; end <= key.count; end++) {

@@ -11,7 +11,8 @@
  *   CFG-2  No name is both a configuration key and a section that contains other keys, and no two
  *          keys map to the same environment variable.
  *
- * The table is constant. A target is not thread-safe, and the caller provides all memory.
+ * The table is constant. A struct config_target, which receives the parsed values, is not
+ * thread-safe. The caller provides all memory.
  */
 #ifndef CONFIG_KEYS_H
 #define CONFIG_KEYS_H
@@ -104,7 +105,8 @@ struct config_origin {
     bool is_rejected; /* A value was given but not accepted, so the intended value is unknown. */
 };
 
-/* The destination of parsing: the values of a table's keys, and the origin of each. */
+/* Where the configuration parser stores its results: the value of each configuration key, and where
+ * that value came from. */
 struct config_target {
     const struct config_table *table;
     void *values;
@@ -191,20 +193,22 @@ struct config_loaded {
 /** Return the table of all keys, which describes struct config. */
 const struct config_table *config_table(void);
 
-/** Set @loaded to the defaults and return a target that writes to it. @loaded must outlive the
- * target. */
+/** Set @loaded to the defaults, and return a handle through which the configuration parser writes
+ * to @loaded. @loaded must outlive the handle. */
 struct config_target config_init(struct config_loaded *loaded);
 
 /** Set every value of @target to its default. */
 void config_defaults(struct config_target *target);
 
-/** Look up the key @path and store its row in *@ret_index. Return false if it does not exist. */
+/** Look up the configuration key @path and store its index in @table in *@ret_index. Return false
+ * if there is no such key. */
 bool config_find(const struct config_table *table, struct bytes path, size_t *ret_index);
 
 /** Return whether @path names a section, such as "storage.wal". */
 bool config_is_section(const struct config_table *table, struct bytes path);
 
-/** Mark the key @path, or all keys in the section @path, as rejected. An empty path marks all. */
+/** Record that an error was reported for the configuration key @path, or for every key in the
+ * section @path. An empty path stands for all keys. */
 void config_mark_rejected(struct config_target *target, struct bytes path);
 
 /** Return whether the key @path is affected by a configuration error that was already reported. */

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Walks cJSON's tree and the scanner's tokens in lockstep. The cJSON item supplies decoded names
- * and strings; the token supplies the position and a number's exact digits.
+ * Reads the configuration from two parses of the same JSON text, walked in lockstep. cJSON's tree
+ * supplies decoded names and strings. The tokens from our own scanner (json_scan.h) supply each
+ * value's position in the text and a number's exact digits.
  */
 #include "config/read.h"
 

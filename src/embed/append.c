@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The append path of an embedded log, from the caller's record to a sealed batch in the WAL:
+ * The append path of an embedded log, from the caller's record to a batch in the WAL:
  *
- *   1. Reserve space in the write cache.
- *   2. Encode the record into the log's open batch, under the store lock.
- *   3. Seal the batch when the sync policy requires it.
+ *   1. Reserve space in the write cache, the memory that holds the newest batches.
+ *   2. Encode the record into the log's open batch, under the lock that all logs of a store share.
+ *   3. Seal the batch (close it and pass it to the WAL) when the sync policy requires it.
  *   4. Wait until the record is as durable as the sync policy requires.
  *
  * If the WAL cannot accept a sealed batch yet (no preallocated file, or no free buffer), the batch
- * keeps its space and is retried on every loop iteration. The log starts no other batch until then.
+ * stays in the cache and is retried on every event loop iteration. The log starts no other batch
+ * until the WAL accepts this one.
  */
 #include <inttypes.h>
 
@@ -106,8 +107,9 @@ void log_discard_on_disk_full(struct pyr_store *store)
     }
 }
 
-/* Return when the open batch of @log must be sealed: 0 for now, or a deadline. Return IO_TIME_NEVER
- * while the WAL is busy, because this is rechecked when its write completes. */
+/* Return when the batch that @log is filling must be closed and written: a deadline, or 0 for
+ * immediately. Returns IO_TIME_NEVER if the batch must wait for a WAL write in progress; the caller
+ * asks again when that write completes. */
 static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_trigger trigger)
 {
     ASSERT(log->has_open_batch);

@@ -35,7 +35,8 @@ MUST_CHECK enum pyr_err compressor_init(struct compressor *compressor,
 /** Free the buffers of @compressor. Safe on a zeroed struct. */
 void compressor_deinit(struct compressor *compressor);
 
-/** Seal the batch of @builder in place, compressed if worthwhile, and return its size. */
+/** Finish the batch in @builder, in place: compress it if worthwhile, and write its header and
+ * checksum. Return its size. */
 size_t compressor_seal(struct compressor *compressor, struct builder *builder);
 
 #endif /* EMBED_COMPRESS_H */

@@ -2,17 +2,18 @@
 /*
  * Internals of an embedded table, which combines a log with an in-memory kv_table.
  *
- * Writers are serialized by the table lock. A writer checks its conditions against the newest state
- * (visible or not), stages its changes and starts the append. It then releases the lock before
- * waiting for the commit, so that many writers share one fsync, and finally publishes the changes.
- * Readers take no lock.
+ * Writers are serialized by the table lock. A writer checks its conditions against the newest
+ * state, even if uncommitted. It stages its changes (adds them, hidden from readers), starts the
+ * append, and confirms the changes (gives them their log offsets). It releases the lock before
+ * waiting for the commit, so that many writers share one fsync, and finally publishes the changes
+ * to readers. Readers take no lock.
  *
  *     lock | validate, stage, start append, confirm | unlock, wait for commit, publish
  *
  * A write that fails its condition because of an uncommitted change also waits for that change to
  * commit, so that a crash cannot invalidate the error it returns.
  *
- * Lock order: the table lock, then the store lock.
+ * Lock order: the table lock, then the store lock, which guards all logs in the data directory.
  *
  * Invariants:
  *   EMB-7  Readers of a table see only records that are as durable as the sync policy requires.
@@ -36,9 +37,9 @@ struct pyr_kv {
     int64_t opened_at;   /* Log end offset when the table was opened. */
     bool waits_for_disk; /* Readers see a write only after it is on disk. */
     int64_t offset_end;  /* End offset of the last write. Guarded by the lock. */
-    uint64_t accepted;   /* Changes accepted and rejected. Guarded by the lock. */
+    uint64_t accepted;   /* Changes accepted; `rejected` counts the rest. Guarded by `lock`. */
     uint64_t rejected;
-    pthread_mutex_t lock; /* Guards the table's writer state and reader slots. */
+    pthread_mutex_t lock; /* Guards writes to the table, and the registration of its readers. */
 
     /* Secondary indexes; see kv_secondary.c. */
     struct kv_secondary secondaries[KV_FIELDS_MAX];
@@ -79,7 +80,8 @@ struct pyr_kv_reader {
     /* Keeps the entries of the secondary index from being freed during the scan. */
     struct kv_reader_slot *secondary_slot;
     uint8_t *secondary_range; /* The range's bounds, encoded as index keys. */
-    /* True if the index scan pinned its own snapshot, because the reader was not pinned to one. */
+    /* True if the secondary index scan took its own snapshot of the table, because the reader did
+     * not already hold one. */
     bool is_scan_pinned;
 };
 
@@ -98,7 +100,8 @@ void kv_on_append(struct pyr_kv *kv, const struct pyr_receipt *receipt, uint64_t
 
 /** Check the next few keys and delete those that have expired, or evict cold keys from a full
  * cache. Returns whether any tombstones were appended; they take effect once the log has committed
- * up to kv->offset_end. The caller holds the table lock, and no entries may be staged. */
+ * up to kv->offset_end. The caller holds the table lock, and must not be in the middle of a write
+ * to the table. */
 bool kv_expire_or_evict(struct pyr_kv *kv);
 
 /** Convert @entry to the public struct pyr_kv_entry. */
@@ -111,11 +114,12 @@ static inline void kv_entry_export(const struct kv_entry *entry, struct pyr_kv_e
     ret_entry->version = kv_entry_version(entry);
 }
 
-/** Make all versions below @offset_end visible in the table and its indexes. Thread-safe. */
+/** Make all writes with log offsets below @offset_end visible to readers of the table and its
+ * indexes. Thread-safe. */
 void kv_publish(struct pyr_kv *kv, int64_t offset_end);
 
-/** Prune the versions that no reader can need from the table and its indexes. The caller holds the
- * table lock, and no entries may be staged. */
+/** Prune the versions that no reader can need from the table and its indexes. The caller must hold
+ * the table lock, and every kv_table_stage call must have been confirmed or rolled back. */
 void kv_prune(struct pyr_kv *kv);
 
 /* -- Secondary indexes (the caller holds the table lock) -- */
@@ -156,7 +160,8 @@ void kv_scan_end(struct pyr_kv_reader *reader);
 /** Return the inclusive lower bound of the current scan. */
 struct bytes kv_range_first(const struct pyr_kv_reader *reader);
 
-/** Return the exclusive upper bound of the current scan, which is empty if there is none. */
+/** Return the key at which the current scan ends (exclusive). An empty key means that the scan has
+ * no upper bound. */
 struct bytes kv_range_end(const struct pyr_kv_reader *reader);
 
 /** Write like pyr_kv_write, but also fail with PYR_ERR_CONDITION if anything in the read set @reads

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Rebuilds a table as of an earlier version, by replaying its log up to that version.
+ * Rebuilds a table as of an earlier version (a log offset), by replaying its log up to that offset.
  *
  * The log must still have the record that was newest for each key at that version. This is certain
  * in two cases: the replayed offsets have no gaps, or compaction has only processed offsets below
- * the version. How far compaction got before the table was opened is unknown, so the check assumes
- * that it processed the whole log as it was at that time.
+ * the version. How far compaction got before the table was opened is unknown, so everything that
+ * was in the log at that time is treated as compacted.
  */
 #include <inttypes.h>
 
@@ -74,7 +74,8 @@ static enum pyr_err check_not_compacted(const struct pyr_kv *kv,
         replay->version);
 }
 
-/* Check that the log still starts at offset 0, and that the requested version exists. */
+/* Check that the log still starts at offset 0, and that the requested version of the key-value
+ * table (a log offset) lies within the log. */
 static enum pyr_err check_version_range(struct pyr_kv *kv,
                                         struct replay *replay,
                                         struct pyr_error *reterr)
@@ -88,7 +89,7 @@ static enum pyr_err check_version_range(struct pyr_kv *kv,
     }
     return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                    "cannot open the table as of version %" PRId64
-                   ": the log must start at 0 and include that version, but has offsets %" PRId64
+                   ": all records below that offset are needed, but the log has offsets %" PRId64
                    " to %" PRId64,
                    replay->version, replay->offset_end, visible_end);
 }

@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Incremental deletion of expired keys, and of cold keys in a cache.
+ * Incremental deletion of expired keys from a key-value table.
  *
  * Readers skip a value as soon as it expires. To remove it from memory and from the log, the table
  * appends an ordinary tombstone, so that replay and watchers see the same state and compaction
- * needs no clock. Each write checks the next few keys, so all keys are checked several times in the
- * time it takes to write each of them once.
+ * needs no clock. Each write also checks a few keys for expiry, cycling through the table, so keys
+ * are checked faster than they can be added.
  *
  * Before deleting a key, expiry is confirmed against the log's clock, which ignores jumps of the
  * wall clock (partition/log/clock.c). At worst, a key is deleted late.
  *
- * Keys evicted from a cache (kv/cache.c) are deleted in the same way.
+ * If the table is used as a cache (kv/cache.c), the keys that it evicts get tombstones too.
  *
  * The caller holds the table lock; the store lock is acquired here.
  */

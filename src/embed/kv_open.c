@@ -29,7 +29,8 @@ void pyr_kv_options_init(struct pyr_kv_options *options)
     };
 }
 
-/* Replay the log into the table, starting at @offset_end (EMB-7). */
+/* Apply the log's records to the key-value table. Start at @offset_end, the end of the records that
+ * the table already covers (EMB-7). */
 static enum pyr_err replay_log(struct pyr_kv *kv, int64_t offset_end, struct pyr_error *reterr)
 {
     struct pyr_reader *reader = NULL;
@@ -72,8 +73,8 @@ static enum pyr_err load_table(struct pyr_kv *kv,
     return err == PYR_OK ? replay_log(kv, kv->offset_start, reterr) : err;
 }
 
-/* Restart with an empty cache, because its contents exceed the new memory limit. The log is trimmed
- * too, so that it still matches the table. */
+/* Empty a table that is used as a cache, because its contents exceed the memory limit that it was
+ * reopened with. Its log's records are deleted too, so that the log still matches the table. */
 static enum pyr_err empty_cache(struct pyr_kv *kv,
                                 const struct pyr_kv_options *effective,
                                 struct pyr_error *reterr)

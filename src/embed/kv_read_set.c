@@ -77,7 +77,8 @@ static const struct kv_entry *find_span_conflict(const struct kv_table *table,
     if (!has_end || kv_compare(first, end) < 0) {
         entry = kv_table_find_newer(table, first, end, version);
     }
-    /* The last key that the scan returned may also have a conflicting write. */
+    /* The range searched above excludes its end, which can be the last key that the scan returned.
+     * Check that key for a conflicting write separately. */
     if (!entry && span->last_key.data) {
         const struct kv_entry *last = kv_table_newest(table, span->last_key);
         entry = last && kv_entry_version(last) >= version ? last : NULL;

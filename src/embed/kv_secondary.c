@@ -48,7 +48,8 @@ static enum pyr_err check_index_definition(const struct pyr_kv_options *options,
     if (!is_json && (!is_bytes || index->bytes == 0 || index->bytes > KV_TEXT_BYTES_MAX)) {
         return err_set(
             reterr, PYR_ERR_INVALID,
-            "index '%s' must be a text or number index, or cover 1 to %zu bytes of the value",
+            "index '%s': the kind must be text, number or bytes, and a bytes index must cover 1 to "
+            "%zu bytes of the value",
             index->name, KV_TEXT_BYTES_MAX);
     }
     return PYR_OK;

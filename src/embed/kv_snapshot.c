@@ -23,8 +23,8 @@
 #include "embed/kv.h"
 #include "kv/snapshot_format.h"
 
-/* A snapshot requires this multiple of the table's memory as free disk space, so that the log can
- * keep growing. */
+/* A table's snapshot is written only if the free disk space is at least this many times the table's
+ * size in memory. That leaves space for the log to keep growing. */
 #define SPACE_FACTOR 2
 
 /* Write the path of the snapshot file to @path, which holds PATH_BYTES_MAX bytes. */
@@ -77,8 +77,9 @@ static bool snapshot_matches_log(const struct pyr_kv *kv,
     bool is_rewritten = position->offset_end <= partition->cleaned_to;
     store_unlock(kv->log->store);
     if (!is_in_log || is_rewritten) {
-        /* Skip the checksum comparison for a compacted batch: compaction changes checksums, but
-         * only in sealed segments, which are never truncated. */
+        /* The epoch and checksum of the snapshot's last batch are compared below, to detect a log
+         * that was truncated and rewritten. Skip this if the batch was compacted: its checksum may
+         * have changed, and compacted segments are never truncated. */
         return is_in_log;
     }
     struct kv_snapshot_position actual = *position;
@@ -122,11 +123,12 @@ static enum pyr_err check_disk_space(struct pyr_kv *kv, struct pyr_error *reterr
     kv_unlock(kv);
     int error = io_space(kv->log->store->io, kv->log->store->dir.path, &space);
     if (error == 0 && space < SPACE_FACTOR * stat.bytes) {
-        return err_set(reterr, PYR_ERR_DISK_FULL,
-                       "%" PRIu64
-                       " bytes of disk space are free, but a snapshot of a table of %" PRIu64
-                       " bytes requires %d times its size",
-                       space, stat.bytes, SPACE_FACTOR);
+        return err_set(
+            reterr, PYR_ERR_DISK_FULL,
+            "%" PRIu64
+            " bytes of disk space are free, too few for a snapshot: the table has %" PRIu64
+            " bytes, and %d times that much must be free",
+            space, stat.bytes, SPACE_FACTOR);
     }
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "check free disk space");
 }
@@ -167,7 +169,8 @@ static enum pyr_err finish_snapshot(struct pyr_kv *kv,
     kv_unlock(kv);
     if (err == PYR_OK && !is_complete) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED,
-                      "cannot write a snapshot: the log was appended to or trimmed directly; "
+                      "cannot write a snapshot: the table's log was appended to or trimmed without "
+                      "using the table API; "
                       "reopen the table first");
     }
     return err == PYR_OK ? kv_snapshot_writer_finish(writer, &position, reterr) : err;

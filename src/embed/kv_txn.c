@@ -93,7 +93,8 @@ void pyr_kv_txn_abort(struct pyr_kv_txn *txn)
     io_free(io, txn);
 }
 
-/* Fill @writes with the buffered writes of @txn in key order, followed by its events. */
+/* Fill @writes with the buffered puts and deletes of @txn in key order, followed by its events
+ * (records without a key). */
 static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_write *writes)
 {
     struct kv_view view;

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Optimistic, serializable transactions on an embedded table.
+ * Optimistic, serializable transactions on an embedded table. A transaction pins (holds) a snapshot
+ * of the table when it begins. In this example, the table's next version at that moment is 70:
  *
  *     begin                                   commit
  *       | pin: reads see versions below 70      | lock; does anything in the read set have a
- *       |                                       | version >= 70? If not, stage and append.
+ *       |                                       | version >= 70? If not, append the writes.
  *
- * While a reader is pinned, the table keeps all later versions, including tombstones (kv/table.h).
+ * While a pin is held, the table keeps all later versions, including tombstones (kv/table.h).
  * A commit can therefore detect conflicts by checking the newest entry of each key and range that
  * was read or, if that is cheaper, by checking each recent change against the read set. Validation
  * and the writes happen under the table lock, so transactions are serialized in log order. This
@@ -52,7 +53,8 @@ struct kv_read_set {
 
 /* A buffered put, delete or event of a transaction. */
 struct kv_txn_write {
-    /* The transaction's next event (a keyless record); unused for puts and deletes. */
+    /* Links the transaction's events (records without a key) in a list. Unused for puts and
+     * deletes. */
     struct kv_txn_write *next;
     bool is_deletion;
     size_t bytes;
@@ -63,8 +65,8 @@ struct pyr_kv_txn {
     struct pyr_kv *kv;
     struct pyr_kv_reader *reader; /* Holds the table snapshot that the transaction reads. */
     struct kv_read_set reads;
-    /* Maps each key to a pointer to its buffered write, so that rewriting a key does not move the
-     * map node. */
+    /* Maps each key to its buffered write. The map stores only a pointer, so writing the key again
+     * with a value of another size does not reallocate the map node. */
     struct kv_map writes;
     /* Buffered events (records without a key), in the order they were added. */
     struct kv_txn_write *events;

@@ -2,9 +2,9 @@
 /*
  * Watching a table: reads its log from a given version, and filters the records by key.
  *
- * A watcher can see a committed record before the writer has woken up to publish it. The watcher
- * therefore publishes all committed records itself before returning one that is not yet visible, so
- * that a subsequent lookup sees that change or a later one.
+ * A watcher can read a committed record before the writing thread has made it visible to lookups.
+ * In that case the watcher makes all committed records visible itself before it returns the record,
+ * so that a subsequent lookup sees that change or a later one.
  *
  * The underlying log reader reports an error if records were removed before the watcher read them.
  */
@@ -96,7 +96,7 @@ enum pyr_err pyr_kv_events_done(struct pyr_kv *kv, int64_t version, struct pyr_e
         partition_drop_keyless(kv->log->partition, version);
     } else {
         err = err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                      "cannot release events below version %" PRId64
+                      "cannot mark events as processed below version %" PRId64
                       ": the table's versions end at %" PRId64,
                       version, committed);
     }
@@ -115,7 +115,8 @@ static bool is_watched(const struct pyr_kv_watch *watch, const struct pyr_record
 /* Make all committed records visible to readers (EMB-7). */
 static void publish_committed(struct pyr_kv *kv)
 {
-    /* Taking the lock ensures that every appended record already has its version in the table. */
+    /* A writer holds this lock while it appends a record and updates the table. So once we have the
+     * lock, the table contains every record that is in the log. */
     kv_lock(kv);
     store_lock(kv->log->store);
     int64_t committed = kv->log->partition->offset_committed;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The write path of a table: check conditions, stage, append to the log, and publish. See
- * embed/kv.h.
+ * The write path of a key-value table: check the write's conditions, insert its changes hidden from
+ * readers, append them to the log, and make them visible once committed. See embed/kv.h.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -21,7 +21,8 @@ enum {
 
 #define TTL_MS_MAX INT64_C(999999999999999999)
 
-/* One put, delete or event within a write call. */
+/* One change within a write call: a put, a delete, or an event (a record without a key, which goes
+ * to the log but does not change the table). */
 struct change {
     /* The new table entry, not yet visible to readers; NULL for an event (a keyless record) or a
      * no-op. */
@@ -36,7 +37,7 @@ struct changes {
     const struct kv_read_set *reads; /* Read set to validate, or NULL. */
     struct change *rows;
     struct kv_secondary_staged
-        *index_updates;         /* One per change and secondary index: the staged entries. */
+        *index_updates;         /* Pending updates: one per change for each secondary index. */
     struct pyr_record *records; /* The records to append. */
     size_t count;               /* Number of changes processed so far. */
     size_t record_count;
@@ -63,7 +64,7 @@ static enum pyr_err check_write(const struct pyr_kv_write *write, struct pyr_err
         !write->key && write->value && write->ttl_ms == 0 && write->condition == PYR_KV_ALWAYS;
     if (write->is_event && !is_plain) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "invalid event: it must have a value, and no key, condition or TTL");
+                       "a write with is_event set must have a value, and no key, condition or TTL");
     }
     if (write->key_bytes > KV_KEY_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE, "key of %zu bytes exceeds the limit of %zu bytes",
@@ -89,8 +90,8 @@ static bool condition_holds(const struct pyr_kv_write *write, const struct kv_en
     return false;
 }
 
-/* Record that the write's outcome depends on @entry (may be NULL), by raising depends_on_end past
- * the entry's log offset. */
+/* Record that the write's outcome depends on @entry (may be NULL). The entry may be uncommitted, so
+ * the write must wait for it before returning a result. */
 static void add_dependency(struct changes *changes, const struct kv_entry *entry)
 {
     int64_t version = entry ? kv_entry_version(entry) : -1;
@@ -129,8 +130,8 @@ static enum pyr_err check_read_set(struct pyr_kv *kv,
     int print_bytes =
         entry->key_bytes < KEY_PRINT_BYTES_MAX ? (int)entry->key_bytes : KEY_PRINT_BYTES_MAX;
     return err_set(reterr, PYR_ERR_CONDITION,
-                   "transaction conflict: key '%.*s' was changed after the transaction began, at "
-                   "version %" PRId64,
+                   "transaction conflict: key '%.*s' was changed after the transaction began; the "
+                   "key is now at version %" PRId64,
                    print_bytes, (const char *)entry->data, kv_entry_version(entry));
 }
 
@@ -144,7 +145,8 @@ static int64_t ttl_of(const struct changes *changes, const struct pyr_kv_write *
     return write->value && ttl_ms <= TTL_MS_MAX ? ttl_ms : 0;
 }
 
-/* Return the staged index entries of the change at @index. */
+/* Return the pending updates, one per secondary index, for change number @index of @changes.
+ * Returns NULL if the table has no secondary indexes. */
 static struct kv_secondary_staged *index_updates_at(const struct pyr_kv *kv,
                                                     const struct changes *changes,
                                                     size_t index)
@@ -247,8 +249,8 @@ static inline void prefetch_key(const struct pyr_kv *kv, const struct pyr_kv_wri
     }
 }
 
-/* Stage all @writes and start appending them, or roll all of them back. The caller holds the table
- * lock. */
+/* Add all @writes to the table, not yet visible to readers, and start appending them to the log. On
+ * failure, roll all of them back. The caller holds the table lock. */
 static enum pyr_err stage_and_append(struct pyr_kv *kv,
                                      struct changes *changes,
                                      const struct pyr_kv_write *writes,
@@ -335,8 +337,8 @@ static enum pyr_err write_once(struct pyr_kv *kv,
     changes->now_ms = io_now_wall_ms(kv->log->store->io);
     enum pyr_err err = stage_and_append(kv, changes, writes, count, &receipt, reterr);
     if (changes->depends_on_end > kv_table_visible_end(kv->table)) {
-        /* This write depends on one that is not visible yet. Wait for the whole last appended
-         * batch, so that readers never see only part of a batch. */
+        /* This write depends on an earlier write that readers cannot see yet. Wait until the whole
+         * last appended batch is visible, so that readers never see only part of a batch. */
         changes->depends_on_end = kv->offset_end;
     }
     kv_unlock(kv);
@@ -439,7 +441,8 @@ static enum pyr_err check_cache_write_limit(struct pyr_kv *kv,
                          bytes, kv->memory_max, bytes_max);
 }
 
-/* Validate @writes and write them. Of @given, only the read set and the expiry time are used. */
+/* Validate @writes and apply them to @kv. @given supplies only two optional inputs: the keys that
+ * were read and must not have changed (`reads`), and an expiry time (`expiry_ms`). */
 static enum pyr_err write_validated(struct pyr_kv *kv,
                                     const struct changes *given,
                                     const struct pyr_kv_write *writes,

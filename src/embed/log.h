@@ -4,12 +4,12 @@
  *
  * Records appended while the WAL is busy are collected in one open batch, built in place at the
  * tail of the write cache. Sealing gives the batch its checksum, offsets and WAL entry. With the
- * sync policy `always`, a batch is sealed as soon as the WAL can start a flush. With `batch` and
- * `os`, it is sealed when it is full or its time is up. An explicit sync seals it in all cases.
+ * sync policy `always`, a batch is sealed as soon as the WAL can start a write. With `batch` and
+ * `os`, it is sealed when it is full or old enough. An explicit sync seals it in all cases.
  *
- * With `always`, an asynchronous append lingers briefly even if the WAL is idle, so that a caller
- * who starts many appends before waiting gets one fsync instead of two. A multi-record append is
- * always a separate batch, so that it is atomic.
+ * As an exception under `always`, an asynchronous append lingers briefly even if the WAL is idle.
+ * Otherwise a burst of appends would cost two fsyncs: one for the first append, and one for the
+ * rest. A multi-record append is always a separate batch, so that it is atomic.
  *
  *      log end                  next offset
  *        |  record  record  record  |
@@ -35,7 +35,8 @@ struct pyr_log {
     uint32_t number; /* Partition number, for receipts. */
     struct pyr_log_options options;
     bool owns_store;
-    /* Accept records without a key even if the log is compacted. Set for a table's log. */
+    /* Accept records without a key even if the log is compacted. Set if the log backs a key-value
+     * table. */
     bool allows_keyless;
 
     /* The open batch. */
@@ -64,7 +65,7 @@ MUST_CHECK enum pyr_err log_format_name(const char *topic,
 int64_t log_offset_next(const struct pyr_log *log);
 
 /**
- * Seal the open batch of @log and submit it to the WAL. The caller holds the store lock.
+ * Close the batch that @log is filling and submit it to the WAL. The caller holds the store lock.
  *
  * On PYR_ERR_BUSY or PYR_ERR_DISK_FULL, the batch is kept and retried later. Can also fail with
  * PYR_ERR_FAILED.
@@ -87,16 +88,18 @@ void log_discard_batch(struct pyr_log *log);
  * the store lock, and must check the waiting threads for completion before releasing the lock. */
 void log_discard_on_disk_full(struct pyr_store *store);
 
-/** Return whether the WAL rejects the sealed batch of @log because the disk is full. The caller
- * holds the store lock. */
+/** Return whether @log has a finished batch that the WAL rejects because the disk is full. The
+ * caller holds the store's mutex. */
 bool log_is_blocked_on_disk_full(const struct pyr_log *log);
 
-/** Seal the batch that is being filled, so that its acknowledged records become readable (EMB-6).
- * Does nothing if the sync policy makes appends wait for the disk. If the WAL is full, the records
- * stay unreadable until it has space. The caller holds the store lock. */
+/** Close the batch that is being filled, so that its records become readable (EMB-6). This is
+ * needed only if the sync policy lets appends return before they reach the disk; otherwise it does
+ * nothing. If the WAL is full, the records stay unreadable until it has space. The caller holds the
+ * store lock. */
 void log_flush_for_readers(struct pyr_log *log);
 
-/* The reason for checking which open batches to seal. */
+/* The event that prompts a check for which batches to seal (close to new records and send to the
+ * WAL). */
 enum seal_trigger {
     SEAL_TRIGGER_TICK, /* Event loop iteration: seal only the batches that are due. */
     /* A caller is about to block on its append, so close the batch without lingering. */
@@ -104,8 +107,8 @@ enum seal_trigger {
     SEAL_TRIGGER_SYNC, /* Explicit sync: seal every batch. */
 };
 
-/** Seal the open batches in @store that are due for the reason @trigger, and start a WAL flush. The
- * caller holds the store lock. */
+/** Finish (seal) the batches being built in @store, so that they take no more records, and start a
+ * WAL flush. @trigger decides which batches are due. The caller holds the store lock. */
 void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger);
 
 #endif /* EMBED_LOG_H */

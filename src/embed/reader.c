@@ -2,10 +2,11 @@
 /*
  * Sequential, zero-copy reading of an embedded log.
  *
- * A reader fetches a run of consecutive batches at a time: either part of a cache chunk, on which
- * it holds a reference, or verified data from a segment, in a memory mapping or in the reader's
- * buffer. It takes the store lock once per run, and iterates over the batches and records without
- * it. Compressed batches are decompressed into a second buffer. Buffers are allocated on first use.
+ * A reader fetches several consecutive batches (a run) at a time. Recent batches are read in place
+ * from the write cache, whose memory the reader pins. Older ones come from a segment file, either
+ * memory-mapped or copied into the reader's buffer. The reader holds the store's lock only to fetch
+ * a run, not to iterate over it. Compressed batches are decompressed into a second buffer. Buffers
+ * are allocated on first use.
  *
  * Every byte of a run is checksummed, so the first run after a seek is small, to keep random reads
  * cheap. Runs grow as the reader continues sequentially.
@@ -39,7 +40,7 @@ struct pyr_reader {
     /* The following fields describe the batches that were last fetched from the log. */
     /* Holds a reference on the cache chunk, if the batches come from the cache. */
     struct partition_view view;
-    /* Holds the buffer or mapping, if the batches come from a segment. */
+    /* If the batches were read from a segment file, this owns the memory that holds them. */
     struct log_reader segments;
     struct bytes run;
     size_t run_position;
@@ -103,7 +104,8 @@ static enum pyr_err buffer_grow(uint8_t **buffer,
     return PYR_OK;
 }
 
-/* Read consecutive batches from the segment in reader->view, then release the view. */
+/* Read consecutive batches from the segment that reader->view holds a reference to, then release
+ * that reference. */
 static enum pyr_err run_from_segment(struct pyr_reader *reader, struct pyr_error *reterr)
 {
     const struct segment_read want = {.offset = reader->offset,
@@ -154,8 +156,8 @@ static enum pyr_err run_wait_unlock(struct pyr_reader *reader,
     return PYR_OK;
 }
 
-/* Take the next batches from the cache chunk or segment in reader->view, and release the store
- * lock. If no batches were available, the caller must retry. */
+/* Take the next batches from the place that reader->view points to, either the write cache or a
+ * segment, and release the store's mutex. If no batches were available, the caller must retry. */
 static enum pyr_err run_from_view_unlock(struct pyr_reader *reader,
                                          uint64_t deadline_ns,
                                          struct pyr_error *reterr)
@@ -460,11 +462,12 @@ enum pyr_err pyr_reader_seek(struct pyr_reader *reader, int64_t offset, struct p
     }
     reader->offset = resolved;
     reader->cleaned_to = cleaned_to;
-    /* A reader that seeks to the log start must not reuse the batches that it has fetched:
-     * compaction may since have removed one of their records together with its tombstone. */
+    /* A seek to the log start must discard the batches already fetched. Compaction may since have
+     * removed one of their records and the tombstone that deletes it, so the reader would see the
+     * record but never its deletion. */
     if (run_contains(reader, resolved) && (cleaned_to == 0 || MUTANT(seek_reuses_stale_batches))) {
-        /* The offset is in the batches already read and verified, so rewind to the first of
-         * them. */
+        /* The offset is in the batches that the reader has already buffered and verified. Restart
+         * at the first of them; the next read skips the records before the offset. */
         reader->run_position = 0;
         reader->is_in_batch = false;
         return PYR_OK;

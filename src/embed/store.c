@@ -92,9 +92,9 @@ static void waiter_remove(struct pyr_store *store, struct waiter *waiter)
     }
 }
 
-/* Return whether @waiter must fail because its batch was discarded when the disk was full. A
- * WAITER_DURABLE waiter ignores discarded records. It fails only if the WAL also rejects the
- * remaining records because the disk is full. */
+/* Return whether the waiting thread @waiter must fail because the disk is full. A thread that waits
+ * for an append fails if its batch was discarded. A thread that waits for a sync (WAITER_DURABLE)
+ * ignores discarded records, and fails only if the WAL has no space for the remaining ones. */
 static bool waiter_hit_disk_full(struct waiter *waiter)
 {
     if (waiter->kind == WAITER_PROGRESS || waiter->is_passive) {
@@ -216,8 +216,8 @@ void store_ensure_driver(struct pyr_store *store)
     }
 }
 
-/* The next flush is started before finished waiters are woken, so that the disk is never idle
- * during the wakeups. */
+/* Starts the next WAL flush before waking the threads whose waits have completed, so that the disk
+ * is not idle during the wakeups. */
 bool store_drive(struct pyr_store *store, uint64_t deadline_ns)
 {
     ASSERT(!store->is_driven); /* EMB-1 */
@@ -264,9 +264,10 @@ static bool waiter_sleep(struct waiter *waiter, uint64_t deadline_ns)
     }
 }
 
-/* Yield the CPU a few times, and return whether the wait ended meanwhile. When many threads share a
- * WAL write, this usually avoids a sleep and wakeup, which cost more than the rest of an append.
- * Called without the lock, and with is_posted set so that no thread posts the semaphore. */
+/* Yield the CPU a few times, and return whether @waiter became done meanwhile. When many threads
+ * share a WAL write, this usually avoids a sleep and wakeup, which cost more than the rest of an
+ * append. The caller must not hold the store lock, and must set waiter->is_posted so that no other
+ * thread tries to wake this one. */
 static bool waiter_spin(const struct pyr_store *store, struct waiter *waiter, uint64_t deadline_ns)
 {
     uint64_t now_ns = io_now_mono_ns(store->io);

@@ -58,7 +58,7 @@ struct waiter {
     struct pyr_log *log;
     struct shard *shard; /* The shard of `log`. If `log` is NULL, the caller sets this field. */
     int64_t offset_end;
-    uint64_t progress; /* Value of shard_progress() when the wait began. */
+    uint64_t progress; /* Value of shard_progress() when this thread began to wait. */
     /* For WAITER_DURABLE: a sync that covers all of the waiter's records has started. */
     bool is_sync_requested;
     bool is_listed; /* The waiter is in the store's list. */
@@ -132,8 +132,8 @@ enum pyr_err store_wait_unlock(struct pyr_store *store,
 void store_wait_for_space(struct pyr_store *store, struct shard *shard);
 
 /** Run one event loop iteration, waiting until @deadline_ns at most, and return whether it woke a
- * sleeping waiter. There must be no other driver. The caller holds the store lock, which is
- * released while waiting. */
+ * thread that was waiting on @store. No other thread may be running the event loop. The caller
+ * holds the store lock, which is released while waiting. */
 bool store_drive(struct pyr_store *store, uint64_t deadline_ns);
 
 /** Return the monotonic time @timeout_ms from now, or IO_TIME_NEVER if it is negative. */

@@ -5,9 +5,9 @@
  *      appends to log A --> shard 0, WAL 0 --+
  *      appends to log B --> shard 1, WAL 1 --+-- one event loop
  *
- * On a node, each shard has its own thread and loop. Here the driver steps all shards, and the rest
- * of the store reaches a shard only through a log's partition. Store-wide limits, such as the cache
- * size, are divided among the shards.
+ * On a node, each shard has its own thread and loop. In an embedded store, whichever thread is
+ * running the event loop does the work of all shards. Other code finds a log's shard through the
+ * log's struct partition. Store-wide limits, such as the cache size, are divided among the shards.
  */
 #include <inttypes.h>
 #include <stdio.h>

@@ -154,7 +154,8 @@ static struct group_member *instance_find(const struct group *group, struct byte
     return NULL;
 }
 
-/* Find the member of @group, which may be NULL, that has the ids of @caller. */
+/* Find the member of @group that has the member id of @caller and, if one is given, its instance
+ * id. @group may be NULL. */
 static enum group_result member_identify(const struct group *group,
                                          const struct group_caller *caller,
                                          struct group_member **ret_member)

@@ -33,8 +33,8 @@
  *   GRP-5  The coordinator tells a consumer group's members about a generation or a partition
  *          assignment only after it is committed to the log.
  *
- * Threads: the partition's owner. Reads no clock; times are monotonic arguments.   Memory: from
- * io_alloc, at most GROUP_BYTES_MAX per group and OFFSETS_BYTES_MAX in total.
+ * Threads: only the thread that owns the `__offsets` partition. The caller passes in the monotonic
+ * time.   Memory: from io_alloc, at most GROUP_BYTES_MAX per group and OFFSETS_BYTES_MAX in total.
  * Reference: docs/reference/formats/offsets.md.
  */
 #ifndef GROUP_COORDINATOR_H
@@ -102,8 +102,9 @@ struct group_join_request {
     /* True if the member id was just generated, so the coordinator accepts it although it is
      * unknown. */
     bool is_new;
-    /* With `is_new`: only reserve the id, and add the member when it joins again with it. A client
-     * that never receives the response then leaves no member behind. */
+    /* Used with `is_new`: only reserve the member id, and add the member when the client sends a
+     * second join request with that id (as in Kafka's KIP-394). If the first response is lost, no
+     * unused member is left in the group. */
     bool only_reserves_id;
     struct bytes client; /* The client's name and host, for display. */
     struct bytes host;
@@ -178,8 +179,8 @@ bool coordinator_validate_commit(struct coordinator *coordinator,
  * check all of them. */
 bool coordinator_has_completions(struct coordinator *coordinator);
 
-/** Cancel the pending request @wait, whose client will be told to retry. The member's session
- * restarts at @now_ns. */
+/** Cancel the pending request @wait; its client will be told to retry. The session timeout of the
+ * group member that sent the request restarts at @now_ns. */
 void coordinator_cancel_wait(struct coordinator *coordinator,
                              struct group_wait *wait,
                              uint64_t now_ns);
@@ -203,8 +204,9 @@ size_t group_record_bytes(const struct group *group);
 /** Encode the record of @group into @data, which must hold group_record_bytes() bytes. */
 void group_record_put(const struct group *group, uint8_t *data);
 
-/** Report that the record of @group is committed and applied, which completes its members' pending
- * requests. A group without members or reserved ids is freed. */
+/** Report that the `__offsets` record with the state of @group is committed and applied. This
+ * completes its members' pending requests. The group is freed if it has no members and is not
+ * waiting for a client to rejoin with a newly assigned member id. */
 void coordinator_saved(struct coordinator *coordinator, struct group *group, uint64_t now_ns);
 
 /** Load the group @name from @record, unless it is already loaded. All sessions restart at @now_ns.
@@ -258,11 +260,12 @@ bool group_has_consumers(const struct group *group);
 /* A topic that group_find_subscribed looks for. */
 struct group_topic {
     struct bytes name;
-    bool *is_subscribed; /* Points to the result, which the caller initializes to false. */
+    /* Output: whether the group subscribes to this topic. The caller initializes it to false. */
+    bool *is_subscribed;
 };
 
-/** Set the flag of each of the @count @topics to which a consumer in @group subscribes. This sorts
- * @topics, and reads each subscription only once. */
+/** For each of the @count @topics, set *is_subscribed to true if a consumer in @group subscribes to
+ * that topic. Sorts @topics, so that each subscription is read only once. */
 void group_find_subscribed(const struct group *group, struct group_topic *topics, uint32_t count);
 
 /** Return the number of loaded groups. */

@@ -130,7 +130,8 @@ void group_member_touch(struct group_member *member, uint64_t now_ns);
  * space. */
 bool group_reserve_id(struct group *group, const struct group_join_request *request);
 
-/** Return the reservation of @id in @group, which may be NULL, or NULL if there is none. */
+/** Find @id among the member ids that @group has issued to clients that have not joined yet. Return
+ * NULL if it is not there, or if @group is NULL. */
 struct reserved_id *group_find_reserved_id(const struct group *group, struct bytes id);
 
 /** Free @reserved, which belongs to @group. */
@@ -157,7 +158,8 @@ uint64_t group_member_topics_hash(const struct group_member *member);
 
 /* -- group_record.c -- */
 
-/** Return the most that a record of @member_count members needs besides the members' data. */
+/** Return the maximum size in bytes of the stored record of a group with @member_count members,
+ * excluding the members' own data. */
 size_t group_record_overhead_bytes(uint32_t member_count);
 
 /* -- rebalance.c -- */
@@ -174,8 +176,8 @@ void group_rebalance_start(struct group *group, uint64_t now_ns);
 /** Start the next generation if all members have joined or the rebalance has timed out. */
 void group_rebalance_try_complete(struct group *group, uint64_t now_ns);
 
-/** Remove the members and reserved ids that have timed out by @now_ns, and start or continue the
- * rebalance. */
+/** Remove the members that have timed out by @now_ns, including pending members (clients that were
+ * given an id but have not joined). Then start or continue the rebalance. */
 void group_expire_members(struct group *group, uint64_t now_ns);
 
 /** Schedule a timeout check for @group no later than @due_ns. */

@@ -224,7 +224,7 @@ void group_find_subscribed(const struct group *group, struct group_topic *topics
     LIST_FOREACH (node, &group->members) {
         mark_subscribed(container_of(node, struct group_member, node), topics, count);
     }
-    /* Copy each flag to the other entries with the same name. */
+    /* A topic may be listed more than once. Give all its entries the same `is_subscribed` value. */
     for (uint32_t index = 0; index < count; index++) {
         const struct group_topic *found = topic_find(topics, count, topics[index].name);
         *topics[index].is_subscribed = found && *found->is_subscribed;
@@ -358,7 +358,8 @@ bool group_reserve_id(struct group *group, const struct group_join_request *requ
         return false;
     }
     if (group->reserved_count == GROUP_MEMBERS_MAX) {
-        /* Drop the oldest id instead of failing: its client, if it still exists, asks again. */
+        /* Too many member ids are reserved for clients that have not joined yet. Drop the oldest
+         * instead of failing; its client, if still alive, will ask for a new id. */
         group_release_id(group,
                          container_of(list_first(&group->reserved_ids), struct reserved_id, node));
     }

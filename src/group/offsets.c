@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The offsets state consists of the latest record for each key, and two indexes:
+ * The in-memory state is three tables: `rows` holds the latest `__offsets` record for each key, and
+ * `groups` and `idle` index it. In `rows`, 1 and 2 are key types, and 0 terminates the group name.
  *
  *     rows      1, group, 0, topic id, partition   ->  version, offset, leader epoch, metadata
  *               2, group                           ->  membership record (group_record.c)
@@ -48,7 +49,8 @@ struct offsets {
     bool has_failed;
 };
 
-/* A buffer for building a key of the committed offsets table (`rows`) or of the `idle` map. */
+/* A buffer for building a key, either for the table of committed offsets or for the index that
+ * orders groups by the time of their last write. */
 struct row_key {
     size_t count;
     uint8_t data[ROW_KEY_BYTES_MAX];
@@ -65,8 +67,8 @@ static struct bytes key_bytes(const struct row_key *key)
     return (struct bytes){.data = key->data, .count = key->count};
 }
 
-/* Return the key of @row in @group or, if @row is NULL, the prefix of all the group's offset
- * keys. */
+/* Return the lookup key for the committed offset @row of @group. If @row is NULL, return the prefix
+ * that all the group's offset keys share. */
 static struct row_key make_key(struct bytes group, const struct group_offset *row)
 {
     ASSERT(group.count <= GROUP_NAME_BYTES_MAX);
@@ -185,7 +187,8 @@ void offsets_destroy(struct offsets *offsets)
     }
 }
 
-/* Return the summary of @group, which is all zeros if the group does not exist. */
+/* Return how many entries are stored for @group and when the newest was written. Both are 0 if the
+ * group does not exist. */
 static struct group_summary find_group(const struct offsets *offsets, struct bytes group)
 {
     struct kv_view view;

@@ -11,7 +11,8 @@
  *
  * An idle group expires as a whole, never partition by partition. Otherwise an active group would
  * lose its position in a partition that has had no new records for a long time. The leader appends
- * the tombstones conditionally, so a group that commits at that moment keeps its offsets.
+ * the group's tombstones only if the log has not grown since it found the group idle, so a group
+ * that commits at that moment keeps its offsets.
  *
  * Invariants:
  *   GRP-1  Applying the same log records always produces the same committed group offsets, whether
@@ -19,8 +20,8 @@
  *   GRP-2  A group is deleted as a whole, and only on request or when it has no members and has
  *          committed nothing within the retention time.
  *
- * Threads: the partition's owner. Reads no clock.   Memory: commits that would grow the state are
- * rejected above OFFSETS_BYTES_MAX; the hard limit is four times that.
+ * Threads: only the partition's thread. Reads no clock.   Memory: above OFFSETS_BYTES_MAX, new
+ * commits that would grow the state are rejected. Writes in flight may take it to four times that.
  * Reference: docs/reference/formats/offsets.md.
  */
 #ifndef GROUP_OFFSETS_H
@@ -51,8 +52,8 @@ struct group_offset {
 struct offsets_batch {
     struct bytes_mut batch; /* Empty if there is nothing to append. */
     int64_t expected_end;   /* Append only if the log ends at this offset; -1 for no condition. */
-    /* The group that offsets_expire chose: the batch deletes it or restarts its idle time. Valid
-     * until the next offsets_apply. */
+    /* The consumer group that `batch` deletes, or whose idle timer it restarts. Set by
+     * offsets_expire, and valid until the next offsets_apply. */
     struct bytes group;
 };
 
@@ -94,7 +95,7 @@ uint32_t offsets_group_count(const struct offsets *offsets);
  * Look up the committed offset of @group for the topic and partition in @row, and fill in the rest
  * of @row. Returns false if there is none.
  *
- * The metadata is valid until the next offsets_apply.
+ * The bytes that @row->metadata points to are valid until the next call to offsets_apply.
  */
 bool offsets_find(const struct offsets *offsets, struct bytes group, struct group_offset *row);
 
@@ -112,11 +113,11 @@ struct group_commit {
 };
 
 /**
- * Build the batch for @commit in @memory.
+ * Build, in @memory, the record batch that stores the consumer group offsets in @commit.
  *
- * PYR_ERR_INVALID: the group name or a row is invalid. PYR_ERR_TOO_LARGE: the group would exceed
- * OFFSETS_GROUP_ROWS_MAX partitions, or @memory is too small. PYR_ERR_BUSY: this partition of
- * `__offsets` is full.
+ * PYR_ERR_INVALID: the group name or a partition's entry is invalid. PYR_ERR_TOO_LARGE: the group
+ * would exceed OFFSETS_GROUP_ROWS_MAX partitions, or @memory is too small. PYR_ERR_BUSY: this
+ * partition of `__offsets` is full.
  */
 MUST_CHECK enum pyr_err offsets_commit(const struct offsets *offsets,
                                        const struct group_commit *commit,

@@ -114,7 +114,8 @@ static enum io_kind kind_of_entry(int fd, const struct dirent *found)
     return kind_of_mode(info.st_mode);
 }
 
-/* Make space for one more row, doubling the capacity if needed. Return false if out of memory. */
+/* Make space for one more directory entry, doubling the capacity if needed. Return false if out of
+ * memory. */
 static bool rows_grow(struct io *io, struct io_entries *entries, size_t *space)
 {
     if (entries->count < *space) {
@@ -139,7 +140,7 @@ static int compare_rows(const void *left, const void *right)
     return strcmp(((const struct io_entry *)left)->name, ((const struct io_entry *)right)->name);
 }
 
-/* The caller must free the rows of `entries`, even after a failure. */
+/* Add the files in @dir to @entries. The caller must free entries->rows, even after a failure. */
 static int list_rows(struct io *io, DIR *dir, struct io_entries *entries)
 {
     size_t space = 0;

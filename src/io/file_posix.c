@@ -195,7 +195,8 @@ int file_posix_read_resident(struct io *io,
         if (count == 0) {
             break;
         }
-        /* After a short read, the next read fails if the rest is not in the page cache. */
+        /* After a short read, loop again. If the rest is not in the page cache, RWF_NOWAIT makes
+         * that read fail with EAGAIN. */
         done += (size_t)count;
     }
     *ret_count = done;

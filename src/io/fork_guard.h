@@ -17,10 +17,11 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-/** Create a guard for this process. The caller must free it with fork_guard_free(). */
+/** Create a fork guard: a byte, *@ret_mark, that is 1 in this process and 0 in a forked child. The
+ * caller must free it with fork_guard_free(). */
 MUST_CHECK enum pyr_err fork_guard_create(const uint8_t **ret_mark, struct pyr_error *reterr);
 
-/** Free the fork guard @mark, which may be NULL. */
+/** Free @mark, which comes from fork_guard_create() or is NULL. */
 void fork_guard_free(const uint8_t *mark);
 
 /** Return true in the process that created @mark, and false in a forked child. */

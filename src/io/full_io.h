@@ -3,8 +3,8 @@
  * Complete reads and writes, built on operations that may be short.
  *
  * After a short transfer the rest is resubmitted from the last block boundary reached, as direct
- * I/O requires, and only the final completion is reported. Each piece of a durable transfer is
- * itself durable, so there is no linked write and sync that a short write could break.
+ * I/O requires, and only the final completion is reported. If a write must be durable, each
+ * piece is written durably, so no separate fsync has to follow the last piece.
  *
  *      requested |----------------------------|
  *      piece 1   |-----------x                     short, in the middle of a block
@@ -33,7 +33,7 @@ struct io_transfer {
     size_t count;
     int64_t position;
     int error;         /* Result: 0 or an errno value. */
-    size_t count_done; /* Result: below `count` only after an error, or for a read at the end. */
+    size_t count_done; /* Bytes transferred; below `count` only on error or end of file. */
     void (*complete)(struct io_transfer *transfer);
     void *ctx;
     struct io_loop *loop; /* This and the following fields are private. */
@@ -42,7 +42,8 @@ struct io_transfer {
     struct io_op op;
 };
 
-/** Start @transfer, whose request fields and complete are set, on @loop. */
+/** Start @transfer on @loop. The caller must first set the fields that describe the read or write,
+ * and the `complete` callback. */
 void io_transfer_start(struct io_loop *loop, struct io_transfer *transfer);
 
 /** Read into all of @span at @position, blocking. *@ret_count is short only at the file's end.

@@ -27,8 +27,8 @@ static struct io_job *pool_dequeue(struct pool *pool)
     return job;
 }
 
-/* Wait for a job, or return NULL when the pool stops. @was_bulk is true if the calling thread's
- * previous job was a bulk job. */
+/* Wait for a job, or return NULL when the pool stops. @was_bulk says whether this thread's previous
+ * job had `is_bulk` set; such jobs may occupy at most half of the pool's threads. */
 static struct io_job *pool_take(struct pool *pool, bool was_bulk)
 {
     (void)pthread_mutex_lock(&pool->lock);

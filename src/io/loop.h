@@ -4,21 +4,22 @@
  *
  * A loop has two roles. The owner (one thread at a time, under the caller's lock) submits
  * operations, starts timers and dispatches. The waiter (one thread at a time, without that lock)
- * sleeps in io_loop_wait(). Other threads signal events through four atomic words. The waiter sets
- * `sleeper` and then checks all four; a notifying thread publishes its event and then checks
- * `sleeper`. So no wake-up is lost, and none costs a system call while the loop is awake:
+ * sleeps in io_loop_wait(). Other threads (notifiers) publish events in atomic fields of the loop.
+ * The waiter sets the `sleeper` flag and then checks for events; a notifier publishes its event and
+ * then checks the flag. So no wake-up is lost, and none costs a system call while the loop is
+ * awake:
  *
  *      waiter                               notifier
- *      sleeper = 1                          completed = op + completed
- *      any events? -> yes: do not sleep     sleeper was 1? -> sleeper = 0, kick
+ *      sleeper = 1                          publish the event
+ *      any events? -> yes: do not sleep     sleeper was 1? -> sleeper = 0, wake the waiter
  *      sleep until sleeper is 0
  *
  * Completed operations and finished jobs are lock-free stacks. They are taken whole, which avoids
  * the ABA problem, and reversed at delivery.
  *
  * The owner may consume an event and destroy the loop while the notifier is still checking
- * `sleeper`. Notifiers that the loop does not join are therefore counted in `notifiers`, and
- * destruction waits for them.
+ * `sleeper`. So `notifiers` counts the notifying threads, except those that the loop joins when it
+ * is destroyed, and destruction waits for the count to reach 0.
  *
  * Invariants:
  *   IO-5  A thread that waits in the event loop never sleeps through an event, whether the event
@@ -78,7 +79,8 @@ void loop_job_finished(struct io_loop *loop, struct io_job *job);
 /** Keep @loop from being destroyed until loop_unpin(). Thread-safe. */
 void loop_pin(struct io_loop *loop);
 
-/** Undo loop_pin(). The calling thread must not touch @loop afterward. */
+/** Release a reference taken by loop_pin(), which kept @loop from being destroyed. The calling
+ * thread must not touch @loop afterward. */
 void loop_unpin(struct io_loop *loop);
 
 /** Record that a mailbox of @loop holds an item, and wake the thread in io_loop_wait.
@@ -99,7 +101,8 @@ uint64_t loop_sleep_deadline_ns(struct io_loop *loop, uint64_t deadline_ns);
 /** Mark the thread that waits on @loop as awake again. Only that thread may call this. */
 void loop_sleep_end(struct io_loop *loop);
 
-/** Return whether a dispatch would deliver something. Any thread. */
+/** Return whether @loop has I/O completions, finished jobs or mailbox items to deliver. Any thread
+ * may call this. */
 bool loop_has_events(struct io_loop *loop);
 
 /** Attach @mailbox, so that @loop delivers its items. Call only on the thread that owns @loop. */

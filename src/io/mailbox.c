@@ -54,7 +54,8 @@ bool io_mailbox_post(struct io_mailbox *mailbox, void *msg)
 
     loop_pin(loop);
     bool has_space = mpsc_push(&mailbox->ring, msg, &must_wake); /* IO-8 */
-    /* The item may now be delivered and the mailbox freed, so do not touch it again. */
+    /* The receiver may already have taken @msg and freed @mailbox, so do not touch @mailbox
+     * again. */
     if (has_space) {
         loop_mail_arrived(loop);
     }

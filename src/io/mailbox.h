@@ -3,8 +3,9 @@
  * A bounded queue from many threads into one event loop.
  *
  * An item is an opaque pointer whose ownership passes from the sender to receive(). A full mailbox
- * rejects the post (backpressure); nothing is dropped. The queue is base/mpsc_queue, but wake-ups
- * use the loop's flag (io/loop.h) instead of the queue's own.
+ * rejects the post (backpressure); nothing is dropped. Items are stored in a base/mpsc_queue. That
+ * queue's wake-up mechanism is not used: a post sets the event loop's `has_mail` flag (io/loop.h)
+ * and wakes the loop.
  *
  * Invariants:
  *   IO-7  Each item posted to a mailbox (a queue between threads) is received exactly once, and one

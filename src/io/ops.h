@@ -59,8 +59,8 @@ struct io_ops {
                          int64_t position,
                          size_t *ret_count);
 
-    /* Write; may be short. Blocking, idempotent until an error. Errors: EIO, ENOSPC, EDQUOT, EFBIG.
-     * After a failed durable write, the contents of the range are unknown (IO-4). */
+    /* Write; may be short. Blocking. May be repeated, but not after an error. Errors: EIO, ENOSPC,
+     * EDQUOT, EFBIG. After a failed durable write, the contents of the range are unknown (IO-4). */
     int (*write_at)(struct io *io,
                     struct io_file *file,
                     struct bytes span,
@@ -154,8 +154,8 @@ struct io_ops {
      * loop's owner at the start of each dispatch. Idempotent; never blocks. */
     void (*reap)(struct io_loop *loop);
 
-    /* Wake the thread that sleeps in wait(); loop.c calls this only if there is one. Any thread or
-     * signal handler. Idempotent; never blocks. */
+    /* Wake the thread that sleeps in wait(); loop.c calls this only if a thread is sleeping. Safe
+     * to call from any thread or from a signal handler. Idempotent; never blocks. */
     void (*kick)(struct io_loop *loop);
 
     /* Make wait() also return while the descriptor is readable. Called by the loop's owner while no

@@ -44,7 +44,8 @@ struct posix_loop {
     struct io_loop base;
     bool helps;
     int watched_fd; /* -1: none. */
-    /* An eventfd that wakes the waiter; -1 until a descriptor has been watched. */
+    /* An eventfd that wakes the thread waiting in this event loop. It is -1 until the loop is first
+     * asked to watch a file descriptor. */
     _Atomic int wake_fd;
 
     pthread_mutex_t lock; /* Guards all below. */
@@ -234,8 +235,8 @@ static void sleep_watching(struct posix_loop *loop, uint64_t until_ns)
     }
 }
 
-/* Sleep until `sleeper` is cleared or the deadline passes. This uses a futex instead of a condition
- * variable because io_loop_wake() may run in a signal handler. */
+/* Sleep until @until_ns, or until a wake-up clears the flag loop->sleeper. This uses a futex
+ * instead of a condition variable because io_loop_wake() may run in a signal handler. */
 static void sleep_until(struct io_loop *loop, uint64_t until_ns)
 {
     if (posix_of(loop)->wake_fd >= 0) {

@@ -13,7 +13,8 @@
 
 struct region_block;
 
-/* Set `io` and `bytes_max`, and zero the rest. An empty region holds no memory. */
+/* An arena allocator. To initialize it, set `io` and `bytes_max` and zero the other fields. It
+ * holds no memory until the first allocation. */
 struct region {
     struct io *io;
     size_t bytes_max;

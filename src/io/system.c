@@ -13,8 +13,8 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 
-/* The short scheduler time slice. It only needs to be below the kernel's default on two or more
- * cores; a shorter one gains nothing. */
+/* The scheduler time slice that kernel_set_time_slice requests for a thread. It only needs to be
+ * below the kernel's default for machines with two or more cores; going lower gains nothing. */
 #define SHORT_SLICE_NS UINT64_C(1000000)
 
 /* The first version of the kernel's struct sched_attr, which only new C libraries declare. */
@@ -45,7 +45,8 @@ uint64_t kernel_suspended_ns(struct io *io)
 {
     struct timespec now;
 
-    /* Read the monotonic clock first, so that the time spent suspended is never underestimated. */
+    /* The time spent suspended is CLOCK_BOOTTIME minus CLOCK_MONOTONIC. Read CLOCK_MONOTONIC first,
+     * so that a delay between the two reads cannot make the result too small. */
     uint64_t mono_ns = kernel_now_mono_ns(io);
     int result = clock_gettime(CLOCK_BOOTTIME, &now);
     ASSERT(result == 0);

@@ -3,7 +3,7 @@
  * Allocation failure injection for tests.
  *
  * A test runs its workload once to count the allocations, then reruns it with the n-th one failing,
- * for every n. The setting is per environment, so tests in one process do not affect each other.
+ * for every n. The setting is per struct io, so tests in one process do not affect each other.
  */
 #ifndef IO_TESTING_H
 #define IO_TESTING_H

@@ -37,7 +37,7 @@
 /* The user_data of the read that waits for wake-ups. */
 #define WAKE_SLOT UINT64_MAX
 
-/* The user_data of the poll on the watched descriptor. */
+/* The user_data of the poll on the file descriptor that was passed to io_loop_watch(). */
 #define WATCH_SLOT (UINT64_MAX - 1)
 
 /* Maximum bytes per operation; the kernel's own limit is just below 2 GiB. */
@@ -126,7 +126,7 @@ static void slot_issue(struct uring_loop *loop, uint32_t index)
     const struct io_op *op = slot->op;
     ASSERT(op); /* IO-1 */
     struct io_uring_sqe *sqe = io_uring_get_sqe(&loop->ring);
-    ASSERT(sqe); /* The ring has space for every slot and the wake-up. */
+    ASSERT(sqe); /* The ring is sized for all in-flight operations plus one eventfd read. */
 
     int fd = file_posix_fd(op->file);
     unsigned count = op->count < TRANSFER_BYTES_MAX ? (unsigned)op->count : TRANSFER_BYTES_MAX;
@@ -192,7 +192,8 @@ static void fail_ring(struct uring_loop *loop)
 
 /* -- Completions -- */
 
-/* Handle the result of slot `index`. The lock is held. */
+/* Handle the @result of the in-flight operation at loop->slots[@index]. The caller holds the loop's
+ * lock. */
 static void slot_result(struct uring_loop *loop, uint32_t index, int32_t result)
 {
     ASSERT(index < loop->slot_count);
@@ -253,7 +254,8 @@ static void reap(struct uring_loop *loop)
 
 /* -- Submissions -- */
 
-/* Assign slots to waiting operations and submit the ring. The lock is held. */
+/* Put waiting operations into the ring, as many as may be in flight, and submit it. The caller
+ * holds the lock. */
 static void flush(struct uring_loop *loop)
 {
     if (loop->is_dead) {
@@ -498,7 +500,8 @@ fail_free_loop:
     return error;
 }
 
-/* Complete the pending eventfd read, because the kernel holds a pointer into this loop. */
+/* Make the pending eventfd read complete, and wait for it. Until then the kernel may write to the
+ * read's buffer, which is part of @loop, so @loop cannot be freed. */
 static void wake_disarm(struct uring_loop *loop)
 {
     while (loop->is_wake_armed && !loop->is_dead) {

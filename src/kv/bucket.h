@@ -6,7 +6,8 @@
  * for memory, the next can start if it is within that window. One or two extra function calls halve
  * the throughput.
  *
- * A lookup uses these bits of the key's 64-bit hash:
+ * The index is split into subtables of 1024 buckets. Bits of the key's 64-bit hash select the
+ * subtable and the bucket, and form a tag that rules out most of the bucket's seven slots:
  *
  *     | subtable: top 1 to 16 bits | ... | tag: 7 bits | bucket: 10 bits |
  *
@@ -25,10 +26,11 @@
 #include "kv/entry.h"
 #include "kv/slab.h"
 
-#define KV_BUCKET_SLOTS   7
-#define KV_BUCKETS        1024
-#define KV_BUCKET_BITS    10
-#define KV_OVERFLOW_SHIFT 56 /* The top byte of the tag word is the overflow count. */
+#define KV_BUCKET_SLOTS 7
+#define KV_BUCKETS      1024
+#define KV_BUCKET_BITS  10
+/* The top byte of a bucket's `tags` counts the keys that overflowed into later buckets. */
+#define KV_OVERFLOW_SHIFT 56
 #define KV_HASH_SHIFT     48 /* User-space addresses fit in 48 bits. */
 
 /* Maximum distance, in buckets, between an entry and the bucket that its key hashes to. */
@@ -52,10 +54,12 @@ struct kv_bucket {
 /* Maps the top `depth` bits of a hash to a subtable. A subtable with a smaller local depth appears
  * several times. */
 struct kv_directory {
-    uint32_t shift; /* Right shift from hash to index: 64 - depth, at most 63. */
+    /* `hash >> shift` is the index into `subtables`. Equals 64 - log2(count), but at most 63. */
+    uint32_t shift;
     uint32_t count; /* 1 << depth. */
     _Atomic(struct kv_bucket *) subtables[];
-    /* The array is followed by one byte per element: that subtable's local depth. Writer only. */
+    /* `subtables` is followed by one byte for each of its elements: the number of leading hash bits
+     * that all keys in that subtable share (its local depth). Only the writer uses these bytes. */
 };
 
 /* Managed by kv/hash_index.c. All fields except count are private. */
@@ -91,8 +95,9 @@ static inline uint64_t kv_tag_of(uint64_t hash)
     return KV_TAG_OCCUPIED | ((hash >> KV_BUCKET_BITS) & KV_TAG_BITS);
 }
 
-/** Return a mask with the high bit set in each byte of @tags that equals the tag of @hash. A byte
- * that follows a match and differs only in its lowest bit can be a false positive. */
+/** @tags packs one-byte hash fingerprints. Return a mask with the high bit set in each byte that
+ * equals the fingerprint of @hash. False positives are possible: a byte that follows a match may
+ * also be flagged if it differs from the fingerprint only in its lowest bit. */
 static inline uint64_t kv_tags_match(uint64_t tags, uint64_t hash)
 {
     uint64_t differs = tags ^ (kv_tag_of(hash) * KV_EACH_BYTE);
@@ -118,8 +123,9 @@ static inline struct kv_bucket *kv_subtable_of(const struct kv_index *index, uin
  * protected by epoch-based reclamation (kv/reclaim.h). */
 struct kv_entry *kv_index_search(const struct kv_index *index, uint64_t hash, struct bytes key);
 
-/** Return the entry for the short key @key if it is in the first slot whose tag matches, which is
- * the common case. Otherwise return NULL; the caller must then fall back to kv_index_search. */
+/** Fast lookup for a @key of 8 to 16 bytes. It checks only the first entry in the hash bucket that
+ * matches 7 bits of @hash, which is usually the right one. If this returns NULL, the key may still
+ * exist, and the caller must fall back to kv_index_search. */
 static inline struct kv_entry *kv_index_find_fast(const struct kv_index *index,
                                                   uint64_t hash,
                                                   struct bytes key)

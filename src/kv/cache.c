@@ -4,9 +4,9 @@
  *
  * A cache stores its entries in pages, in insertion order (kv/cache_pages.h), and evicts by FIFO
  * with reinsertion. It scans the oldest page: an entry with a nonzero use count is moved to the
- * newest page and its count is decremented, and the other keys are returned as victims. The owner
- * of the log deletes the victims with ordinary tombstones, so replaying the log gives the same
- * contents.
+ * newest page and its count is decremented, and the other keys are returned as victims. The caller
+ * deletes the victims by appending ordinary tombstones to the log that backs the cache, so
+ * replaying that log gives the same contents.
  *
  * A key that is never read is evicted in the first pass. A frequently read key survives up to
  * KV_USES_MAX passes without a read. With a million keys and Zipf 0.99 reads, the hit rate is
@@ -55,7 +55,8 @@ static bool is_movable(const struct kv_table *table, const struct kv_entry *entr
     return !kv_entry_previous(entry) && (!item || kv_entry_version(entry) < item->number);
 }
 
-/* Move @entry to the newest page and set its use count to @uses. Returns false if out of memory. */
+/* Move @entry to the cache's newest memory page, which is evicted last. Set its use count (how many
+ * eviction passes it survives unread) to @uses. Returns false if out of memory. */
 static bool move_to_newest_page(struct kv_table *table,
                                 uint64_t hash,
                                 struct kv_entry *entry,
@@ -70,13 +71,13 @@ static bool move_to_newest_page(struct kv_table *table,
     if (!copy) {
         return false;
     }
-    /* Skip the use count, which readers update concurrently. */
+    /* Copy all of the entry except its one-byte use count, which readers update concurrently. */
     size_t at = sizeof *entry + entry->key_bytes + entry->value_bytes;
     memcpy(copy, entry, at);
     atomic_init(kv_entry_uses(copy), uses);
     memcpy((uint8_t *)copy + at + 1, (const uint8_t *)entry + at + 1, bytes - at - 1);
-    /* If the entry has a TTL, count its copy: kv_table_retire below decrements the count for the
-     * original. */
+    /* expiring_count counts the entries that have a TTL. Add the copy to it, because
+     * kv_table_retire() below subtracts the original entry. */
     table->expiring_count += copy->has_expiry;
     kv_table_replace(table, hash, entry, copy);
     kv_table_retire(table, entry);
@@ -103,8 +104,8 @@ static const struct kv_entry *examine_next_entry(struct kv_table *table,
     if (is_movable(table, entry) && move_to_newest_page(table, hash, entry, uses - !keeps_all)) {
         table->reinserted += !keeps_all;
     }
-    /* Keep the entry in the cache. If it could not be moved to the newest memory page, the next
-     * eviction pass tries again. */
+    /* Do not evict this entry. Eviction empties the oldest memory page, so if the entry could not
+     * be moved out of that page, the next eviction pass tries again. */
     return NULL;
 }
 

@@ -30,8 +30,8 @@
 
 struct kv_page;
 
-/* The page allocator for the entries of a cache table. Fields are private; `pool` is NULL for other
- * tables. */
+/* The page allocator for a key-value table that is used as a cache. Fields are private. If the
+ * table is not a cache, `pool` is NULL. */
 struct kv_pages {
     struct kv_pool *pool;
     size_t page_bytes;       /* A power of two. */
@@ -42,7 +42,7 @@ struct kv_pages {
     uint64_t spare_bytes;
     uint64_t bytes_target; /* Eviction keeps memory below this; at most the pool's limit. */
     uint64_t count;        /* Number of full pages. */
-    size_t scan_position;  /* Scan position in the oldest page; 0 before the scan starts. */
+    size_t scan_position;  /* Next byte of the oldest page to scan for eviction; 0 at first. */
 };
 
 /** Initialize @pages. Its memory is charged to @pool, which must outlive it. Allocates nothing. */
@@ -51,7 +51,8 @@ void kv_pages_init(struct kv_pages *pages, struct kv_pool *pool);
 /** Free all pages. */
 void kv_pages_deinit(struct kv_pages *pages);
 
-/** Allocate an entry, like kv_pool_alloc. The caller must free it with kv_pages_free. */
+/** Allocate a cache entry of @bytes, or return NULL. The caller must free it with kv_pages_free.
+ * @use_reserve allows exceeding the memory limit. */
 void *kv_pages_alloc(struct kv_pages *pages, size_t bytes, bool use_reserve);
 
 /** Free @entry. It stays readable until its page is reclaimed. */
@@ -60,9 +61,9 @@ void kv_pages_free(struct kv_pages *pages, struct kv_entry *entry);
 /** Return whether memory is low enough that the cache should evict. */
 bool kv_pages_need_eviction(const struct kv_pages *pages);
 
-/** Return the next entry of the oldest full page. The entry may already have been freed. Returns
- * NULL if there is no full page. Also returns NULL at the end of the page, and then moves that page
- * to the tail of the list. */
+/** Return the next entry of the oldest full page, or NULL if no page is full. Freed entries stay
+ * readable and are returned too. At the end of the page, return NULL and make it the newest full
+ * page, so that the next call scans the next oldest one. */
 struct kv_entry *kv_pages_scan_next(struct kv_pages *pages);
 
 /** Allocate and prefault @bytes of spare pages, like kv_pool_prefault. */

@@ -9,8 +9,9 @@
  *
  * An entry is immutable except for two fields, each written once: the version is set when the log
  * assigns an offset, and the link to the older version is cleared when no reader can need it. A
- * reader can therefore use an entry without a lock for as long as its epoch protects it
- * (kv/reclaim.h). In a cache, readers also increment the use count.
+ * reader therefore needs no lock, and epoch-based reclamation (kv/reclaim.h) keeps the entry from
+ * being freed while in use. If the table is a cache, readers also increment `uses`, an access
+ * counter that guides eviction.
  *
  * The fields that a lookup compares come first, so that they usually share a cache line with the
  * start of the value. Optional fields come last.
@@ -54,8 +55,8 @@ static inline struct bytes kv_entry_value(const struct kv_entry *entry)
     return (struct bytes){.data = entry->data + entry->key_bytes, .count = entry->value_bytes};
 }
 
-/** Return the position in `data` of the optional fields that follow the key, value and use
- * count. */
+/** Return the position in `data` at which the optional fields of @entry start. They follow the key,
+ * the value and, if the table is a cache, a one-byte access counter. */
 static inline size_t kv_entry_tail(const struct kv_entry *entry)
 {
     size_t bytes = (size_t)entry->key_bytes + entry->value_bytes + entry->has_uses;
@@ -125,7 +126,7 @@ static inline bool kv_is_short(struct bytes key)
     return key.count - sizeof(uint64_t) <= sizeof(uint64_t);
 }
 
-/** Return whether @entry has the key @key, which must be short. */
+/** Return whether @entry has the key @key, which must be 8 to 16 bytes long. */
 static inline bool kv_entry_has_short_key(const struct kv_entry *entry, struct bytes key)
 {
     size_t last = key.count - sizeof(uint64_t);

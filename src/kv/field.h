@@ -47,10 +47,11 @@ struct kv_field {
 size_t kv_field_extract(const struct kv_field *field, struct bytes value, uint8_t *out);
 
 /**
- * Encode the scan bound @bound into @out, as kv_field_extract would encode the same field. @bound
- * is plain text, a JSON number or raw bytes, depending on the field's type.
+ * Encode @bound, one end of a range scan over the secondary index on @field, into @out. The
+ * encoding is that of kv_field_extract. @bound is plain text, a JSON number or raw bytes, depending
+ * on the field's type.
  *
- * With @is_prefix, the result is the common prefix of all fields that start with @bound. For a
+ * With @is_prefix, the result is a prefix of every encoded value that starts with @bound. For a
  * numeric field, returns PYR_ERR_INVALID if @bound is not a number or @is_prefix is set.
  */
 MUST_CHECK enum pyr_err kv_field_encode_bound(const struct kv_field *field,

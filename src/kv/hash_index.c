@@ -9,8 +9,8 @@
 
 enum {
     /* Maximum probe distance for a new key. A higher limit gives a higher load factor but slower
-     * lookups. During a split, which leaves both halves about half full, existing keys may probe up
-     * to KV_PROBE_MAX. */
+     * lookups. When a full subtable of the hash table is split in two, the keys that are moved may
+     * probe further, up to KV_PROBE_MAX. */
     INSERT_PROBE_MAX = 8,
     OVERFLOW_COUNT_MAX = 255,
 };
@@ -85,8 +85,9 @@ struct found {
     uint64_t distance;
 };
 
-/* Return the index of the slot in @bucket that equals @wanted, or KV_BUCKET_SLOTS. The tags must be
- * checked because an empty slot can still hold a stale value. */
+/* Return the index of the element of @bucket->slots that equals @wanted, or KV_BUCKET_SLOTS if none
+ * does. An unused element can hold a stale value, so only elements whose tag (a byte derived from
+ * the key's hash) matches @hash are compared. */
 static uint32_t bucket_find(const struct kv_bucket *bucket, uint64_t hash, uint64_t wanted)
 {
     uint64_t tags = atomic_load_explicit(&bucket->tags, memory_order_relaxed);
@@ -248,7 +249,8 @@ static void install(struct kv_index *index, uint64_t hash, struct kv_bucket *hal
     kv_epochs_retire(index->epochs, subtable, KV_UNIT_BYTES);
 }
 
-/* Split the subtable of @hash in two. Returns false if out of memory. */
+/* The hash index consists of small hash tables (subtables). Split the one that covers @hash in two.
+ * Returns false if out of memory. */
 static bool split_subtable(struct kv_index *index, uint64_t hash)
 {
     struct kv_directory *directory = atomic_load_explicit(&index->directory, memory_order_relaxed);
@@ -330,8 +332,9 @@ void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entr
 
 /* -- Iteration -- */
 
-/* Return the subtable for the hash prefix @first, and lower *@end to the end of that subtable's
- * prefix range. A concurrent split can make the range too short, but never too long. */
+/* Each subtable of the hash index holds a range of hash prefixes. Return the subtable that holds
+ * prefix @first, and cap *@end at the end of its range. If another thread is splitting that
+ * subtable, *@end may come out too low, but never too high. */
 static const struct kv_bucket *subtable_for_prefix(const struct kv_index *index,
                                                    uint32_t first,
                                                    uint32_t *end)
@@ -351,9 +354,9 @@ static const struct kv_bucket *subtable_for_prefix(const struct kv_index *index,
     return subtable;
 }
 
-/* Collect the entries of @bucket that have probe distance @distance and a hash prefix from
- * @iter->at up to @end. The prefix check is needed because a subtable that has just been split also
- * contains other prefixes. */
+/* Collect the entries of @bucket that are @distance buckets from the bucket they hash to, and whose
+ * top hash bits are in [@iter->at, @end). The range check is needed because this part of the index
+ * may just have been split, and then also holds entries outside that range. */
 static size_t collect_from_bucket(const struct kv_bucket *bucket,
                                   uint64_t distance,
                                   const struct kv_index_iter *iter,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Lock-free-read hash index that maps a key to its newest entry in two cache misses.
+ * A hash index that maps a key to its newest entry. A lookup takes no lock and two cache misses.
  *
  * The index uses extendible hashing. The top bits of the hash select a subtable, and the low bits
  * select the key's home bucket in it. A bucket is one cache line: seven slots, and a word with one
@@ -16,7 +16,7 @@
  * probe gets too long, that one subtable is split in two by the next hash bit. A split copies about
  * 5,000 slots regardless of the table's size, and reads no entries.
  *
- * There is one writer, and any number of readers that hold a reader slot (kv/reclaim.h). An entry
+ * There is one writer, and any number of readers, each registered with kv/reclaim.h. An entry
  * stays in its slot until it is removed or its subtable is split, and a split leaves the old
  * subtable intact for readers that are still in it.
  *
@@ -45,8 +45,11 @@
 
 /* An iterator over all keys. Zero it to start. All fields except `is_done` are private. */
 struct kv_index_iter {
-    uint32_t first; /* Start of the current range of hash prefixes, usually one subtable. */
-    uint32_t end;   /* Exclusive end of the current range of hash prefixes. */
+    /* The iterator visits keys in ranges of hash prefixes. This is the start of the current
+     * range. */
+    uint32_t first;
+    /* Exclusive end of the range of hash prefixes (the top bits of a key's hash) being visited. */
+    uint32_t end;
     /* Resume point in the current bucket: keys with a lower hash prefix were already returned. */
     uint32_t at;
     uint32_t home; /* Index of the hash bucket whose keys the iterator is returning. */

@@ -14,7 +14,7 @@
 /* State for resizing a cache toward a target hit rate; see cache.c. */
 struct kv_cache_tuner {
     uint32_t percent; /* Target hit rate; 0 disables resizing. */
-    /* The table's `evicted` + `reinserted` count when the cache hit rate was last checked. */
+    /* How many keys had been considered for eviction when the hit rate was last checked. */
     uint64_t examined;
     uint64_t hits; /* Hit and miss counts when resizing the cache was last considered. */
     uint64_t misses;
@@ -34,11 +34,12 @@ struct kv_table {
 
     /* Only the writing thread uses this and the following fields. */
     _Alignas(KV_CACHE_LINE) struct kv_pool pool;
-    struct kv_pages pages; /* Entry storage of a cache; unused in other tables. */
+    /* Holds the entries if this key-value table is configured as a cache; otherwise unused. */
+    struct kv_pages pages;
     /* Entries whose older versions have yet to be freed, in version order. */
     struct kv_queue prune_queue;
-    /* While a snapshot reader is open, `prune_queue` lists every write at or after this log
-     * offset. */
+    /* Every write at or after this log offset is queued in `prune_queue`, where a reader that holds
+     * a snapshot can look up what has changed since the snapshot was taken. */
     int64_t tracked_from;
     uint32_t staged; /* Number of writes that are in the table but not yet accepted by the log. */
     uint32_t pinned; /* Number of pinned readers. */
@@ -51,9 +52,9 @@ struct kv_table {
     struct kv_epochs epochs;
 };
 
-/** Return the version (log offset) below which the reader may see entries. Call this before the
- * index lookup; otherwise the lookup could miss a newer entry below the limit and return a stale
- * one. */
+/** Return the version (log offset) below which the reader may see entries. Call this before looking
+ * up the key. In the other order, a write between the lookup and this call would be below the
+ * limit, yet the reader would return the older value that it had already found. */
 static inline int64_t kv_table_limit(const struct kv_table *table,
                                      const struct kv_reader_slot *slot)
 {
@@ -61,9 +62,9 @@ static inline int64_t kv_table_limit(const struct kv_table *table,
     return slot->limit < visible_end ? slot->limit : visible_end;
 }
 
-/** Return the newest version below @limit in the chain that starts at @entry (which may be NULL).
- * Returns NULL if there is none, or if it is a tombstone or has expired. @limit must have been
- * loaded before @entry. */
+/** Return the newest version below @limit in the list of one key's versions that starts at @entry
+ * (which may be NULL). Returns NULL if there is none, or if it is a tombstone or has expired. Get
+ * @limit before looking up @entry, or a concurrent write could make the result stale. */
 const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
                                                 const struct kv_entry *entry,
                                                 int64_t limit);
@@ -75,8 +76,8 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
 /** Count a cache lookup: a hit on @entry, or a miss if @entry is NULL. */
 void kv_table_count_use(struct kv_reader_slot *slot, const struct kv_entry *entry);
 
-/** Replace the entry @from with @to in both indexes. They have the same key, whose hash is
- * @hash. */
+/** Replace the entry @from with @to in the hash index and, if there is one, the ordered index. The
+ * two entries have the same key, whose hash is @hash. */
 void kv_table_replace(struct kv_table *table,
                       uint64_t hash,
                       struct kv_entry *from,
@@ -89,8 +90,8 @@ void kv_table_retire(struct kv_table *table, struct kv_entry *entry);
 /**
  * Insert a key and value from a snapshot, with the given @version. @hash is the key's hash.
  *
- * The table must have no readers and no staged entries. Returns PYR_ERR_CORRUPT if the key already
- * exists, or PYR_ERR_NO_MEMORY.
+ * The table must have no readers and no writes in progress. Returns PYR_ERR_CORRUPT if the key
+ * already exists, or PYR_ERR_NO_MEMORY.
  */
 MUST_CHECK enum pyr_err kv_table_restore(struct kv_table *table,
                                          uint64_t hash,

@@ -3,7 +3,7 @@
 
 #include "kv/internal.h"
 
-/* Estimated overhead per row: the entry header and its share of both indexes. */
+/* Estimated overhead per key: its entry header and its share of the hash index and the B-tree. */
 enum { ROW_OVERHEAD_BYTES = 40 };
 
 static uint64_t row_bytes(const struct kv_entry *entry)

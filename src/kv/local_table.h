@@ -4,9 +4,9 @@
  * log.
  *
  * The cluster metadata and the consumer offsets are applied and read by the same shard. Only
- * committed records are applied, so one call both stages and confirms a change. There are no
- * concurrent readers, so a lookup needs no reader slot and returns the key's newest entry. An entry
- * is valid until its key is next written.
+ * committed records are applied, so a write takes a single call and is never rolled back. There are
+ * no concurrent readers, so a lookup needs no synchronization and returns the key's newest entry.
+ * An entry is valid until its key is next written.
  *
  * The underlying table is created on the first write, because most partitions of the offsets topic
  * stay empty.
@@ -29,7 +29,8 @@ void kv_local_table_init(struct kv_local_table *rows,
                          uint64_t seed,
                          uint64_t bytes_max);
 
-/** Remove all rows and free their memory. @rows can then be reused, starting at any version. */
+/** Remove all key-value pairs from @rows and free their memory. @rows can then be reused, and the
+ * next kv_local_table_apply may pass a lower version than earlier calls did. */
 void kv_local_table_clear(struct kv_local_table *rows);
 
 /**

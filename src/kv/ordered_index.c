@@ -22,7 +22,8 @@ struct kv_order_node {
     atomic_bool is_obsolete; /* The node has been replaced by a copy. */
     uint32_t live; /* Number of non-NULL elements of `rows`. Only the writer thread uses it. */
     _Atomic(void *) rows[ROWS];
-    struct separator *separators[]; /* Inner nodes only: one for each row except the first. */
+    /* Inner nodes only: the lower key bound of each child except the first. */
+    struct separator *separators[];
 };
 
 ASSERT_STATIC(offsetof(struct kv_order_node, separators) == 512,
@@ -59,8 +60,8 @@ static uint32_t child_of(const struct kv_order_node *node, struct bytes key)
     return first;
 }
 
-/* Return the first row of @leaf whose key is >= @key (> @key if @is_after), or the row count if
- * there is none. The binary search skips empty (NULL) rows. */
+/* Return the index of the first entry in @leaf whose key is >= @key (> @key if @is_after), or
+ * leaf->count if there is none. The binary search skips NULL entries. */
 static uint32_t lower_bound(const struct kv_order_node *leaf, struct bytes key, bool is_after)
 {
     ASSERT(leaf->level == 0);
@@ -118,8 +119,8 @@ static bool move_to_adjacent_leaf(struct path *path, bool is_backward)
     return true;
 }
 
-/* Position @cursor at the first entry of @leaf, starting at @row. Returns false if all remaining
- * rows are empty (NULL). */
+/* Position @cursor at the first non-NULL entry of @leaf, searching from index @row in the direction
+ * given by @is_backward. Returns false if there is none. */
 static bool seek_in_leaf(const struct kv_order_node *leaf,
                          uint32_t row,
                          bool is_backward,
@@ -146,8 +147,8 @@ static void prefetch_rows(const struct kv_order_node *leaf, uint32_t row, bool i
     }
 }
 
-/* Set @ret_cursor to the first entry found by a scan that starts at index @row of the last B-tree
- * node in @path, a leaf. The scan continues into adjacent leaves if needed. */
+/* Point @ret_cursor at the first entry found by scanning the B-tree. The scan starts at index @row
+ * of the leaf at the end of @path, and continues into adjacent leaves if needed. */
 static void seek_from_path(struct path *path,
                            uint32_t row,
                            bool is_backward,
@@ -225,8 +226,8 @@ struct update {
     struct separator *separator; /* After a split, the key that separates the two nodes. */
 };
 
-/* The contents of a B-tree node being built. It has space for one extra row, so that a node can
- * overflow before it is split. */
+/* The contents of a B-tree node being built. It has space for one extra entry or child pointer, so
+ * that a node can overflow before it is split. */
 struct content {
     uint32_t count;
     uint16_t level;
@@ -289,8 +290,9 @@ static struct separator *make_separator(struct update *update,
     return separator;
 }
 
-/* Build a node from @content, or two if it overflows. If the new @row is the last one, the first
- * node stays full, so that ascending inserts produce full leaves. */
+/* Build a B-tree node from @content, or two nodes if it does not fit. @row is the index of the
+ * newly inserted item. If that item is the last one, the first node stays full, so that ascending
+ * inserts produce full leaves. */
 static void build_or_split(struct update *update, const struct content *content, uint32_t row)
 {
     update->second = NULL;
@@ -309,8 +311,8 @@ static void build_or_split(struct update *update, const struct content *content,
     update->second = make_node(update, content, half, content->count);
 }
 
-/* Fill @content with the live rows of @leaf, inserting @entry before @row. Returns the entry's
- * index. */
+/* Copy the non-NULL entry pointers of @leaf to @content, inserting @entry before position @row.
+ * Returns the index of @entry in @content. */
 static uint32_t leaf_content(const struct kv_order_node *leaf,
                              uint32_t row,
                              struct kv_entry *entry,
@@ -333,8 +335,8 @@ static uint32_t leaf_content(const struct kv_order_node *leaf,
     return at;
 }
 
-/* Fill @content with the rows of the inner node @node. The child at @row has been split, so replace
- * it with the two halves in @update. */
+/* Copy the child pointers and separator keys of the inner B-tree node @node into @content. The
+ * child at index @row has been split, so replace it with the two halves in @update. */
 static void node_content(const struct kv_order_node *node,
                          uint32_t row,
                          const struct update *update,

@@ -11,7 +11,8 @@
  *              /       |      |          |        \
  *         a  ab  b   c  f   fog  k      m  p  s    t  x
  *
- * There is one writer, and readers take no locks (kv/reclaim.h). The rows of a node never move. An
+ * There is one writer, and readers take no locks (kv/reclaim.h). A node is an array of rows, each
+ * of which points to an entry or a child. Rows are never shifted within a node. Instead, an
  * insert copies the node, publishes the copy with a single store, and marks the old node as
  * obsolete and retires it. Only a row's pointer changes in place: to a newer version of the key, or
  * to NULL (a hole) when the key is removed. Removal therefore needs no memory. Holes disappear with
@@ -21,7 +22,7 @@
  * seeks again by key. A scan thus returns each key that exists throughout, once and in order,
  * regardless of concurrent writes.
  *
- * Nodes and separators come from the pool, and take about 12 bytes per key.
+ * Nodes and separators come from the table's memory pool, and take about 12 bytes per key.
  *
  * Invariants:
  *   KV-11  In a table's ordered index (a B+ tree), entries are in ascending memcmp order of their
@@ -67,7 +68,7 @@ enum kv_seek_mode {
 bool kv_order_init(struct kv_order *order, struct kv_pool *pool, struct kv_epochs *epochs);
 
 /** Insert @entry, whose key must not be in the index. Returns false, with no change, if out of
- * memory. Retires up to KV_ORDER_RETIRED_MAX allocations. Writer only. */
+ * memory. Queues up to KV_ORDER_RETIRED_MAX allocations for deferred freeing. Writer only. */
 bool kv_order_add(struct kv_order *order, struct kv_entry *entry);
 
 /** Replace the entry @from with @to, which has the same key. Writer only. */

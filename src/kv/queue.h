@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * FIFO queue of pointers, each tagged with a non-decreasing number. It tracks entries with old
- * versions to drop (tagged by version) and memory waiting to be freed (tagged by reclamation
- * epoch).
+ * FIFO queue of pointers, each tagged with a non-decreasing number. A key-value table uses one such
+ * queue for keys whose old values will be dropped (tagged by table version), and another for memory
+ * to free once no reader can see it (tagged by epoch, as in epoch-based reclamation).
  *
  * Callers reserve capacity with kv_queue_reserve before starting a change that cannot be undone, so
- * that a push never fails. Items are stored in 4 KiB blocks from the pool. Empty blocks are freed,
- * except for the last one. Not thread-safe.
+ * that a push never fails. Items are stored in 4 KiB blocks from a kv_pool allocator. Empty blocks
+ * are freed, except for the last one. Not thread-safe.
  */
 #ifndef KV_QUEUE_H
 #define KV_QUEUE_H

@@ -43,7 +43,8 @@
 
 #define KV_CACHE_LINE 64
 
-/* Special values of the reclamation epoch that a reader announces in its slot. */
+/* Each reader publishes the epoch of its last lookup in its struct kv_reader_slot (epoch-based
+ * memory reclamation). These two values mean that there is no such epoch. */
 #define KV_EPOCH_UNUSED UINT64_MAX /* The slot is unused. */
 #define KV_EPOCH_IDLE   (UINT64_MAX - 1)
 
@@ -51,7 +52,7 @@ struct kv_reader_slot {
     /* Reclamation epoch of the reader's last lookup, or KV_EPOCH_UNUSED or KV_EPOCH_IDLE. */
     _Alignas(KV_CACHE_LINE) _Atomic uint64_t epoch;
     int64_t limit; /* A snapshot reader sees only writes below this log offset; see kv/table.h. */
-    /* Cache hits and misses, summed over all readers that have used this slot. */
+    /* Cache hits and misses. They are not reset when a new reader reuses this struct. */
     _Atomic uint64_t hits;
     _Atomic uint64_t misses;
 };
@@ -74,15 +75,17 @@ struct kv_epochs {
  * must outlive it. */
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages);
 
-/** Allocate an idle reader slot, or return NULL if all are in use. Free it with
- * kv_epochs_unregister. The caller must hold the writer's lock. */
+/** Register a reader for epoch-based reclamation. Return the slot in which it will publish its
+ * epoch, or NULL if all slots are in use. Free the slot with kv_epochs_unregister. The caller must
+ * hold the writer's lock. */
 struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs);
 
 /** Unregister a reader, so that it no longer keeps unlinked memory from being freed. The caller
  * must hold the writer's lock. */
 void kv_epochs_unregister(struct kv_epochs *epochs, struct kv_reader_slot *slot);
 
-/** Mark the idle @slot as reading in the current reclamation epoch, and return that epoch. */
+/** Mark an idle reader as active by storing the current memory reclamation epoch in @slot, its
+ * per-reader state. Return that epoch. */
 uint64_t kv_epochs_activate(const struct kv_epochs *epochs, struct kv_reader_slot *slot);
 
 /** Begin a read under epoch-based reclamation, and return the epoch to pass to kv_epochs_read_end.
@@ -96,8 +99,8 @@ static inline uint64_t kv_epochs_read_begin(const struct kv_epochs *epochs,
     return atomic_load_explicit(&epochs->now, memory_order_acquire);
 }
 
-/** Return whether the reader's @slot already holds the current reclamation epoch, so that a lookup
- * need not update it. */
+/** Return whether a reader has already published the current memory reclamation epoch in @slot, its
+ * per-reader state. If so, its lookup need not write to @slot. */
 static inline bool kv_epochs_is_current(const struct kv_epochs *epochs,
                                         const struct kv_reader_slot *slot)
 {
@@ -125,12 +128,12 @@ static inline void kv_epochs_set_idle(struct kv_reader_slot *slot)
  * Writer only. */
 bool kv_epochs_reserve(struct kv_epochs *epochs, uint32_t count);
 
-/** Free the unlinked pool allocation @memory once no reader references it. @bytes is its
- * approximate size. Capacity must have been reserved. Writer only. */
+/** Free @memory, which is no longer reachable from the table, once no reader references it. @bytes
+ * is its approximate size. Call kv_epochs_reserve() first. Only for the writer thread. */
 void kv_epochs_retire(struct kv_epochs *epochs, void *memory, size_t bytes);
 
-/** Like kv_epochs_retire (free once no reader references it), for an entry allocated from a cache
- * table's pages. */
+/** Free @entry once no reader references it. Use this instead of kv_epochs_retire if the entry came
+ * from the page allocator (kv/cache_pages.h) that a table uses in cache mode. */
 void kv_epochs_retire_paged(struct kv_epochs *epochs, struct kv_entry *entry, size_t bytes);
 
 /** Advance the reclamation epoch and free the unlinked memory that no reader references. Without

@@ -7,7 +7,8 @@
  */
 #include "kv/internal.h"
 
-/* Advance @cursor to the first key with a live version below @limit, and return that version. */
+/* Advance @cursor to the first key whose newest version below @limit exists and is neither a
+ * tombstone nor expired. Return that version of the key, or NULL. */
 static const struct kv_entry *skip_to_visible(const struct kv_table *table,
                                               int64_t limit,
                                               struct kv_cursor *cursor,

@@ -30,7 +30,7 @@ struct kv_secondary {
     uint8_t *scratch; /* Scratch space for building two secondary index keys. */
 };
 
-/* The index entries staged for one change. Either may be NULL. */
+/* The secondary index entries that one write will remove and add. Each pointer may be NULL. */
 struct kv_secondary_staged {
     struct kv_entry *removed;
     struct kv_entry *added;
@@ -48,20 +48,23 @@ MUST_CHECK enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
 /** Free @secondary. Call this before destroying the primary table. Safe on a zeroed struct. */
 void kv_secondary_deinit(struct kv_secondary *secondary, struct io *io);
 
-/** Stage the index updates for @change. @older is the key's newest entry before the change, or
- * NULL. Returns the errors of kv_table_stage; the caller must then still roll back @ret_staged. */
+/** Add the index entries for @change, invisible to readers until they are confirmed. @older is the
+ * key's newest entry before the change, or NULL. Returns the errors of kv_table_stage. After an
+ * error, the caller must pass @ret_staged to kv_secondary_rollback. */
 MUST_CHECK enum pyr_err kv_secondary_stage(struct kv_secondary *secondary,
                                            const struct kv_entry *older,
                                            const struct kv_change *change,
                                            struct kv_secondary_staged *ret_staged,
                                            struct pyr_error *reterr);
 
-/** Confirm the staged index entries in @staged; see kv_table_confirm. */
+/** Call once the log has accepted a write. Sets the version of the index entries that
+ * kv_secondary_stage added for it (@staged) to @version, the write's log offset. */
 void kv_secondary_confirm(struct kv_secondary *secondary,
                           const struct kv_secondary_staged *staged,
                           int64_t version);
 
-/** Roll back the staged index entries in @staged; see kv_table_rollback. */
+/** Remove the index entries in @staged, which were added for a write that then failed; see
+ * kv_table_rollback. */
 void kv_secondary_rollback(struct kv_secondary *secondary,
                            const struct kv_secondary_staged *staged);
 

@@ -11,7 +11,8 @@
  * is derived from a seeded hash of its key, so the structure is deterministic, and an attacker who
  * does not know the seed cannot choose keys that make it slow.
  *
- * Each entry is one allocation. A view is valid until its key is overwritten or deleted.
+ * Each entry is one allocation. A lookup returns pointers into the entry, which stay valid until
+ * its key is overwritten or deleted.
  *
  * Invariants:
  *   KV-1  Entries are sorted by key in ascending memcmp order. If one key is a prefix of another,

@@ -22,7 +22,7 @@ struct kv_chunk {
     void *memory;
 };
 
-/* Free list link, stored in a free unit or object. */
+/* Free list link, stored inside a free object or a free 64 KiB block of the pool (a unit). */
 struct kv_free {
     struct kv_free *next;
 };

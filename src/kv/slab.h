@@ -83,14 +83,16 @@ void kv_pool_prefault(struct kv_pool *pool, uint64_t bytes);
 /** Write to every page of @memory to fault it in. */
 void kv_pool_touch(uint8_t *memory, size_t bytes);
 
-/** Charge @bytes of memory allocated elsewhere against the pool's limit. Returns false if they do
- * not fit. Undo with kv_pool_uncharge. */
+/** Count @bytes allocated outside the pool against the pool's limit. Returns false if they do not
+ * fit. With @use_reserve the limit may be exceeded, as in kv_pool_alloc. Undo with
+ * kv_pool_uncharge. */
 bool kv_pool_charge(struct kv_pool *pool, uint64_t bytes, bool use_reserve);
 
 /** Undo a charge of @bytes made with kv_pool_charge. */
 void kv_pool_uncharge(struct kv_pool *pool, uint64_t bytes);
 
-/** Free @object, which is an object or a unit. Does nothing if it is NULL. */
+/** Free @object, which came from kv_pool_alloc or kv_pool_alloc_unit. Does nothing if it is
+ * NULL. */
 void kv_pool_free(struct kv_pool *pool, void *object);
 
 #endif /* KV_SLAB_H */

@@ -87,8 +87,8 @@ struct kv_snapshot_reader {
 };
 
 /**
- * Start writing a snapshot of @table to @path. The reader slot @slot must not be used for anything
- * else until the writer is closed.
+ * Start writing a snapshot of @table to @path. @slot is the per-reader state (kv_table_add_reader)
+ * used to read @table. It must not be used for anything else until the writer is closed.
  *
  * The caller must call kv_snapshot_writer_close, even after an error. Can fail with
  * PYR_ERR_NO_MEMORY or an I/O error.
@@ -105,8 +105,8 @@ MUST_CHECK enum pyr_err kv_snapshot_writer_step(struct kv_snapshot_writer *write
                                                 struct pyr_error *reterr);
 
 /** Write the header with @position, sync the file, and rename it over the previous snapshot. The
- * offset in @position must be the writer's offset, and everything visible in the table must already
- * be durable in the log. */
+ * offset in @position must equal writer->offset, the log offset at which the snapshot began. Every
+ * write visible in the key-value table must already be durable in the log. */
 MUST_CHECK enum pyr_err kv_snapshot_writer_finish(struct kv_snapshot_writer *writer,
                                                   const struct kv_snapshot_position *position,
                                                   struct pyr_error *reterr);
@@ -125,9 +125,9 @@ MUST_CHECK enum pyr_err kv_snapshot_reader_open(struct kv_snapshot_reader *reade
                                                 const char *path,
                                                 struct pyr_error *reterr);
 
-/** Load the snapshot into the empty @table and make it visible. This is fastest if the table uses
- * the snapshot's seed. After an error (PYR_ERR_CORRUPT or PYR_ERR_NO_MEMORY), the table must be
- * discarded. */
+/** Load the snapshot into the empty @table and make its keys visible to readers. This is fastest if
+ * @table uses the hash seed that is stored in the snapshot. After an error (PYR_ERR_CORRUPT or
+ * PYR_ERR_NO_MEMORY), the table must be discarded. */
 MUST_CHECK enum pyr_err kv_snapshot_reader_load(struct kv_snapshot_reader *reader,
                                                 struct kv_table *table,
                                                 struct pyr_error *reterr);
@@ -156,8 +156,8 @@ MUST_CHECK enum pyr_err kv_snapshot_header_decode(const uint8_t *data,
                                                   struct kv_snapshot_header *ret_header);
 
 /** Decode @count entries from @data and insert them into @table. Returns PYR_ERR_CORRUPT if the
- * data is malformed, repeats a key or has a version >= @offset. Can also fail with
- * PYR_ERR_NO_MEMORY. */
+ * data is malformed, repeats a key, or has an entry written at log offset @offset or later. Can
+ * also fail with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err kv_snapshot_load_entries(struct kv_table *table,
                                                  struct bytes data,
                                                  uint32_t count,

@@ -44,8 +44,8 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
         kv_table_destroy(table);
         return err_set(
             reterr, PYR_ERR_NO_MEMORY,
-            "cannot allocate an empty table: out of memory, or the limit is too low at %" PRIu64
-            " bytes",
+            "cannot allocate an empty table: out of memory, or its memory limit of %" PRIu64
+            " bytes is too low",
             options->bytes_max);
     }
     *ret_table = table;
@@ -141,8 +141,8 @@ static enum pyr_err check_change(const struct kv_table *table,
     return PYR_OK;
 }
 
-/* Reserve space in the queues for deferred freeing, so that one more staged write can be confirmed
- * or rolled back without failing. */
+/* Reserve queue space for one more write that is not yet confirmed. Confirming the write or rolling
+ * it back queues old entries to be freed later, and must not fail. */
 static bool reserve(struct kv_table *table)
 {
     ASSERT(table->staged < UINT32_MAX / KV_RETIRED_PER_CHANGE / 2);
@@ -361,8 +361,8 @@ static void prune_entry(struct kv_table *table, struct kv_entry *entry)
 
 void kv_table_prune(struct kv_table *table)
 {
-    /* No write may be staged: rolling it back would need the older version, which pruning may
-     * free. */
+    /* Pruning frees old versions of keys. No write may be in progress, because rolling it back
+     * would need the version that it replaced. */
     ASSERT(table->staged == 0);
 
     int64_t offset = prune_horizon(table);
@@ -426,9 +426,9 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
     while (entry && kv_entry_version(entry) >= limit) { /* KV-9 */
         const struct kv_entry *older = kv_entry_previous(entry);
         if (!older && entry->has_older) {
-            /* The writer just made this entry visible and dropped its older versions, which no
-             * reader had pinned. The same batch may also have overwritten this entry, so reload the
-             * visible offset and restart from the key's newest entry. */
+            /* This entry was too new for `limit`, but the writer has since made it visible and
+             * dropped the key's older values. Reload `limit`, and restart from the key's newest
+             * entry, because the batch that wrote this entry may have written the key again. */
             limit = atomic_load_explicit(&table->visible_end, memory_order_acquire);
             older = kv_table_newest(table, kv_entry_key(entry));
         }
@@ -461,9 +461,10 @@ static __attribute__((noinline)) const struct kv_entry *get_slow(const struct kv
     return entry;
 }
 
-/* The fast path handles the common case: the reader's reclamation epoch is current, the key is
- * short and in the first matching slot, and is_plain() holds for the entry. This path makes no
- * function calls, so the CPU can overlap two consecutive lookups (see kv/bucket.h). */
+/* The fast path handles the common case: the reader has already announced the current epoch for
+ * memory reclamation, the key is short and found at the first try, and its entry is visible and
+ * needs no tombstone, expiry or eviction handling. This path makes no function calls, so the CPU
+ * can overlap two consecutive lookups (see kv/bucket.h). */
 const struct kv_entry *kv_table_get(const struct kv_table *table,
                                     struct kv_reader_slot *slot,
                                     struct bytes key)

@@ -14,11 +14,12 @@
  *     key ---> entry, version 90 ---> entry, version 17      published up to 60: readers get 17
  *
  * The visible offset advances by whole batches, so a reader never sees part of a batch. Once an
- * entry is visible, only pinned readers can need the older versions. When none does, the table
- * prunes the entry: it retires the older version, and the entry itself if it is a tombstone.
+ * entry is visible, only readers pinned to an earlier offset can need the older versions. When none
+ * does, the table queues them to be freed, along with the entry itself if it is a tombstone.
  *
- * Readers get pointers into the table. A result is valid until the next call with the same reader
- * slot, or until that slot is released (kv/reclaim.h).
+ * Readers get pointers into the table. Each reader has a slot, a small struct that keeps its latest
+ * result from being freed. A result is valid until the next call with the same slot, or until that
+ * slot is released (kv/reclaim.h).
  *
  * Writer functions must be called by one thread at a time. Reader functions can be called from any
  * thread, each with its own slot. All memory comes from one pool. See docs/internals/kv.md.
@@ -48,8 +49,8 @@ struct kv_table_options {
     bool is_ordered;    /* Also maintain an ordered index. */
     bool is_cache;      /* Allow eviction; see kv_table_find_cold. */
     /* For a secondary index, its primary table; otherwise NULL. The index shares the primary's
-     * memory limit, keeps the versions that the primary's pinned readers need, and must be
-     * destroyed first. */
+     * memory limit and must be destroyed before the primary. It keeps old versions of its entries
+     * while a reader of the primary still needs them. */
     struct kv_table *primary;
 };
 
@@ -117,8 +118,8 @@ MUST_CHECK enum pyr_err kv_table_stage(struct kv_table *table,
                                        struct kv_entry **ret_entry,
                                        struct pyr_error *reterr);
 
-/** Set the @version of the staged @entry to the offset that the log assigned. Entries must be
- * confirmed in the order they were staged. */
+/** Set the version of @entry, a pending write from kv_table_stage, to @version, the offset that the
+ * log assigned to it. Entries must be confirmed in the order of the kv_table_stage calls. */
 void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t version);
 
 /** Roll back @entry, which must be the most recently staged entry. */
@@ -141,7 +142,7 @@ MUST_CHECK enum pyr_err kv_table_replay(struct kv_table *table,
                                         int64_t *offset_end,
                                         struct pyr_error *reterr);
 
-/** Replay like kv_table_replay, but stop at the version @limit, which may be inside a batch. */
+/** Replay like kv_table_replay, but stop at log offset @limit, which may be inside a batch. */
 MUST_CHECK enum pyr_err kv_table_replay_below(struct kv_table *table,
                                               struct bytes batches,
                                               int64_t limit,
@@ -159,8 +160,8 @@ const struct kv_entry *kv_table_find_newer(const struct kv_table *table,
                                            struct bytes end,
                                            int64_t version);
 
-/** Return whether kv_table_prev_change can list all changes at or after @version. The table must be
- * ordered, and a reader must still be pinned at @version. */
+/** Return whether kv_table_prev_change can list all changes at or after @version. The table must
+ * keep its keys sorted, and a reader must still hold a snapshot at @version. */
 bool kv_table_tracks_changes(const struct kv_table *table, int64_t version);
 
 /** Iterate over the table's recently written entries, newest first; return NULL at the end. Zero
@@ -182,27 +183,28 @@ size_t kv_table_find_expired(struct kv_table *table, const struct kv_entry **ret
  */
 size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_entries);
 
-/** Defragment the oldest pages of a cache that is being opened, and return whether it now has
- * enough free memory. The table must have no readers and no staged entries. */
+/** Defragment the oldest pages of @table, which is in cache mode and is being opened. Return
+ * whether it now has enough free memory. It must have no readers and no write in progress. */
 bool kv_table_defragment(struct kv_table *table);
 
 /** Remove the old versions and tombstones that no reader can need. No write may be in progress
  * (staged). */
 void kv_table_prune(struct kv_table *table);
 
-/** Allocate a reader slot, or return NULL if KV_READERS_MAX are in use. Free it with
- * kv_table_remove_reader. */
+/** Register a reader of @table and return its per-reader state, or NULL if there are already
+ * KV_READERS_MAX readers. Free the state with kv_table_remove_reader. */
 struct kv_reader_slot *kv_table_add_reader(struct kv_table *table);
 
 /** Free a reader slot. */
 void kv_table_remove_reader(struct kv_table *table, struct kv_reader_slot *slot);
 
-/** Give the reader in @slot a snapshot at the table's current visible log offset, and return that
- * offset. Until kv_table_unpin, the key versions that the snapshot needs are not freed. */
+/** Give the reader @slot a snapshot of @table as readers currently see it, and return the
+ * snapshot's log offset. Old values that the snapshot needs are not freed until kv_table_unpin. */
 int64_t kv_table_pin(struct kv_table *table, struct kv_reader_slot *slot);
 
-/** Give the reader in @slot a snapshot at the same log offset as @other. @other must hold a
- * snapshot of this table or, for a secondary index, of its primary table. */
+/** Give the reader @slot a snapshot of @table at the same log offset as the snapshot that the
+ * reader @other holds. That one must be a snapshot of @table or, if @table is a secondary index, of
+ * its primary table. */
 void kv_table_pin_same(struct kv_table *table,
                        struct kv_reader_slot *slot,
                        const struct kv_reader_slot *other);
@@ -215,9 +217,9 @@ void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
 
 /* -- Readers -- */
 
-/** Return the visible entry for @key, or NULL. It is valid until the next call with this reader
- * slot. @key may point into the previous result. In a cache, this function and kv_table_get_group
- * count hits and misses. */
+/** Return the committed entry for @key, or NULL. @slot is the calling reader's own state, and the
+ * result is valid until the next call with that @slot. @key may point into the previous result. If
+ * the table is a cache, this function and kv_table_get_group count hits and misses. */
 const struct kv_entry *kv_table_get(const struct kv_table *table,
                                     struct kv_reader_slot *slot,
                                     struct bytes key);
@@ -234,16 +236,17 @@ size_t kv_table_get_group(const struct kv_table *table,
                           size_t count,
                           const struct kv_entry **ret_entries);
 
-/** End a lock-free read that began in the reclamation epoch @epoch. Entries returned by earlier
- * reads with @slot may now be freed. */
+/** End a lock-free read. @slot is this reader's state, and @epoch is the value that
+ * kv_table_read_begin gave for this read. Entries that the reader obtained in earlier reads may now
+ * be freed. */
 void kv_table_read_end(struct kv_reader_slot *slot, uint64_t epoch);
 
 /**
  * Return the visible entry nearest to @key in the direction that @mode selects, or NULL, and store
  * its position in @ret_cursor. The table must be ordered.
  *
- * The entry and the cursor are valid until the next call with this reader slot, which may be
- * kv_table_step.
+ * @slot is the calling reader's state. The entry and the cursor are valid until the next call that
+ * uses @slot. That call may be kv_table_step, to continue from the cursor.
  */
 const struct kv_entry *kv_table_seek(const struct kv_table *table,
                                      struct kv_reader_slot *slot,
@@ -256,8 +259,8 @@ const struct kv_entry *kv_table_last(const struct kv_table *table,
                                      struct kv_reader_slot *slot,
                                      struct kv_cursor *ret_cursor);
 
-/** Move @cursor to the next visible entry (the previous one if @is_backward) and return it. Returns
- * NULL at the end, after which the cursor is invalid. */
+/** Move @cursor to the next committed entry (the previous one if @is_backward) and return that
+ * entry. Returns NULL at the end, after which the cursor is invalid. */
 const struct kv_entry *kv_table_step(const struct kv_table *table,
                                      struct kv_reader_slot *slot,
                                      struct kv_cursor *cursor,

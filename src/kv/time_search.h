@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Finds the first committed record of a log whose timestamp is at or after a given time. Nodes and
- * the embedded log both use it. It belongs to this module because it decodes records with replay.h.
+ * the embedded log both use it. It is in src/kv because it decodes records with kv/replay.h.
  *
  * The search alternates between the shard's thread, which chooses the next part of the log, and a
  * thread that may block, which scans that part:
@@ -12,7 +12,8 @@
  *     }
  *
  * The segment indexes and the batch headers lead to the first batch whose max timestamp is high
- * enough. If its record was trimmed or compacted away, the search continues with later batches.
+ * enough. If that batch's matching records have been deleted or compacted away, the search
+ * continues with later batches.
  */
 #ifndef KV_TIME_SEARCH_H
 #define KV_TIME_SEARCH_H
@@ -21,9 +22,9 @@
 
 struct time_search {
     /* These fields hold the result once time_search_next() has returned false. `offset` is then the
-     * record offset (partition/log/offsets.h) of the record found, or the high watermark if there
-     * is none. During the search, and after an error, `offset` is the raw log offset that the
-     * search has reached. */
+     * offset of the record found, or the high watermark if there is none, in the numbering that
+     * users see, which skips control batches. During the search, and after an error, `offset` is
+     * the position reached so far, with control batches counted. */
     struct pyr_error error;
     bool is_found;
     int64_t offset;
@@ -33,8 +34,8 @@ struct time_search {
     struct io *io;
     int64_t wanted_ms;
     int64_t record_start; /* The log start. */
-    /* Internal log entries (record/control.h) before the batch being scanned. They have no record
-     * offset. */
+    /* The number of internal log entries, such as leader changes, before the batch being scanned.
+     * The offsets that users see do not count these entries. */
     int64_t internal_count;
     uint32_t retries;
     struct partition_view view;
@@ -50,7 +51,7 @@ void time_search_begin(struct time_search *search,
  * search is over; @search then needs no cleanup. */
 bool time_search_next(struct time_search *search);
 
-/** Scan the chosen part of the log, on any thread. Blocks. */
+/** Scan the part of the log that time_search_next() chose. May run on any thread. Blocks. */
 void time_search_scan(struct time_search *search);
 
 #endif /* KV_TIME_SEARCH_H */

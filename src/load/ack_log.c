@@ -175,12 +175,14 @@ static enum pyr_err table_grow(struct acks *acks, struct pyr_error *reterr)
 
     struct ack_stream *rows = realloc(acks->rows, slot_count / 2 * sizeof *rows);
     if (!rows) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %zu streams", slot_count / 2);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory tracking %zu record sequences",
+                       slot_count / 2);
     }
     acks->rows = rows;
     uint32_t *slots = calloc(slot_count, sizeof *slots);
     if (!slots) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %zu streams", slot_count / 2);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory tracking %zu record sequences",
+                       slot_count / 2);
     }
     free(acks->slots);
     acks->slots = slots;
@@ -254,12 +256,13 @@ enum pyr_err acks_add(struct acks *acks, const struct ack *ack, struct pyr_error
 {
     struct ack_stream *stream = stream_of(acks, ack->run, ack->stream);
     if (!stream) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for another stream");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory tracking acknowledged records");
     }
     if (ack->sequence != stream->acked_end) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "stream %" PRIu32 " of run %" PRIu32 " continues at sequence %" PRIu64
-                       ", but was acknowledged up to %" PRIu64,
+                       "record stream %" PRIu32 " of load run %" PRIu32
+                       ": the next acknowledgement has sequence number %" PRIu64
+                       ", expected %" PRIu64,
                        ack->stream, ack->run, ack->sequence, stream->acked_end);
     }
     enum pyr_err err = ack->offset < 0 ? PYR_OK : range_add(stream, ack, reterr);

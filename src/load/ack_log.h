@@ -37,7 +37,7 @@ struct ack {
     uint32_t stream;
     uint64_t sequence; /* Sequence number of the first record. */
     uint64_t count;
-    int64_t offset; /* Offset of the first record; -1 if only the count is known. */
+    int64_t offset; /* Offset of the first record; -1 if it was not recorded. */
 };
 
 /* Records that one writer appended to one partition, acknowledged at consecutive offsets. */
@@ -57,12 +57,13 @@ struct ack_stream {
     struct ack_range *ranges;
     size_t range_count;
     size_t range_capacity;
-    /* Index of the acknowledged range that contains sequence `seen_end`, or else of the next
-     * range. */
+    /* Index into `ranges` of the range that contains the next expected sequence number
+     * (`seen_end`). If no range contains that number, the index of the first range after it. */
     size_t cursor;
 };
 
-/* A hash table of all streams. A zeroed struct is an empty table. */
+/* A hash table of the acknowledged records of each stream. A stream is what one writer appends to
+ * one partition during one run. A zeroed struct is an empty table. */
 struct acks {
     struct ack_stream *rows; /* rows[].ranges are owned. */
     size_t row_count;
@@ -92,8 +93,8 @@ const char *acks_header(void);
 /** Free the memory of @acks and leave it empty. */
 void acks_deinit(struct acks *acks);
 
-/** Add @ack to its stream. Return PYR_ERR_CORRUPT if it does not continue the stream's previous
- * acknowledgement, or PYR_ERR_NO_MEMORY. */
+/** Add @ack to the acknowledgements of its writer and partition. Return PYR_ERR_CORRUPT if its
+ * sequence number does not directly follow the last acknowledged one, or PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err acks_add(struct acks *acks,
                                  const struct ack *ack,
                                  struct pyr_error *reterr);
@@ -108,7 +109,8 @@ MUST_CHECK enum pyr_err acks_read(struct acks *acks, const char *path, struct py
 /**
  * Check @record, which was read at @offset of a log that starts at @offset_start.
  *
- * A stream may start at a nonzero sequence only if the beginning of the log was deleted.
+ * Each writer numbers its records in a partition from 0. The first record read from a writer may
+ * have a higher number only if the beginning of the log was deleted.
  * *@ret_detail is the number of missing records for ACKS_GAP, and the acknowledged offset for
  * ACKS_MISPLACED.
  */

@@ -12,8 +12,9 @@
 #include "cli/common/format.h"
 #include "load/report.h"
 
-/* Ratio between the tail fractions of consecutive points on the latency curve: 10^-0.1, which gives
- * ten points per factor of ten. */
+/* From one point of the latency percentile plot to the next, the fraction of slower requests
+ * shrinks by this factor, 10^-0.1. That gives ten points from p90 to p99, ten more to p99.9,
+ * etc. */
 #define CURVE_STEP 0.7943282347242815
 
 /* Print [percentile, latency] pairs for the latency plot. The points get denser toward the tail. */

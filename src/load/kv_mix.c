@@ -59,7 +59,8 @@ enum load_op load_next_op(struct load_generator *generator)
     return (enum load_op)op;
 }
 
-/* Return a random rank, starting at 0. With the Zipf distribution, low ranks are more likely. */
+/* Pick a random key and return its popularity rank. With the Zipf distribution, rank 0 is the most
+ * likely; with the uniform distribution, all ranks are equally likely. */
 static uint64_t rank_of(struct load_generator *generator)
 {
     if (generator->skew == LOAD_SKEW_UNIFORM) {

@@ -48,7 +48,8 @@ struct load_generator {
     double eta;    /* The constant eta of the Zipf generator by Gray et al. */
 };
 
-/** All mixes, terminated by an entry without a name. */
+/** The workloads for key-value tables, each with its percentages of gets, puts and other
+ * operations. An entry without a name ends the array. */
 extern const struct load_mix load_mixes[];
 
 /** Return a generator over @keys keys (at least 2). */

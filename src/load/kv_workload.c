@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The table is filled first, unless an earlier run left enough keys. Each thread then picks random
- * operations from the mix and measures the latency of each.
+ * The benchmark first fills its key-value table, unless an earlier run left enough keys. Each
+ * thread then runs random operations, in the workload's proportions, and measures their latency.
  */
 #include "load/kv_workload.h"
 

@@ -52,8 +52,8 @@ static const struct args_option load_table[] = {
      "acknowledged record was lost",
      ARGS_FLAG, FIELD(is_demo)},
     {"mode", "MODE", "append",
-     "append (or produce), read (or consume), or mixed, in which --threads append while --readers "
-     "follow the log",
+     "append (or produce), read (or consume), or mixed, in which some threads append (--threads) "
+     "while others read the new records (--readers)",
      ARGS_CHOICE, FIELD(mode), NAMES(mode_names), .heading = "Workload:"},
     {"size", "SIZES", "100B",
      "value size, at least 32B: fixed (100B), a range (100B..4KiB), or weighted (100B:90,64KiB:10)",
@@ -122,17 +122,17 @@ static const struct args_option load_table[] = {
      FIELD(preset)},
     {"backend", "NAME", "auto", "I/O backend: auto, posix or uring", ARGS_CHOICE, FIELD(backend),
      NAMES(backend_names), .heading = "With --embedded or --demo:"},
-    {"segment-bytes", "BYTES", NULL, "size of a segment file (default: the library's)", ARGS_BYTES,
+    {"segment-bytes", "BYTES", NULL, "size of a segment file (default: 1 GiB)", ARGS_BYTES,
      FIELD(segment_bytes), .range = {1, INT64_MAX}},
-    {"wal-file-bytes", "BYTES", NULL, "size of a WAL file (default: the library's)", ARGS_BYTES,
+    {"wal-file-bytes", "BYTES", NULL, "size of a WAL file (default: 64 MiB)", ARGS_BYTES,
      FIELD(wal_file_bytes), .range = {WAL_FILE_BYTES_MIN, WAL_FILE_BYTES_MAX}},
-    {"wal-files", "N", NULL, "maximum number of WAL files (default: the library's)", ARGS_NUMBER,
+    {"wal-files", "N", NULL, "maximum number of WAL files (default: 16)", ARGS_NUMBER,
      FIELD(wal_files), .range = {WAL_FILES_MIN, WAL_FILES_MAX}},
     {"shards", "N", "0",
      "number of shards, each with its own WAL; a different number reshards the store first; 0 "
      "keeps the current number",
      ARGS_NUMBER, FIELD(shards), .range = {0, STORE_SHARDS_MAX}},
-    {"cache-bytes", "BYTES", NULL, "size of the write cache (default: the library's)", ARGS_BYTES,
+    {"cache-bytes", "BYTES", NULL, "size of the write cache (default: 256 MiB)", ARGS_BYTES,
      FIELD(cache_bytes), .range = {1, INT64_MAX}},
     {"no-cache", NULL, NULL,
      "disable the write cache and write each append to its segment immediately", ARGS_FLAG,
@@ -195,7 +195,7 @@ static const char *const load_statuses[] = {
     "1  the run failed or was interrupted",
     "2  invalid arguments",
     "3  corrupt data, or the verification failed",
-    "4  a regression of more than --fail-over",
+    "4  performance regressed by more than the percentage given in --fail-over",
     NULL,
 };
 
@@ -272,7 +272,8 @@ static bool has_storage_options(const struct load_options *options)
            options->use_mmap || sizes > 0;
 }
 
-/* Check that exactly one target is given, and that the other options apply to it. */
+/* Check that exactly one of --cluster, --embedded and --demo is given, and that the other options
+ * are valid with it. */
 static enum pyr_err check_target(const struct load_options *options, struct pyr_error *reterr)
 {
     if (options->is_demo && options->dir) {

@@ -181,11 +181,12 @@ void report_verify(const struct verify_report *verify, const char *indent)
         verify_count(indent, verify->beyond,
                      "more records are intact and in order, but the run ended before they were "
                      "acknowledged");
-        verify_count(indent, verify->others, "records of other runs are intact and in order");
+        verify_count(indent, verify->others,
+                     "records from other pyralog-load runs are intact and in order");
         return;
     }
     verify_count(indent, verify->missing, "acknowledged records are MISSING");
-    verify_count(indent, verify->gaps, "gaps in the sequence of a stream");
+    verify_count(indent, verify->gaps, "gaps in a writer's sequence numbers");
     verify_count(indent, verify->repeated, "records are repeated or out of order");
     verify_count(indent, verify->misplaced, "records are not at their acknowledged offset");
     verify_count(indent, verify->damaged, "records are corrupt");

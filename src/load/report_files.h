@@ -10,7 +10,8 @@
 
 #include "load/report.h"
 
-/* The exit status when --fail-over is exceeded. */
+/* The exit status when performance is worse than the baseline by more than the allowed percentage
+ * (--fail-over=PERCENT). */
 enum { RESULTS_STATUS_REGRESSED = 4 };
 
 /* load_page holds the contents of report.html, and load_bytes is its size. The build generates

@@ -117,7 +117,8 @@ static enum pyr_err run_all(struct run *run, struct pyr_error *reterr)
     if (err == PYR_OK) {
         err = run_workers(run, reterr);
     }
-    /* If the user interrupted an unresponsive cluster, do not wait for it again to verify. */
+    /* Skip verification if the user stopped the run while appends were unacknowledged: the cluster
+     * may be unresponsive. */
     bool is_stuck = run->result->was_interrupted && atomic_load(&run->stats->unacknowledged) > 0;
     return err == PYR_OK && options->must_verify && !is_stuck ? run_verify(run, reterr) : err;
 }

@@ -10,7 +10,8 @@
 /** Run the workload, report the results, and verify if requested. Return the exit status. */
 int load_run(const struct load_options *options);
 
-/** Verify against a file of acknowledgements; return the exit status. */
+/** Check that the store or cluster still holds the records listed in an earlier run's file of
+ * acknowledgements. Return the exit status. */
 int load_verify_against(const struct load_options *options);
 
 /** Run the crash demo: append in a child process, kill it, recover and verify. Return the exit

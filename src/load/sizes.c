@@ -79,8 +79,8 @@ enum pyr_err load_sizes_parse(const char *text,
         size_t bytes = strcspn(at, ",");
         if (bytes >= sizeof part || sizes.count == LOAD_SIZES_MAX) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "'%s' has more than %d parts, or a part that is too long", text,
-                           LOAD_SIZES_MAX);
+                           "size list '%s' has more than %d entries, or an entry that is too long",
+                           text, LOAD_SIZES_MAX);
         }
         memcpy(part, at, bytes);
         part[bytes] = '\0';

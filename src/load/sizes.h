@@ -15,7 +15,7 @@
 #include "base/parse.h"
 #include "base/prng.h"
 
-/* The most comma-separated parts in a distribution. */
+/* Maximum number of comma-separated sizes or ranges in the --size option. */
 enum { LOAD_SIZES_MAX = 8 };
 
 struct load_sizes {

@@ -7,8 +7,8 @@
  *   reader 0 --> lane 2 --/   (five times a second)
  *
  * A lane holds one thread's counters, under a lock that only the reporter competes for. The
- * statistics are in shared memory with robust locks, so they survive when the crash demo kills its
- * child process.
+ * statistics are in shared memory with robust locks, so they survive when a demonstration of crash
+ * recovery kills the child process that runs the workers.
  */
 #ifndef LOAD_STATS_H
 #define LOAD_STATS_H
@@ -105,8 +105,8 @@ MUST_CHECK enum pyr_err load_stats_create(const struct load_options *options,
 /** Free @stats (NULL does nothing). */
 void load_stats_destroy(struct load_stats *stats);
 
-/** Record in @lane an operation of @records records and @bytes bytes that ran from @begin_ns to
- * @end_ns. */
+/** Add one operation to @lane, the statistics of one worker thread. The operation handled @records
+ * records and @bytes bytes, and ran from @begin_ns to @end_ns. */
 void load_stats_record(struct load_lane *lane,
                        uint64_t records,
                        uint64_t bytes,

@@ -109,8 +109,8 @@ struct load_target {
     const atomic_bool *must_stop;
 };
 
-/** Open the embedded store and its logs. @options must outlive the target, which the caller frees
- * with ops->close. */
+/** Open the embedded store and its logs as the target of the load test. @options must outlive
+ * *@ret_target, which the caller frees with ops->close. */
 MUST_CHECK enum pyr_err target_store_open(const struct load_options *options,
                                           struct load_target **ret_target,
                                           struct pyr_error *reterr);

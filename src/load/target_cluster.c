@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The cluster target. Each writer has its own idempotent producer per partition and, up to
- * CONNECTIONS_PER_NODE_MAX, its own connection. An append without a response is retried with the
- * same sequence number, so verification still passes if nodes fail during the run.
+ * Runs a load test against a topic in a cluster. Each writer has its own idempotent producer per
+ * partition. Writers share connections only if there are more than CONNECTIONS_PER_NODE_MAX
+ * writers. An append without a response is retried with the same sequence number, so the test's
+ * check for lost or duplicate records still passes if nodes fail during the run.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -104,7 +105,7 @@ static enum pyr_err batch_make(struct cluster_target *cluster,
     return err;
 }
 
-/* Return the producer of @lane for @partition, creating it on first use. */
+/* Return the producer that writer number @lane uses for @partition, creating it on first use. */
 static enum pyr_err get_producer(struct cluster_target *cluster,
                                  uint32_t lane,
                                  uint32_t partition,
@@ -319,7 +320,8 @@ static enum pyr_err cluster_reader_next(struct target_reader *reader,
     struct record_view view;
     ASSERT(timeout_ms >= 0);
     if (!reader->reader) {
-        return err_set(reterr, PYR_ERR_TIMEOUT, "there is nothing to read");
+        return err_set(reterr, PYR_ERR_TIMEOUT,
+                       "no committed records at or after the start offset");
     }
     enum pyr_err err = client_reader_next(reader->reader,
                                           reader->is_following ? (uint32_t)timeout_ms
@@ -455,7 +457,7 @@ static void describe_guarantees(struct cluster_target *cluster, const struct wir
 {
     static const char *const early[] = {
         [CLIENT_ACKS_LEADER] = "when the leader has it in memory",
-        [CLIENT_ACKS_NONE] = "immediately: it counts as soon as it is sent",
+        [CLIENT_ACKS_NONE] = "as soon as the record is sent, without waiting for a response",
     };
     const struct load_options *options = cluster->options;
     const struct wire_settings *settings = &topic->settings;

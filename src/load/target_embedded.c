@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The embedded target. It uses only the public API.
+ * Runs the load generator against an embedded store instead of a cluster, using only the public
+ * API.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -190,8 +191,9 @@ static void store_describe(struct store_target *store)
         return;
     }
     if (options->sync == PYR_SYNC_OS) {
-        answered = options->write_through ? "when the kernel has it"
-                                          : "when it is in memory; the kernel has it within 1 ms";
+        answered = options->write_through
+                       ? "once the record is in the OS page cache"
+                       : "once the record is in memory; it reaches the OS page cache within 1 ms";
     }
     (void)snprintf(words->acknowledged, sizeof words->acknowledged, "%s", answered);
 }

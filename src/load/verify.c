@@ -37,8 +37,8 @@ static void count_verdict(struct verify_report *report,
         return;
     case ACKS_GAP:
         report->gaps++;
-        (void)snprintf(what, sizeof what, "%" PRId64 " records of its stream are missing before it",
-                       detail);
+        (void)snprintf(what, sizeof what,
+                       "%" PRId64 " earlier records from the same writer are missing", detail);
         break;
     case ACKS_REPEATED:
         report->repeated++;
@@ -106,8 +106,9 @@ static void missing_count(const struct load_options *options,
         if (missing > 0) {
             char what[160];
             (void)snprintf(what, sizeof what,
-                           "the log ends, but %" PRIu64 " acknowledged records of stream %" PRIu32
-                           " (run %" PRIu32 ") are missing",
+                           "the log ends without %" PRIu64
+                           " acknowledged records from writer stream %" PRIu32
+                           " of pyralog-load run %" PRIu32,
                            missing, stream->stream, stream->run);
             record_problem(report, options, partition, bounds->committed, what);
         }
@@ -174,7 +175,7 @@ static enum pyr_err verify_log(const struct verify_scan *scan,
     ASSERT(bounds.first <= bounds.committed);
     err = scan_partition(scan, partition, bounds.first, &next, reterr);
     if (err == PYR_ERR_NO_MEMORY) {
-        return err_set(reterr, err, "no memory for another stream");
+        return err_set(reterr, err, "out of memory tracking the records being verified");
     }
     if (err != PYR_ERR_TIMEOUT) {
         return err;
@@ -182,7 +183,8 @@ static enum pyr_err verify_log(const struct verify_scan *scan,
     if (next < bounds.committed) {
         /* LDV-1 */
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "log '%s-%u' was read to offset %" PRId64 ", but ends at %" PRId64,
+                       "reading log '%s-%u' stalled at offset %" PRId64
+                       ", before its high watermark %" PRId64,
                        scan->options->topic, partition, next, bounds.committed);
     }
     missing_count(scan->options, partition, &bounds, scan->acks, scan->report);

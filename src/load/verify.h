@@ -41,8 +41,8 @@ MUST_CHECK enum pyr_err verify_logs(const struct load_options *options,
                                     struct verify_report *ret_report,
                                     struct pyr_error *reterr);
 
-/** Open the target of @options and verify it. @ret_recovery receives the recovery report of an
- * embedded store. */
+/** Open the cluster or embedded store that @options names, and check its records against the
+ * acknowledgements in @acks. For an embedded store, @ret_recovery receives the recovery report. */
 MUST_CHECK enum pyr_err verify_target(const struct load_options *options,
                                       struct acks *acks,
                                       int signal_fd,

@@ -63,8 +63,9 @@ struct load_worker {
     uint64_t pending_end;
 };
 
-/** Open the target and create the workers. For a cluster, this sets the partition count in
- * @options. @options must outlive the workers. The caller must call workers_close(). */
+/** Open the cluster or embedded store under test, and create the load generator's workers. For a
+ * cluster, this sets the partition count in @options. @options must outlive the workers. The caller
+ * must call workers_close(). */
 MUST_CHECK enum pyr_err workers_open(struct load_options *options,
                                      struct load_stats *stats,
                                      struct load_workers *ret_workers,
@@ -82,7 +83,7 @@ MUST_CHECK enum pyr_err workers_acks(const struct load_workers *workers,
                                      struct acks *acks,
                                      struct pyr_error *reterr);
 
-/** Close the target and free the workers. @workers may be zeroed. */
+/** Close the store or cluster client under test, and free the workers. @workers may be zeroed. */
 void workers_close(struct load_workers *workers);
 
 /* -- Shared by workers.c, writer.c and reader.c -- */

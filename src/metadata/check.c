@@ -74,7 +74,8 @@ static enum pyr_err check_maps_equal(const struct kv_map *left,
     if (has_one || has_other) {
         const struct bytes *key = has_one ? &one.key : &other.key;
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "the metadata index does not match the records: row type '%c'",
+                       "the metadata index does not match the metadata records, at an index key "
+                       "starting with '%c'",
                        key->data[0]);
     }
     return PYR_OK;

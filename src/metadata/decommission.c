@@ -194,8 +194,8 @@ __attribute__((noinline)) static bool add_move(struct drain *drain,
     return is_added;
 }
 
-/* Return the number of reassignments in progress. If there are DRAINING_MAX or more, recount
- * without deleted topics, whose reassignments are stalled until the topic is restored. */
+/* Return the number of reassignments in progress. If that reaches the limit DRAINING_MAX, recount
+ * without deleted topics: their reassignments are stalled and must not block new ones. */
 static uint32_t moving_count(const struct metadata_image *meta)
 {
     uint32_t count = metadata_image_counts(meta).partitions_moving;
@@ -234,7 +234,8 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
     uint32_t moving = has_nodes_to_drain(ctx->meta, is_lost) ? moving_count(ctx->meta) : 0;
 
     controller_result_init(&drain.result, ctx->meta, ctx->now_ms, ctx->memory);
-    /* Drain only one node per batch, because two nodes may host the same partition. */
+    /* Move replicas off only one node per metadata batch. Two nodes may host the same partition,
+     * and its second move would be computed without seeing the first. */
     while (drain.result.builder.record_count == 0 && moving < DRAINING_MAX &&
            metadata_image_next_node(ctx->meta, &node)) {
         struct cluster_partition hosted = {0};

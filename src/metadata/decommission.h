@@ -40,8 +40,8 @@ MUST_CHECK enum pyr_err cluster_node_decommission(const struct controller_ctx *c
                                                   struct pyr_error *reterr);
 
 /** Plan the next reassignments that move replicas off decommissioning nodes and off the nodes
- * flagged in @is_lost (EPOCH_NODES elements, indexed by node id). If there is nothing to do at
- * present, @ret_result has no batch to append. */
+ * flagged in @is_lost (EPOCH_NODES elements, indexed by node id). @ret_result receives them as a
+ * batch for the metadata log, or no batch if there is nothing to do at present. */
 void cluster_drain_nodes(const struct controller_ctx *ctx,
                          const bool *is_lost,
                          struct controller_result *ret_result);

@@ -6,7 +6,7 @@
  * state. The image keeps the latest record for each key, plus an index that answers queries with a
  * lookup or a range scan:
  *
- *     records                                 index
+ *     records                                 index (by name, by hosting node, by replica set)
  *     topic 9c41..      "orders", settings    name     "orders"          -> 9c41..
  *     partition 9c41..5 nodes 2, 7, 4         hosted   node 2, 9c41.., 5 (likewise 7 and 4)
  *                                             copyset  {2, 4, 7}         -> 18 partitions
@@ -14,9 +14,10 @@
  * Changes are also recorded in a ring buffer, so that a node can start and stop replicas without
  * scanning all partitions. A reader that falls too far behind must do a full scan.
  *
- * The log is compacted. A live record may appear again unchanged, and superseded or deleted records
- * may be missing. A node that is behind the log start replays the remaining log and has a complete
- * image at its end. Until then, a record may refer to others that have not been applied yet.
+ * The log is compacted, so superseded or deleted records may be missing. A current record may also
+ * appear again unchanged. A node that has fallen behind the log start offset replays what remains.
+ * Its image is complete only at the log end; until then, a record may refer to others that have not
+ * been applied yet.
  *
  * If a record cannot be decoded or memory runs out, the image is marked as failed. It then accepts
  * no more records, may be stale, and must be reset.
@@ -50,16 +51,17 @@ void metadata_image_destroy(struct metadata_image *meta);
 /**
  * Apply committed @batches, which must be whole batches read from metadata_image_end onward.
  *
- * Records that were already applied are skipped. Fails like kv_replay_end and metadata_image_apply;
- * metadata_image_end then shows how far it got.
+ * Records that were already applied are skipped. Fails if a batch or record cannot be decoded, if
+ * memory runs out, or if an earlier call failed. metadata_image_end then returns the offset at
+ * which applying stopped.
  */
 MUST_CHECK enum pyr_err metadata_image_apply_batches(struct metadata_image *meta,
                                                      struct bytes batches,
                                                      struct pyr_error *reterr);
 
 /**
- * Apply the record at @offset, written at @time_ms on the log's clock. A null @value is a
- * tombstone.
+ * Apply the record at @offset. @time_ms is the time at which it was written, as recorded in the
+ * log. A null @value is a tombstone.
  *
  * PYR_ERR_VERSION, PYR_ERR_CORRUPT: see metadata_record_decode. PYR_ERR_NO_MEMORY: out of memory.
  * PYR_ERR_FAILED: an earlier call failed.
@@ -86,7 +88,7 @@ int64_t metadata_image_time_ms(const struct metadata_image *meta);
 
 /* -- Lookups: each returns whether the item exists, and fills in its output only if so -- */
 
-/** Find the cluster record, which does not exist before bootstrap. */
+/** Find the cluster's id and name. They do not exist until the cluster has first formed. */
 bool metadata_image_cluster(const struct metadata_image *meta, struct cluster_identity *ret_self);
 
 /** Find node @id. */
@@ -148,7 +150,8 @@ bool metadata_image_oldest_topic(const struct metadata_image *meta,
 /** Advance @node to the next node by id. Start with a zeroed struct. */
 bool metadata_image_next_node(const struct metadata_image *meta, struct cluster_node *node);
 
-/** Advance @request to the next stored request, oldest first. Start with a zeroed struct. */
+/** Advance @request to the next completed admin request that the metadata keeps to recognize
+ * retries, oldest first. Start with a zeroed struct. */
 bool metadata_image_next_request(const struct metadata_image *meta,
                                  struct cluster_request *request);
 
@@ -161,8 +164,9 @@ bool metadata_image_next_topic(const struct metadata_image *meta, struct cluster
 bool metadata_image_next_partition(const struct metadata_image *meta,
                                    struct cluster_partition *partition);
 
-/** Advance @partition to the next partition that has a replica on node @id. The replica's storage
- * id is ignored, and partitions of deleted topics are included. Start with a zeroed struct. */
+/** Advance @partition to the next partition that has a replica on node @id, even a replica assigned
+ * to a disk that the node has since replaced. Partitions of deleted topics are included. Start with
+ * a zeroed struct. */
 bool metadata_image_next_hosted(const struct metadata_image *meta,
                                 struct node_id id,
                                 struct cluster_partition *partition);
@@ -170,8 +174,8 @@ bool metadata_image_next_hosted(const struct metadata_image *meta,
 /*
  * -- Changes --
  *
- * Changes are numbered from 0. A reader that has processed all changes below `seen` continues like
- * this:
+ * Changes to the cluster metadata are numbered from 0, and only the most recent ones are kept. A
+ * reader that has processed all changes numbered below `seen` catches up like this:
  *
  *     if (seen < metadata_image_changes_first(meta)) {
  *         ...do a full scan, and continue from metadata_image_changes_end(meta)...
@@ -218,7 +222,9 @@ struct cluster_counts metadata_image_counts(const struct metadata_image *meta);
 struct cluster_load {
     uint32_t replicas;
     uint32_t preferred; /* Partitions for which the node is the preferred leader. */
-    uint32_t hosted; /* `replicas`, plus replicas that are being moved away but are still needed. */
+    /* Number of replicas assigned to the node, plus those that it must keep until a reassignment
+     * away from it completes. */
+    uint32_t hosted;
 };
 
 /** Return the partition counts of node @id. */
@@ -232,7 +238,8 @@ struct cluster_copyset {
     uint32_t partitions;
 };
 
-/** Advance @copyset to the next copyset. Start with a zeroed struct. */
+/** Iterate over the copysets, the distinct sets of nodes that host a partition's replicas. Start
+ * with a zeroed @copyset; each call stores the next one in it. Returns false at the end. */
 bool metadata_image_next_copyset(const struct metadata_image *meta,
                                  struct cluster_copyset *copyset);
 

@@ -29,7 +29,8 @@ struct bytes index_key_bytes(const struct index_key *key)
     return (struct bytes){.data = key->data, .count = key->count};
 }
 
-/* Return how many nodes host @partition: its replicas, plus removed ones that are still needed. */
+/* Return how many nodes host @partition: its current replicas, plus the replicas being removed if a
+ * reassignment is still in progress. */
 static int32_t host_count(const struct cluster_partition *partition)
 {
     return partition->replica_count +
@@ -187,7 +188,8 @@ enum pyr_err index_put(struct kv_map *index,
 
 static void delete_row(struct kv_map *index, struct index_key key)
 {
-    /* Ignore the result: the row may be missing if the image failed to apply a record. */
+    /* Ignore the result: the key may never have been added to the index, if applying its metadata
+     * record failed. */
     (void)kv_map_delete(index, index_key_bytes(&key));
 }
 

@@ -2,9 +2,10 @@
 /*
  * Secondary indexes over the metadata records.
  *
- * All indexes share one ordered map, and the first byte of a key selects the index. Each row
- * derives from a single record (except copyset rows, which are counters), so rows can be added and
- * removed with their records in any order.
+ * All indexes share one ordered map, and the first byte of a key selects the index. Each entry
+ * derives from a single record, so entries can be added and removed with their records in any
+ * order. The exception is index g, which counts the partitions of each copyset (a set of nodes that
+ * together hold all replicas of a partition).
  *
  *     prefix  rest of the key               value            purpose
  *     n       name                          topic id         active topics by name
@@ -14,7 +15,7 @@
  *     g       count, nodes ascending        partition count  copysets
  *     r       time, request id              -                requests by age
  *
- * Threads: the owner of the image.   Memory: allocated by the map.
+ * Threads: only the thread that owns the in-memory metadata.   Memory: allocated by the map.
  */
 #ifndef METADATA_INDEX_H
 #define METADATA_INDEX_H
@@ -52,7 +53,7 @@ void index_key_add_number(struct index_key *key, uint64_t value, size_t count);
 /** Return the bytes of @key. The result points into @key. */
 struct bytes index_key_bytes(const struct index_key *key);
 
-/** Return the key of the copyset of @partition. */
+/** Return the index key that identifies the set of nodes that host @partition's replicas. */
 struct index_key index_copyset_key(const struct cluster_partition *partition);
 
 /** Add the index entries for @record to @index. Fails like kv_map_put. */

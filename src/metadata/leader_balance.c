@@ -27,7 +27,8 @@ void balance_set_node_alive(struct balance *balance,
     }
 }
 
-/* Return the index in @rows of the most recently transferred log, or @row_count if it is absent. */
+/* Return the index in @rows of the log whose leadership was transferred most recently, or
+ * @row_count if that log is not in @rows. */
 static size_t find_last(const struct balance *balance,
                         const struct balance_candidate *rows,
                         size_t row_count)
@@ -39,7 +40,7 @@ static size_t find_last(const struct balance *balance,
     return index;
 }
 
-/* Finish the current transfer if it has succeeded (@is_done) or timed out. */
+/* Stop tracking the current leadership transfer if it has succeeded (@is_done) or timed out. */
 static void check_transfer(struct balance *balance, bool is_done, uint64_t now_ns)
 {
     ASSERT(balance->is_moving);

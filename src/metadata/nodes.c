@@ -45,8 +45,8 @@ enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
     bool is_known = metadata_image_cluster(ctx->meta, &known);
     if (is_known && memcmp(&known.id, &self->id, sizeof known.id) != 0) {
         return err_set(reterr, PYR_ERR_FOREIGN,
-                       "cluster id mismatch: the metadata belongs to cluster '%s', whose id "
-                       "differs from that of '%s'",
+                       "cluster id mismatch: the metadata belongs to cluster '%s', but the "
+                       "cluster being formed, '%s', has a different id",
                        known.name, self->name);
     }
     struct metadata_record record = {.kind = METADATA_RECORD_CLUSTER, .as.self = *self};
@@ -133,8 +133,8 @@ enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
     if (!storage_id_is_set(&node->storage) || node->shard_count < 1 ||
         node->shard_count > DIR_SHARDS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "node %" PRId32
-                       " has no storage id, or an invalid number of shards (%" PRId32 ")",
+                       "node %" PRId32 " has no storage id (the id of its data directory), or has "
+                       "an invalid number of shards (%" PRId32 ")",
                        node->id.value, node->shard_count);
     }
     if (strnlen(node->peer_address, sizeof node->peer_address) > ADDRESS_BYTES_MAX ||

@@ -7,8 +7,8 @@
 #include "metadata/placement.h"
 #include "metadata/reassignment.h"
 
-/* Create a placement from the current nodes and copysets, for @replica_count replicas per
- * partition. */
+/* Create the object that chooses nodes for new partitions of @replica_count replicas each. It is
+ * loaded with the current nodes and the replica sets of the existing partitions. */
 static enum pyr_err make_placement(const struct controller_ctx *ctx,
                                    int32_t replica_count,
                                    struct placement **ret_placement,
@@ -106,9 +106,9 @@ static enum pyr_err choose_replicas(const struct controller_ctx *ctx,
     return err;
 }
 
-/* If the replication factor of @topic has changed since its creation, start the new @partition with
- * the original factor and reassign it to the current one. A replica set of size N uses the first N
- * nodes chosen for @partition. */
+/* Every partition must start with the replication factor that @topic was created with. If the
+ * factor has changed since, create the new @partition with the original factor and reassign it to
+ * the current one. For a factor of N, the replicas are the first N nodes chosen for @partition. */
 static enum pyr_err apply_initial_replication_factor(const struct controller_ctx *ctx,
                                                      const struct cluster_topic *topic,
                                                      struct cluster_partition *partition,

@@ -2,9 +2,10 @@
 /*
  * Creates the partition records of a new or growing topic.
  *
- * Every log of a topic starts with the topic's original quorum settings, because those are what an
- * empty replica assumes. If the replication factor has changed since, a new partition is created
- * with the original one and reassigned to the current one in the same record.
+ * A replica with an empty log assumes the replication factor and quorum sizes that the topic was
+ * created with, so every partition must start with those. If the topic's replication factor has
+ * changed since, the record that creates a partition also starts a reassignment, which adds or
+ * removes replicas to reach the current factor.
  *
  * Threads: the controller's thread.   Memory: the result's batch buffer.
  */
@@ -14,8 +15,8 @@
 #include "metadata/topics.h"
 
 /**
- * Place the partitions of @topic numbered @first and up, as @assignment says unless it is empty,
- * and add their records to @result.
+ * Assign nodes to the partitions of @topic numbered @first and up, and add their metadata records
+ * to @result. The nodes come from @assignment; if that is empty, the controller chooses them.
  *
  * PYR_ERR_INVALID: the cluster has too few nodes, or @assignment is invalid. PYR_ERR_NO_MEMORY: out
  * of memory.

@@ -5,8 +5,8 @@
 #include "base/assert.h"
 #include "metadata/topics.h"
 
-/* Maximum number of stored request results that one batch expires. Each batch stores only one new
- * result, so a backlog shrinks. */
+/* The controller stores the results of requests so that it can answer retries. One metadata batch
+ * deletes at most this many old results and adds only one, so any excess shrinks. */
 enum { EXPIRED_PER_BATCH_MAX = 4 };
 
 enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx,
@@ -30,7 +30,8 @@ enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx,
     return err;
 }
 
-/* Add records to @result that mark its topic as purged and delete the topic's partitions. */
+/* Finish deleting result->topic: add metadata records to @result that delete the topic's partitions
+ * and allow the nodes to remove its data. */
 static enum pyr_err add_purge_records(const struct controller_ctx *ctx,
                                       struct controller_result *result,
                                       struct pyr_error *reterr)

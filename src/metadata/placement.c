@@ -5,9 +5,9 @@
 
 #include "base/assert.h"
 
-/* A new copyset (a set of nodes that share a partition) is created for load balancing only if its
- * nodes host fewer replicas than those of the best existing copyset, by more than this many.
- * Smaller differences arise by chance. */
+/* A copyset is a set of nodes that share a partition; its load is the number of replicas on those
+ * nodes. Load balancing creates a new copyset only if that beats the least loaded existing one by
+ * more than this many replicas. Smaller differences arise by chance. */
 #define SLACK_REPLICAS 8
 
 /* Marks the end of a linked list of copysets (replica sets). */
@@ -16,12 +16,13 @@
 struct placed_node {
     struct node_id id;
     int32_t rack;     /* Index of the first node of the same rack. */
-    int32_t partners; /* Number of other nodes with which this node shares a copyset. */
+    int32_t partners; /* Number of other nodes that are in some replica set with this node. */
     struct cluster_load load;
-    uint32_t copyset_first; /* Head of the list of copysets that contain this node. */
+    uint32_t copyset_first; /* Head of the list of copysets (replica sets) with this node. */
 };
 
-/* A copyset: its node indexes and, for each node, the link to that node's next copyset. */
+/* A copyset: a set of nodes that together hold the replicas of a partition. Each node has a linked
+ * list of the copysets that it is in; next[i] continues the list of nodes[i]. */
 struct placed_copyset {
     int32_t nodes[REPLICATION_FACTOR_MAX];
     uint32_t next[REPLICATION_FACTOR_MAX];
@@ -31,13 +32,14 @@ struct placement {
     struct io *io;
     int32_t replica_count;
     int32_t scatter_width;
-    int32_t rack_nodes_max; /* Maximum nodes of a copyset in one rack; 0 until computed. */
+    /* The most replicas of one partition that may be in the same rack; 0 until computed. */
+    int32_t rack_nodes_max;
     int32_t node_count;
     uint32_t copyset_count;
     struct placed_node nodes[EPOCH_NODES];
     char racks[EPOCH_NODES][CLUSTER_NAME_BYTES_MAX + 1]; /* The rack name of each node. */
     struct placed_copyset copysets[PLACEMENT_GROUPS_MAX];
-    /* One bit for each pair of nodes that share a copyset. */
+    /* One bit for each pair of nodes, set if both host a replica of the same partition. */
     uint64_t partners[EPOCH_NODES][EPOCH_NODES / 64];
 };
 
@@ -98,7 +100,8 @@ void placement_add_node(struct placement *placement,
     placement->rack_nodes_max = 0;
 }
 
-/* Return the smallest limit on replicas per rack that still allows a full copyset. */
+/* Return the smallest limit on replicas per rack under which all replicas of a partition can still
+ * be placed. */
 static int32_t rack_nodes_max(const struct placement *placement)
 {
     int32_t counts[EPOCH_NODES] = {0};
@@ -124,7 +127,7 @@ static bool are_partners(const struct placement *placement, int32_t left, int32_
     return (placement->partners[left][right / 64] >> (right % 64) & 1) != 0;
 }
 
-/* Record that node @index shares a copyset with the other nodes of @choice. */
+/* Record that node @index shares partitions with the other nodes of @choice. */
 static void make_partners(struct placement *placement, const struct choice *choice, int32_t index)
 {
     for (int32_t position = 0; position < choice->count; position++) {
@@ -136,8 +139,8 @@ static void make_partners(struct placement *placement, const struct choice *choi
     }
 }
 
-/* Remember @choice as a copyset. If the copyset table is full, @choice is used for one partition
- * only. */
+/* Remember the nodes in @choice as a copyset: a set of nodes that later partitions can reuse for
+ * their replicas. If the copyset table is full, @choice is used for one partition only. */
 static void keep_copyset(struct placement *placement, const struct choice *choice)
 {
     ASSERT(choice->count == placement->replica_count);
@@ -180,8 +183,8 @@ void placement_add_copyset(struct placement *placement, const struct cluster_cop
         if (node_id_equal(placement->nodes[index].id, copyset->nodes[choice.count]) &&
             count_in_rack(placement, &choice, placement->nodes[index].rack) <
                 placement->rack_nodes_max) {
-            /* One pass is enough: the placement's nodes and the copyset are both sorted by node
-             * id. */
+            /* One pass finds all matches, because placement->nodes and copyset->nodes are both
+             * sorted by node id. */
             choice.nodes[choice.count++] = index;
         }
     }
@@ -192,11 +195,12 @@ void placement_add_copyset(struct placement *placement, const struct cluster_cop
 
 /*
  * Return the cost of adding node @index to the replica set @choice, or UINT64_MAX if it is not
- * allowed. In order of priority, the cost is lower for a node that:
+ * allowed. Two nodes are partners if both host some partition, and each node should have
+ * `scatter_width` partners. In order of priority, the cost is lower for a node that:
  *
  *   1. is in a rack with fewer members of @choice;
- *   2. shares partitions with fewer nodes than the scatter width (only if @wants_partners);
- *   3. shares partitions with fewer members of @choice (only if @wants_partners);
+ *   2. still has too few partners (only if @wants_partners);
+ *   3. would gain more new partners by joining @choice (only if @wants_partners);
  *   4. hosts fewer replicas.
  *
  * Ties are broken at random.
@@ -259,8 +263,8 @@ static struct choice make_copyset(const struct placement *placement,
     return choice;
 }
 
-/* Return whether the replica set @choice contains a new partner for its first node. Two nodes are
- * partners if they already share a replica set. */
+/* Return whether the first node of the proposed replica set @choice does not yet share any replica
+ * set with at least one of the other nodes in @choice. */
 static bool has_new_partner(const struct placement *placement, const struct choice *choice)
 {
     bool has_new = false;
@@ -279,8 +283,8 @@ static uint64_t total_replicas(const struct placement *placement, const struct c
     return sum;
 }
 
-/* Store the least loaded copyset of node @first in @ret_choice. Returns false if the node has
- * none. */
+/* Of the copysets (sets of nodes that share a partition) that include node @first, store the least
+ * loaded one in @ret_choice. Returns false if the node is in no copyset. */
 static bool find_copyset(const struct placement *placement,
                          int32_t first,
                          struct choice *ret_choice)
@@ -306,7 +310,8 @@ static bool find_copyset(const struct placement *placement,
     return least < UINT64_MAX;
 }
 
-/* Return the copyset for the next partition, which includes @first, the least loaded node. */
+/* Return the set of nodes that will hold the next partition's replicas. The set includes @first,
+ * the least loaded node. */
 static struct choice choose_copyset(struct placement *placement, struct prng *prng, int32_t first)
 {
     if (placement->nodes[first].partners < placement->scatter_width) {
@@ -321,7 +326,7 @@ static struct choice choose_copyset(struct placement *placement, struct prng *pr
     uint64_t least =
         (uint64_t)placement->nodes[first].load.replicas * (uint64_t)placement->replica_count;
     if (has_old && total_replicas(placement, &old) <= least + SLACK_REPLICAS) {
-        return old; /* No other replica set could be much less loaded, so reuse this one. */
+        return old; /* Reuse this replica set: its load is close to the lowest possible. */
     }
     struct choice new = make_copyset(placement, prng, first, false);
     if (has_old &&

@@ -35,8 +35,9 @@
 
 struct placement;
 
-/** Create a placement with no nodes, for @replica_count replicas per partition. A @scatter_width of
- * 0 selects the default. The caller must free it with placement_destroy(). Fails with
+/** Create the state for assigning @replica_count replicas per partition to nodes. It has no nodes
+ * yet. @scatter_width is the minimum number of other nodes with which each node should share
+ * partitions; 0 selects the default. Free it with placement_destroy(). Fails with
  * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err placement_create(struct io *io,
                                          int32_t replica_count,
@@ -54,7 +55,8 @@ void placement_add_node(struct placement *placement,
                         const char *rack,
                         struct cluster_load load);
 
-/** Add an existing copyset. It is ignored if it does not fit the current nodes and racks. */
+/** Add a copyset: the set of nodes that hold the replicas of an existing partition. It is ignored
+ * if it does not fit the current nodes and racks. */
 void placement_add_copyset(struct placement *placement, const struct cluster_copyset *copyset);
 
 /**

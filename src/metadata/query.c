@@ -82,7 +82,7 @@ bool metadata_image_topic(const struct metadata_image *meta,
     return true;
 }
 
-/* Find the topic whose id is the suffix of @bytes, an index key or value. */
+/* Look up the topic whose id is stored in the last TOPIC_ID_BYTES of @bytes. */
 static bool topic_at_end(const struct metadata_image *meta,
                          struct bytes bytes,
                          struct cluster_topic *ret_topic)

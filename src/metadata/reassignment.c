@@ -34,9 +34,9 @@ const struct replica_id *cluster_partition_replica_on(const struct cluster_parti
 
 /* -- Starting a reassignment -- */
 
-/* Return the identity of the replica on @node after reassignment number @move. If the node still
- * has its replica of the partition @before on the same disk, that replica keeps its identity.
- * Otherwise the identity is new. */
+/* Return the identity of the replica on @node after reassignment number @move. @before is the
+ * partition before that reassignment. If the node already has a replica of it, and has not changed
+ * its disk since, that replica keeps its identity. Otherwise the identity is new. */
 static struct replica_id replica_identity(const struct cluster_partition *before,
                                           const struct cluster_node *node,
                                           uint32_t move)

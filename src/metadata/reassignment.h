@@ -14,10 +14,11 @@
  * redirected or reverted; a removed replica that is added back before completion keeps its
  * identity.
  *
- * Assignment epochs: a node that has deleted its replica has lost its promised epoch and its
+ * Assignment epochs: a node that has deleted its replica has forgotten its votes and its
  * acknowledged records. If it rejoined under the same identity, it could help elect a stale replica
- * that still has the old configuration. So each assignment mixes the reassignment's number into the
- * storage id (base/node_id.h), and the node rejoins as a new member.
+ * that still has the old configuration. So a replica's identity combines the id of the node's data
+ * directory with the number of the reassignment that added it (base/node_id.h), and the node
+ * rejoins as a new member.
  *
  * Invariants:
  *   MOV-1  A removed replica is kept until the partition's log has committed a configuration
@@ -51,8 +52,9 @@ MUST_CHECK enum pyr_err cluster_partition_assign(const struct metadata_image *me
                                                  struct cluster_partition *partition,
                                                  struct pyr_error *reterr);
 
-/** Check that enough replicas of @partition are responding for a membership change, and that all
- * nodes added by @move are responding. Fails with PYR_ERR_BUSY otherwise. */
+/** Check that enough replicas of @partition are responding to elect a leader and to commit, and
+ * that every node that the reassignment @move adds is responding. Fails with PYR_ERR_BUSY
+ * otherwise. */
 MUST_CHECK enum pyr_err cluster_partition_check_reassignment(
     const struct controller_ctx *ctx,
     const struct cluster_topic *topic,
@@ -75,7 +77,7 @@ MUST_CHECK enum pyr_err cluster_partition_reassign(const struct controller_ctx *
                                                    struct controller_result *ret_result,
                                                    struct pyr_error *reterr);
 
-/* A leader's report that a reassignment's configuration is committed. */
+/* A partition leader's report that it has committed the new replica set of a reassignment. */
 struct cluster_reassignment_done {
     struct log_id log;
     uint32_t move; /* Identifies which reassignment of the partition is complete. */

@@ -20,7 +20,7 @@
 /* This record format version adds a partition's reassignment state. */
 #define RECORD_VERSION_REASSIGNMENT 3
 
-/* This format version adds a topic's overrides. */
+/* This format version adds the settings that a topic overrides. */
 #define RECORD_VERSION_OVERRIDES 3
 
 /* The bytes of a log id that precede the partition number. */

@@ -114,8 +114,8 @@ struct cluster_settings {
     struct pyr_compaction compaction;
 };
 
-/* The configurations that were set explicitly on a topic; see metadata/topic_config.h. Each is one
- * byte for its key, its text and a NUL. They are sorted by key. */
+/* The topic settings that were set explicitly; see metadata/topic_config.h. Each is stored as a
+ * one-byte key followed by its value as a NUL-terminated string. They are sorted by key. */
 struct topic_overrides {
     uint16_t bytes;
     char data[TOPIC_OVERRIDES_BYTES_MAX];
@@ -127,8 +127,8 @@ struct cluster_topic {
     int32_t partition_count;
     /* Replication factor, write quorum, read quorum and unclean_election. */
     struct quorum_rules rules;
-    /* The quorum settings that the topic's logs were created with. The voter count is 0 if `rules`
-     * has never changed. */
+    /* The quorum settings that the topic's logs were created with. Set only once `rules` has
+     * changed; until then, initial_rules.voter_count is 0. */
     struct quorum_rules initial_rules;
     struct cluster_settings settings;
     struct topic_overrides overrides;

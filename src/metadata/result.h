@@ -17,8 +17,8 @@
  * appended only if no data batch follows that offset. This serializes all operations without a
  * separate table of pending changes.
  *
- * Timestamps determine which topic of a name was deleted last and which requests are oldest. They
- * therefore increase strictly, even while the log's clock is standing still.
+ * The batches' timestamps are used to order deleted topics that share a name, and to find the
+ * oldest requests. So each batch gets a higher timestamp, even if the clock has not advanced.
  *
  * Invariants:
  *   DCN-1  Before the controller computes a new batch for the metadata log, it has applied all
@@ -41,7 +41,8 @@ struct controller_result {
     bool is_retry; /* The request is a retry of one that already succeeded. */
     /* The batch to append. If it is empty, nothing changes and the caller can respond at once. */
     struct bytes_mut batch;
-    /* Append the batch only if the metadata log's data still ends at this offset. */
+    /* Append the batch only if no other metadata records have been appended at or after this
+     * offset. */
     int64_t expected_end;
     int64_t time_ms; /* Timestamp of the records in `batch`, unique to this metadata change. */
     struct cluster_topic topic; /* For the response: the topic after the operation. */

@@ -115,7 +115,8 @@ static enum pyr_err parse_words(const struct topic_config_info *info,
     return PYR_OK;
 }
 
-/* Parse @text as a value of @info. A ratio becomes a percentage, and free text becomes 0. */
+/* Parse @text as a value of the setting @info into *@ret_number. A ratio is stored as a percentage.
+ * A setting that has no numeric form yields 0. */
 static enum pyr_err parse_value(const struct topic_config_info *info,
                                 const char *text,
                                 int64_t *ret_number,
@@ -206,8 +207,8 @@ static enum pyr_err put_override(struct cluster_topic *topic,
     remove_override(topic, key);
     if (overrides->bytes + bytes > sizeof overrides->data) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "the values of the topic's configurations take more than %zu bytes; delete "
-                       "those that equal the default",
+                       "the topic's configuration overrides take more than %zu bytes; delete "
+                       "overrides that equal the default",
                        sizeof overrides->data);
     }
     size_t at = find_override(overrides, key);
@@ -226,15 +227,15 @@ static int64_t nonzero_or(uint64_t setting, int64_t if_zero)
     return setting == 0 ? if_zero : setting > INT64_MAX ? INT64_MAX : (int64_t)setting;
 }
 
-/* Convert a limit from Kafka's meaning, where -1 is no limit, to a setting, where 0 is no limit or
- * the default. Kafka's limit of 0 becomes the smallest that a setting can express. */
+/* Convert a Kafka limit (-1: unlimited) to a Pyralog setting (0: unlimited, or the default).
+ * Because 0 has that special meaning here, a Kafka limit of 0 becomes 1. */
 static uint64_t limit_setting(int64_t number)
 {
     return number < 0 ? 0 : number == 0 ? 1 : (uint64_t)number;
 }
 
-/* Store the setting behind @key in *@ret_number, as parse_value would return it. Return false if
- * @key has no setting. */
+/* Store the value that @topic uses for the Kafka configuration @key in *@ret_number, in the form
+ * that parse_value() returns. Return false if Pyralog has no setting that corresponds to @key. */
 static bool get_setting(const struct cluster_topic *topic,
                         enum topic_config key,
                         int64_t *ret_number)
@@ -273,7 +274,8 @@ static bool get_setting(const struct cluster_topic *topic,
     return table[key].exists;
 }
 
-/* The inverse of get_setting. It does nothing if @key does not determine a setting by itself. */
+/* Store @number in the field of @topic that the config @key names. Keys that need other handling,
+ * such as min.insync.replicas, are ignored. */
 static void put_setting(struct cluster_topic *topic, enum topic_config key, int64_t number)
 {
     struct cluster_settings *settings = &topic->settings;
@@ -365,7 +367,8 @@ int32_t topic_config_quorum_min(const struct cluster_topic *topic)
 
 /* -- Changes by name -- */
 
-/* Write the text that @key has after @change into the empty @text. */
+/* Write into @text, which must be empty, the value that the setting @key of @topic will have once
+ * @change is applied. */
 static void put_changed_text(const struct cluster_topic *topic,
                              enum topic_config key,
                              const struct topic_config_change *change,
@@ -452,7 +455,7 @@ static enum pyr_err change_overrides(struct cluster_topic *topic,
     return PYR_OK;
 }
 
-/* Derive the write quorum from the two configurations that affect it. */
+/* Derive the topic's write quorum from min.insync.replicas and pyralog.write.quorum. */
 static enum pyr_err derive_write_quorum(struct cluster_topic *topic,
                                         const struct cluster_topic *defaults,
                                         struct pyr_error *reterr)
@@ -519,7 +522,8 @@ enum pyr_err topic_configs_change(struct cluster_topic *topic,
 
 /* -- Changes of the settings -- */
 
-/* Return whether the setting behind @key, which is now @number, needs no new override. */
+/* Return whether @topic's config overrides and the defaults already account for the value @number
+ * of the setting @key, so that no new override has to be stored. */
 static bool is_described(const struct cluster_topic *topic,
                          const struct cluster_topic *before,
                          enum topic_config key,

@@ -2,9 +2,10 @@
 /*
  * Topic configurations: a topic's settings under Kafka's names, with values as text.
  *
- * The engine uses a topic's `rules` and `settings`. Besides those, a topic keeps its overrides: the
- * text of each configuration that was set explicitly. A Kafka client thus reads back what it wrote,
- * even if the configuration has no effect here or the engine rounds its value.
+ * A topic stores its configuration twice. Its settings (the fields `settings` and, for quorums,
+ * `rules`) are the parsed values that take effect. Its overrides are the text of each configuration
+ * that was set explicitly. A Kafka client thus reads back what it wrote, even if Pyralog ignores
+ * the configuration or rounds its value.
  *
  *     Kafka client    sets an override     topic_configs_change() updates the setting
  *     native client   changes a setting    topic_configs_record() updates the override
@@ -54,7 +55,8 @@ struct topic_config_info {
     struct parse_range range; /* The allowed values of a number. */
     /* The allowed words, separated by '|'; NULL if there is no such list. */
     const char *choices;
-    const char *standard;    /* The built-in default; NULL for a majority of the replicas. */
+    /* The built-in default. NULL for a quorum size, which defaults to a majority of replicas. */
+    const char *standard;
     const char *broker_name; /* May be NULL. */
     const char *help;
 };
@@ -95,12 +97,14 @@ const char *topic_config_override(const struct cluster_topic *topic, enum topic_
 struct topic_config_value topic_config_value(const struct cluster_topic *topic,
                                              enum topic_config key);
 
-/** Return the value of @key on @topic as a number. For one of several words, that is its index. */
+/** Return the value of @key on @topic as a number. If the setting is an enumeration, return the
+ * index of its value in the list of allowed values. */
 int64_t topic_config_number(const struct cluster_topic *topic, enum topic_config key);
 
 /**
- * Apply @changes to the overrides, the quorums and the settings of @topic. A deleted override is
- * replaced by the setting of @defaults. The caller must then check the quorums and the settings.
+ * Apply @changes to the config overrides (explicitly set values) of @topic, and update its quorum
+ * sizes and other settings to match. Deleting an override restores the value in @defaults. The
+ * caller must then validate the resulting quorum sizes and settings.
  *
  * PYR_ERR_INVALID: a name or a value is invalid. @topic is then partly changed.
  */
@@ -109,8 +113,9 @@ MUST_CHECK enum pyr_err topic_configs_change(struct cluster_topic *topic,
                                              const struct topic_config_changes *changes,
                                              struct pyr_error *reterr);
 
-/** Update the overrides of @topic, whose quorums or settings were changed from those of @before
- * (TCF-1). PYR_ERR_INVALID: the overrides do not fit into the topic's record. */
+/** Update the config overrides of @topic (the text values that Kafka clients read) for each quorum
+ * or setting that differs from @before (TCF-1). PYR_ERR_INVALID: the overrides do not fit into the
+ * topic's metadata record. */
 MUST_CHECK enum pyr_err topic_configs_record(struct cluster_topic *topic,
                                              const struct cluster_topic *before,
                                              struct pyr_error *reterr);

@@ -34,8 +34,9 @@ static bool matches_selector(const struct cluster_topic_selector *selector,
     return strcmp(selector->name, topic->name) == 0;
 }
 
-/* Start @ret_result and, if the request in @selector has already succeeded, fill in its original
- * result. Reusing a request id for another action or topic is a client error. */
+/* Initialize @ret_result. If the request id in @selector belongs to a request that has already
+ * succeeded, this is a retry: fill in the original result. Reusing a request id for another action
+ * or topic is a client error. */
 static enum pyr_err check_retry(const struct controller_ctx *ctx,
                                 const struct cluster_topic_selector *selector,
                                 enum cluster_action action,
@@ -61,7 +62,8 @@ static enum pyr_err check_retry(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
-/* Add the new record of @topic, and a record of the completed request @id. */
+/* Add two metadata records to @result: the new state of @topic and, if @id is set, a record that
+ * request @id has completed, so that a retry is recognized. */
 static enum pyr_err add_topic(const struct controller_ctx *ctx,
                               struct controller_result *result,
                               const struct cluster_topic *topic,
@@ -239,8 +241,9 @@ static enum pyr_err check_quorums_and_settings(const struct cluster_topic *topic
     return err == PYR_OK ? check_settings(&topic->settings, reterr) : err;
 }
 
-/* Finish a change of the quorums and settings of @topic: update its overrides, apply @changes, and
- * check the result. @before is NULL for a new topic, and @topic itself if nothing has changed. */
+/* Record how @topic differs from @before as per-topic config overrides, then apply the config
+ * @changes and validate the result. @before is the topic before its quorums or settings were
+ * changed: NULL for a new topic, or @topic itself if they were not changed. */
 static enum pyr_err configure(const struct controller_ctx *ctx,
                               struct cluster_topic *topic,
                               const struct cluster_topic *before,
@@ -424,7 +427,8 @@ static enum pyr_err find_topic(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
-/* Build the batch that stores @topic, which request @id has deleted or restored. */
+/* Build the metadata log batch that records the new state of @topic, after the request @id has
+ * deleted or restored the topic. */
 static enum pyr_err change_state(const struct controller_ctx *ctx,
                                  struct cluster_topic *topic,
                                  const struct request_id *id,
@@ -449,8 +453,8 @@ static bool is_changed(int32_t wanted, int32_t before)
     return wanted != 0 && wanted != before;
 }
 
-/* Apply the settings in @wanted to @topic. segment_age_ms is kept, because only a change to a named
- * topic configuration can set it. */
+/* Apply the settings in @wanted to @topic. segment_age_ms keeps its old value, because it can be
+ * changed only through the Kafka topic configuration `segment.ms`. */
 static enum pyr_err alter_settings(struct cluster_topic *topic,
                                    const struct cluster_alter_request *wanted,
                                    struct pyr_error *reterr)

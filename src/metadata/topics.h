@@ -9,8 +9,8 @@
  *
  * An active topic has a unique name. A deleted topic is no longer served but keeps its data; its
  * name is free at once, so a script can delete and recreate it. A purged topic has no partition
- * records, and any node that still has one of its logs may remove it. The periods only determine
- * when the controller writes the next record; the state changes with that record.
+ * metadata, and any node that still has one of its logs may remove that log. Time alone changes no
+ * state: when the grace period or the month is over, the controller writes a record that does.
  *
  * Requests are idempotent. A client that gets no response retries with the same request id,
  * possibly at another controller. The request's result is stored in the same batch as the change,
@@ -50,7 +50,9 @@ struct controller_ctx {
     const struct metadata_image *meta;
     struct prng *prng;
     int64_t now_ms; /* Current time by the metadata log's clock, which ignores wall-clock jumps. */
-    int32_t scatter_width; /* See metadata/placement.h; 0 selects the default. */
+    /* Minimum number of other nodes with which each node should share partitions; 0 selects the
+     * default (metadata/placement.h). */
+    int32_t scatter_width;
     /* Nodes that get no new partitions. EPOCH_NODES elements, indexed by node id; may be NULL. */
     const bool *is_excluded;
     /* Nodes that are currently not responding, indexed by node id like `is_excluded`. */
@@ -58,11 +60,12 @@ struct controller_ctx {
     /* Number of request results kept for retries; 0 means CLUSTER_REQUESTS_MAX. */
     uint32_t requests_max;
     struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */
-    /* The node's defaults for new topics, to which a deleted override returns. */
+    /* The node's defaults for new topics. A topic also reverts to these defaults when one of its
+     * configuration overrides is deleted. */
     struct quorum_rules default_rules;
     struct cluster_settings default_settings;
-    /* May be NULL. If a topic request is rejected because of one of its parts, that part is stored
-     * here. */
+    /* Optional output: which field of a topic request (name, partition count, ...) caused the
+     * request to be rejected. */
     enum request_part *ret_rejected;
 };
 
@@ -103,8 +106,9 @@ struct cluster_alter_request {
     struct quorum_rules rules;
     struct cluster_settings settings; /* The complete new settings. */
     bool keeps_compression;           /* Ignore the codec in `settings`. */
-    /* True to ignore `settings`. The caller then sets only the replication factor in `rules`, and a
-     * nonzero partition count must be an increase. */
+    /* If true, keep the topic's current settings instead of replacing them with `settings`. Only
+     * the replication factor may then be set in `rules`, and `partition_count` must be 0 or higher
+     * than the current count. */
     bool is_incremental;
     struct topic_config_changes configs;
     /* The replicas of the added partitions. If the request changes the replication factor instead,
@@ -167,8 +171,9 @@ MUST_CHECK enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
                                               struct pyr_error *reterr);
 
 /**
- * Purge one topic that has been deleted for @grace_ms, or drop the record of one that has been
- * purged for CLUSTER_TOMBSTONE_MS.
+ * Purge one topic that was deleted at least @grace_ms ago: remove its partitions from the metadata,
+ * so that nodes may remove its data. Alternatively, remove the last metadata record of one topic
+ * that was purged at least CLUSTER_TOMBSTONE_MS ago.
  *
  * The controller calls this periodically. The result has no batch if nothing is due.
  */

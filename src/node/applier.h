@@ -19,8 +19,8 @@ struct applier {
     void *ctx;
     /** Return the next offset to apply. */
     int64_t (*end)(void *ctx);
-    /** Apply @batches, which are whole batches starting at the offset that `end` returned. They are
-     * valid only during the call. */
+    /** Apply @batches to the state machine. They are whole batches, start at the offset that the
+     * end() callback returned, and are valid only during the call. */
     void (*apply)(void *ctx, struct bytes batches);
     /** Discard the state machine's state and resume at @offset, the log start offset. Called when
      * the log may have lost tombstones that were not applied yet (CMP-1). */

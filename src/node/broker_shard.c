@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The event loop step of a shard. After I/O completions, timers and mail are dispatched,
- * broker_step processes newly durable writes, active partitions, the metadata log and heartbeats.
- * It then replicates new appends, one message per follower, and starts the WAL write. Last, it
- * hands completed operations to their front ends and posts those for other shards.
+ * One iteration of a shard's event loop. After the loop has dispatched I/O completions, timers and
+ * messages from other threads, broker_step processes newly durable writes, active partitions, the
+ * metadata log and heartbeats. It then replicates new appends, one message per follower, and starts
+ * the WAL write. Last, it hands completed client operations to the protocol handlers, and forwards
+ * the operations that belong to other shards.
  */
 #include "node/broker_shard.h"
 
@@ -75,7 +76,8 @@ void broker_send(struct broker_shard *broker,
     struct send_buffer space;
     ASSERT(wire_is_peer(message->kind));
 
-    /* Keep the sender's storage id if it is already set, as it is in replication messages. */
+    /* Keep the sender's storage id (the id of its data directory) if the caller has already set it,
+     * as it does for replication messages. */
     const struct storage_id as = message->sender.storage;
     message->version = peer ? peer->version : WIRE_VERSION_MIN;
     message->sender = sender_of(broker->node);
@@ -136,7 +138,8 @@ static void on_handshake(struct broker_shard *broker, const struct wire_message 
     struct peer *peer = broker_find_peer(broker, sender->node);
     if (!is_good || (!peer && broker->peer_count == CLUSTER_SEED_NODES_MAX)) {
         broker_log(broker, "handshake_rejected",
-                   "rejected handshake from node %d: invalid or incompatible, or too many peers",
+                   "rejected handshake from node %d: it is invalid, no protocol version matches, "
+                   "or this node has too many peers",
                    sender->node.value);
         return;
     }

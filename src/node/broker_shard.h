@@ -4,10 +4,10 @@
  *
  * A node runs as many shards as its data directory has. Each shard has its own event loop, its own
  * WAL and the replicas whose names hash to it. Shards communicate by mailbox messages. Shard 0 also
- * hosts the metadata log, publishes a view of it, and tells the shards which replicas to host. All
- * outside effects go through struct broker_env, which the server implements with threads and
- * sockets, and the simulator with virtual ones. Client requests arrive as operations
- * (service/service.h).
+ * hosts the metadata log, shares a read-only copy of the metadata with the other shards, and tells
+ * them which replicas to host. All outside effects go through struct broker_env, which the server
+ * implements with threads and sockets, and the simulator with virtual ones. Client requests arrive
+ * already decoded, as operations (service/service.h).
  *
  * A produce request is copied into the leader's write cache, validated, written to the WAL and
  * replicated. The response is sent once a quorum has the batch. If the cache is full, the request
@@ -22,13 +22,13 @@
  *   NOD-5  a replica's identity never changes. The identity has two parts: the disk that holds the
  *          replica, and the sequence number of the reassignment that added it
  *          (metadata/reassignment.h).
- *   NOD-6  if a node's replica of the metadata log has halted, the node reports no topics. It also
- *          stops serving every log for which it is the only voter
+ *   NOD-6  if a node's replica of the metadata log has stopped on a fatal error, the node reports
+ *          no topics. It also stops serving every log for which it is the only voter
  *   NOD-7  after a cluster node starts, it does not serve a log of which it is the only voter until
  *          up-to-date metadata shows that the log is still assigned to it
  *
- * Threads: one owner thread. Memory: bounded by base/limits.h; the host owns the frames. See
- * docs/internals/node.md.
+ * Threads: one owner thread. Memory: bounded by base/limits.h; frame buffers belong to the server
+ * or simulator. See docs/internals/node.md.
  */
 #ifndef NODE_BROKER_SHARD_H
 #define NODE_BROKER_SHARD_H
@@ -158,9 +158,10 @@ bool broker_is_stopped(const struct broker_shard *broker);
  * broker_step only passes operations and their results between the shards. */
 void broker_halt(struct broker_shard *broker);
 
-/** Return whether no operation or fetch result connects @broker to a session or to another shard.
- * Before the host closes any shard, it must halt all of them, close all their sessions, and keep
- * running all of them until this has returned true once for each. */
+/** Return whether @broker has no operations in progress, no messages waiting for other shards and
+ * no unreleased fetch results. Before closing any shard, the caller must call broker_halt on every
+ * shard, close all client sessions, and keep running every shard until this function has returned
+ * true once for each. */
 bool broker_is_drained(const struct broker_shard *broker);
 
 /** Close @broker (NULL does nothing), which must be drained. Blocks. */

@@ -170,7 +170,7 @@ static void report_repairs(struct hosted_partition *hosted)
         hosted->failed_repairs = counts->repairs_failed;
         broker_log(hosted->broker, "log_damaged",
                    "log '%s': cannot repair corrupt data on this disk: no reachable replica has "
-                   "an intact copy, or the disk lost the rewrite; retrying",
+                   "an intact copy, or the disk did not store the repaired data; retrying",
                    name);
     }
 }
@@ -188,8 +188,8 @@ static void report_recovery(struct hosted_partition *hosted)
                    name);
     } else if (!is_recovering && hosted->is_recovering) {
         broker_log(hosted->broker, "replica_recovered",
-                   "log '%s' votes again: it has recovered all pre-crash records that the other "
-                   "replicas have",
+                   "this replica of log '%s' may vote in elections again: it has caught up with "
+                   "the other replicas on the records written before it crashed",
                    name);
     }
     hosted->is_recovering = is_recovering;
@@ -429,8 +429,8 @@ struct node_id hosted_leader(const struct hosted_partition *hosted)
 
 int32_t hosted_leader_epoch(const struct hosted_partition *hosted)
 {
-    /* The promised epoch is the leader's epoch only while there is a leader. It also rises in
-     * elections that nobody wins, and a client must not wait for a leader of such an epoch. */
+    /* `promised_epoch` (Raft's current term) also rises in elections that nobody wins. Report it
+     * only while there is a leader, or a client could wait for a leader that never existed. */
     const struct consensus *consensus = replica_consensus(hosted->replica);
     return hosted_leader(hosted).value != 0 ? consensus->promised_epoch
                                             : epochs_position(&consensus->epochs).epoch;
@@ -476,7 +476,8 @@ struct hosted_read {
     struct log_read log;
     struct hosted_partition *hosted;
     hosted_read_fn done;
-    struct hosted_read *next; /* Next in the shard's queue of reads that wait for a job. */
+    /* Next in the shard's queue of reads that wait for a background thread. */
+    struct hosted_read *next;
     uint8_t empty[BATCH_HEADER_BYTES];
 };
 

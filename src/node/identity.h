@@ -2,7 +2,8 @@
 /*
  * The persistent identity of a node and its cluster, read before any log is opened.
  *
- * The storage id is in the data directory's marker file. The rest is in pyralog.node:
+ * The storage id, which identifies the data directory, is in the file pyralog.store. The rest is in
+ * pyralog.node (sizes in bytes; the proposer is the node that proposed forming the cluster):
  *
  *      "PNOD"  version (2)  state (1)  has peers (1)  incarnation (8)  cluster id (16)
  *      proposer's storage (16)  node (4)  voters (4): node (4), storage (16) each  CRC32C (4)
@@ -41,13 +42,15 @@ struct identity {
     bool has_peers;      /* The node has been part of a cluster with other nodes. */
     struct node_id node; /* The node that owns the data directory. */
     struct cluster_id cluster;
-    struct storage_id proposer; /* Storage id of the node that proposed the cluster. */
+    /* Disk id of the node that proposed forming the cluster at its first start. */
+    struct storage_id proposer;
     uint32_t initial_voter_count;
     struct replica_id
         initial_voters[CLUSTER_SEED_NODES_MAX]; /* The initial voters, sorted by node id. */
 };
 
-/** Load the identity from @dir; a missing file yields a blank identity. Blocks. Fails with
+/** Load the ids of this node and its cluster from the pyralog.node file in @dir. If the file is
+ * missing, the node is not part of a cluster yet (IDENTITY_BLANK). Blocks. Fails with
  * PYR_ERR_CORRUPT, PYR_ERR_VERSION or PYR_ERR_IO. */
 MUST_CHECK enum pyr_err identity_load(const struct dir *dir,
                                       struct identity *ret_identity,
@@ -58,8 +61,9 @@ MUST_CHECK enum pyr_err identity_save(const struct dir *dir,
                                       const struct identity *identity,
                                       struct pyr_error *reterr);
 
-/** Load the identity, increment its incarnation and save it (NID-2). @nodes is the configured
- * cluster size. Returns PYR_ERR_FOREIGN if @dir belongs to another node than @self. Blocks. */
+/** Load the node's identity file, increment its incarnation (the count of process starts) and save
+ * it (NID-2). @nodes is the configured cluster size. Returns PYR_ERR_FOREIGN if @dir belongs to a
+ * node other than @self. Blocks. */
 MUST_CHECK enum pyr_err identity_start(const struct dir *dir,
                                        struct node_id self,
                                        uint32_t nodes,

@@ -47,8 +47,8 @@ struct op_rules {
     bool needs_shard_0;
     /* True if the operation appends a client's data or commands to a partition. */
     bool is_write;
-    /* True if the result can be large, so the operation may wait in the backlog
-     * (service/backlog.h). */
+    /* True if the result can be large. A shard limits the time that it spends on such operations
+     * per event loop iteration, and queues the rest (service/backlog.h). */
     bool is_read;
     bool is_long_poll; /* True if the operation may wait for other clients until its timeout. */
 };
@@ -63,7 +63,7 @@ struct service {
     uint64_t session_count;      /* Sessions started so far. */
     uint32_t pending_count;      /* Operations submitted on this shard and not completed. */
     uint32_t long_poll_count;    /* How many of the pending operations are long polls. */
-    uint32_t running_count;      /* Operations that this shard is running, for any shard. */
+    uint32_t running_count;      /* Operations running on this shard, wherever submitted. */
     struct mail_queue completed; /* Operations whose `done` is due. */
     struct mail_queue *outboxes; /* One for each shard of the node. */
     bool has_mail;               /* Some outbox is not empty. */
@@ -79,7 +79,8 @@ struct fetch_memory {
     uint64_t bytes;
     /* `bytes` split by session: the index is the session id modulo FETCH_ACCOUNTS. */
     uint64_t accounts[FETCH_ACCOUNTS];
-    /* Total size of the cache chunks that results reference. A chunk counts once per result. */
+    /* Total size of the write cache chunks that fetch results keep in memory. A chunk is counted
+     * once for each result that refers to it. */
     uint64_t cache_bytes;
     bool has_waiting; /* A fetch is waiting for memory. */
 };
@@ -92,7 +93,8 @@ struct deferred_msg {
     struct broker_frame frame;
 };
 
-/* What a partition's leader tells all nodes; see peer/leaders.h. */
+/* A leader's announcement to all nodes of its epoch and the partition's in-sync replicas; see
+ * peer/leaders.h. */
 struct leader_report {
     struct log_id log;
     int32_t epoch;   /* The leader epoch, which also encodes the id of the reporting node. */
@@ -104,8 +106,8 @@ struct leader_report {
 /* A leader's record of its in-sync replicas; see peer/in_sync.c. */
 struct in_sync {
     struct leader_report report;
-    /* For each node in report.in_sync: how many more checks the node must fail to be out of
-     * sync. */
+    /* The leader checks its followers' progress once a second. For each node in report.in_sync,
+     * this is the number of further failed checks after which the node is out of sync. */
     uint8_t checks_left[VIEW_REPLICAS_MAX];
     bool is_unreported;
     int64_t committed; /* The commit offset at the previous check. */
@@ -162,8 +164,8 @@ struct hosted_partition {
     bool has_failed;  /* The replica's failure has been logged. */
     uint64_t repairs; /* Repairs logged so far. */
     uint64_t failed_repairs;
-    /* How many installs of compacted segments copied from other replicas have been reported in the
-     * node's log. */
+    /* How many times the node has logged that this replica replaced its segments with compacted
+     * copies from other replicas. */
     uint64_t installs;
     /* Whether the replica was in crash recovery when its status was last logged. */
     bool is_recovering;
@@ -213,8 +215,9 @@ struct peer {
 
 /* The state of record validation on a shard; see service/validator.h. */
 struct validator {
-    size_t step_cost; /* Decompression work done on the shard's thread in this step. */
-    bool has_waiting; /* A batch did not fit into this step. */
+    /* Decompression work, in bytes, done on the shard's thread in this event loop iteration. */
+    size_t step_cost;
+    bool has_waiting;                /* A batch did not fit into this step. */
     struct hosted_partition *hosted; /* The partition of the running job; NULL if none runs. */
     struct produce_op *produce;
     struct io_job job;
@@ -227,9 +230,11 @@ struct time_lookups {
     struct op_queue waiting;
     struct hosted_partition *hosted; /* The partition being searched; NULL if no search runs. */
     struct find_offset_op *find;
-    int64_t guess_ms;  /* The timestamp being searched for. */
-    int64_t upper_ms;  /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
-    int64_t stride_ms; /* How far the next guess may go beyond the latest record found. */
+    int64_t guess_ms; /* The timestamp being searched for. */
+    int64_t upper_ms; /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
+    /* When searching for the largest timestamp: how far the next guess_ms may exceed the largest
+     * one found so far. */
+    int64_t stride_ms;
     struct io_job job;
     struct time_search search;
 };
@@ -306,8 +311,8 @@ struct broker_shard {
      * every few scans. */
     uint32_t stray_round;
 
-    uint8_t *rows;    /* Buffer for arrays of outgoing messages (BROKER_ROWS_BYTES). */
-    uint8_t *scratch; /* Buffer for arrays of decoded messages (BROKER_SCRATCH_BYTES). */
+    uint8_t *rows;    /* Holds the array fields of an outgoing message (BROKER_ROWS_BYTES). */
+    uint8_t *scratch; /* Holds the array fields of a decoded message (BROKER_SCRATCH_BYTES). */
 };
 
 /* -- broker_shard.c -- */
@@ -339,7 +344,7 @@ void string_copy(struct bytes text, char *ret_text, size_t bytes_max);
 
 /* -- service/routing.c -- */
 
-/** Allocate the outboxes. Return false if out of memory. */
+/** Allocate one queue of outgoing messages for each shard. Return false if out of memory. */
 bool routing_open(struct broker_shard *broker);
 
 /** Free the outboxes and the spare operations. */
@@ -351,7 +356,8 @@ void routing_receive(struct broker_shard *broker, struct op_mail *mail);
 /** Send the completed @op back to its session. */
 void routing_return(struct broker_shard *broker, struct op *op);
 
-/** Call `done` for the completed operations, and post the outboxes. */
+/** Call the `done` callback of each completed operation, and send the messages that are queued for
+ * other shards. */
 void routing_step(struct broker_shard *broker);
 
 /** Return when routing_step must run next, or UINT64_MAX. */
@@ -405,8 +411,9 @@ void queue_push_front(struct op_queue *queue, struct op *op);
 /** Remove @op from the queue in which it waits. */
 void queue_remove(struct op *op);
 
-/** Remove and return the first operation of the non-empty @queue. @queue may be a copy of a queue
- * that was then cleared, if the caller empties the copy before it returns. */
+/** Remove and return the first operation of the non-empty @queue. A caller may move a queue into a
+ * local variable (copy the struct, zero the original) and pop from there, but must then pop every
+ * operation before it returns. */
 struct op *queue_pop(struct op_queue *queue);
 
 /** Fail all operations in @queue with @error. */
@@ -425,7 +432,8 @@ void broker_count_op(struct broker_shard *broker, const struct op *op);
 /** Run OP_LOG_USAGE. */
 void log_usage_start(struct broker_shard *broker, struct op *op);
 
-/** Run OP_NODE_STATUS. Its cursor is the hash table bucket to start from. */
+/** Run OP_NODE_STATUS, which reports this shard's status in pages. The operation's cursor says
+ * where the page starts: it is a bucket number in the shard's hash table of partitions. */
 void node_status_start(struct broker_shard *broker, struct op *op);
 
 /* -- hosted_partition.c -- */
@@ -436,8 +444,8 @@ struct hosted_partition *hosted_find(const struct broker_shard *broker, const st
 /** Return the write quorum of the latest configuration. */
 int32_t hosted_write_quorum(const struct hosted_partition *hosted);
 
-/** Open the log @name as a replica of @config (NOD-4). Blocks if it creates the log. On
- * PYR_ERR_BUSY, retry after a step. */
+/** Open this node's replica of the log @name, whose initial replica set is @config (NOD-4). Blocks
+ * if it creates the log. On PYR_ERR_BUSY, retry in a later event loop iteration. */
 MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
                                     const char *name,
                                     const struct partition_options *options,
@@ -445,18 +453,19 @@ MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
                                     struct hosted_partition **ret_hosted,
                                     struct pyr_error *reterr);
 
-/** Close @hosted and fail its parked requests. On PYR_ERR_BUSY a read is still in
- * progress; call again later. */
+/** Close the local replica @hosted and fail the requests that are waiting on it. On PYR_ERR_BUSY a
+ * read is still in progress; call again later. */
 MUST_CHECK enum pyr_err hosted_close(struct hosted_partition *hosted);
 
-/** Schedule @hosted to be polled in this step or the next. */
+/** Schedule the local replica @hosted to be polled in this event loop iteration or the next. */
 void hosted_wake(struct hosted_partition *hosted);
 
 typedef void (*hosted_read_fn)(struct hosted_partition *hosted, struct log_read *read);
 
-/** Start the segment read described by @wanted, which is copied. Takes ownership of its view, even
- * on failure. @done may be called before this returns. If the segment was removed or rewritten in
- * the meantime, the read fails with PYR_ERR_BUSY: look the offset up again. */
+/** Start the segment read described by @wanted, which is copied. Takes over the segment reference
+ * `wanted->view`, even on failure. @done may be called before this returns. If the segment was
+ * removed or rewritten in the meantime, the read fails with PYR_ERR_BUSY: look the offset up
+ * again. */
 MUST_CHECK enum pyr_err hosted_read(struct hosted_partition *hosted,
                                     const struct log_read *wanted,
                                     hosted_read_fn done,
@@ -485,9 +494,9 @@ struct node_id hosted_leader(const struct hosted_partition *hosted);
 /** Return the epoch of the current leader or, if there is none, the last epoch in the log. */
 int32_t hosted_leader_epoch(const struct hosted_partition *hosted);
 
-/** Return when @op must stop waiting on @hosted. If the replica knows no leader, this is
- * earlier than the operation's deadline, because this node may be cut off while the others have
- * elected one. */
+/** Return when @op must stop waiting on the local replica @hosted. If the replica knows no leader,
+ * @op gives up before its own deadline, because this node may be cut off while the other nodes have
+ * elected a leader. */
 uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct op *op);
 
 /** Return whether @hosted is its log's only voter and is still waiting for the cluster metadata to
@@ -518,7 +527,8 @@ void rpc_drop_deferred(struct hosted_partition *hosted);
 /** Start OP_PRODUCE, OP_RAISE_TOKEN or OP_DELETE_RECORDS. */
 void produce_start(struct hosted_partition *hosted, struct op *op);
 
-/** Complete @op if it is only waiting for its commit. */
+/** If the write @op is already appended and is waiting to be committed, complete it now with
+ * STATUS_CANCELED. The write itself is not undone. */
 void produce_cancel(struct hosted_partition *hosted, struct op *op);
 
 /** Retry deferred appends and respond to finished ones. Return whether any are still waiting. */

@@ -2,7 +2,7 @@
 /*
  * Leadership transfer. Only a leader can start one, so each shard handles its own logs.
  *
- * OP_LEADER_MOVE transfers to the named node, and a shutdown to the most caught-up voter.
+ * An OP_LEADER_MOVE request names the new leader. At shutdown, the most caught-up voter is chosen.
  * Every second, logs are also returned to their preferred leader if it is alive and caught up
  * (metadata/leader_balance.h). That happens only after LEADERSHIP_MIN_NS of leadership, so a manual
  * transfer lasts at least that long.
@@ -151,8 +151,8 @@ void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)
         op_fail(hosted->broker, op, &error, (struct node_id){0});
         return;
     }
-    /* `missing` counts records and internal entries (control batches) together: the replica cannot
-     * tell them apart in a part of the log that it does not have. */
+    /* The number of missing entries includes both records and internal entries (control batches),
+     * because the replica cannot tell them apart in a part of the log that it does not have. */
     char text[128];
     (void)snprintf(text, sizeof text,
                    missing > 0 ? "%" PRId64 " log entries (records and internal entries) are known "

@@ -12,9 +12,10 @@
  * depend on any of this; see partition/replica/replica.h.
  *
  * Only a few partitions are reassigned at a time, so that a node with an empty disk does not starve
- * live traffic. Partitions waiting for an unreachable node do not count toward the limit. Neither
- * does the metadata log, from which a new node learns its assignments. The leader of the metadata
- * log computes that log's target itself, from the configured nodes and their current disks.
+ * live traffic. Partitions waiting for an unreachable node do not count toward the limit. The
+ * metadata log is also exempt, because a new node needs it to learn its assignments. The leader of
+ * the metadata log computes that log's target itself: one replica per configured node, on the disk
+ * that the node has now (a replaced disk counts as a new replica).
  *
  * Threads: the shard's thread only.
  */

@@ -18,7 +18,8 @@ enum {
     STRAY_ROUNDS = 4,
 };
 
-/* Time budget per step. Opening a log reads from disk and must not delay heartbeats. */
+/* Time that one event loop iteration may spend starting and stopping replicas. Opening a log reads
+ * from disk and must not delay heartbeats. */
 #define STEP_BUDGET_NS UINT64_C(5000000)
 
 #define RETRY_NS       UINT64_C(5000000000)
@@ -28,8 +29,8 @@ enum {
 
 /* -- Starting and stopping replicas -- */
 
-/* Delete any other log that has the name in @msg, and restore the requested log from the trash if
- * it is there. */
+/* Prepare to open the log that @msg identifies by name and id. Delete any log with the same name
+ * but a different id. If the wanted log was deleted and is still in the trash, restore it. */
 static enum pyr_err clear_name_conflict(struct broker_shard *broker,
                                         const struct shard_msg *msg,
                                         struct pyr_error *reterr)
@@ -155,7 +156,9 @@ static enum pyr_err start_replica(struct broker_shard *broker,
     err = hosted ? PYR_OK : ensure_log(broker, msg, reterr);
     const struct partition *partition = shard_partition_find(broker->shard, msg->name);
     if (err == PYR_OK && !hosted && partition->assignment_epoch != msg->options.assignment_epoch) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s' was restored from a different assignment",
+        err = err_set(reterr, PYR_ERR_BUSY,
+                      "log '%s' was restored, but dates from another assignment of the partition "
+                      "to this node",
                       msg->name);
     }
     if (hosted) {
@@ -219,8 +222,9 @@ static bool op_is_blocked(const struct shard_msg *first, const struct shard_msg 
     return false;
 }
 
-/* Run @msg unless an earlier operation blocks it. PYR_ERR_BUSY keeps it queued. Disk and memory
- * errors are retried too, or the replica would be missing until the next restart. */
+/* Start or stop a replica as @msg requests, unless an earlier request must run first. Returns
+ * PYR_ERR_BUSY if @msg must stay queued for a retry. That includes disk and memory errors: without
+ * a retry, a replica that failed to start would be missing until the node restarts. */
 static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
 {
     struct pyr_error error = {0};
@@ -264,9 +268,10 @@ static void run_ops(struct broker_shard *broker)
     }
 }
 
-/* Return whether the current periodic scan should ask shard 0 if @partition was deleted or
- * reassigned. A log with no open replica or no leader is checked in every scan. Any other is
- * checked once in STRAY_ROUNDS scans, chosen by its id because its list position can change. */
+/* Return whether this periodic scan should ask shard 0, which holds the cluster metadata, if
+ * @partition was deleted or reassigned. A log with no open replica or no leader is checked in every
+ * scan. Other logs are checked once every STRAY_ROUNDS scans; the log id, which never changes,
+ * determines in which one. */
 static bool should_check_stray(const struct broker_shard *broker, const struct partition *partition)
 {
     const uint8_t *id = partition->id.value;
@@ -297,8 +302,8 @@ static bool send_stray_check(struct broker_shard *broker, const struct log_id *i
     return true;
 }
 
-/* Periodically ask shard 0 whether each local log was deleted or reassigned. If its mailbox fills
- * up, resume shortly at the same log. */
+/* Periodically ask shard 0, which holds the cluster metadata, whether each local log was deleted or
+ * reassigned. If shard 0's message queue is full, continue from the same log a little later. */
 static void strays_step(struct broker_shard *broker)
 {
     uint32_t index = 0;
@@ -405,7 +410,8 @@ void replica_manager_step(struct broker_shard *broker)
     strays_step(broker);
 }
 
-/* Wait for the log creation of @msg to finish. The next startup finds the new log. */
+/* During shutdown, wait until the log that @msg is creating, if any, has been created. Its replica
+ * is not started until the next startup. */
 static void await_creation(struct broker_shard *broker, struct shard_msg *msg)
 {
     while (msg->creation && !shard_create_log_is_done(msg->creation)) {

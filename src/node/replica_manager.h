@@ -1,21 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Opens, closes and deletes the replicas of a shard as instructed by shard 0.
+ * Opens, closes and deletes a shard's replicas as told by shard 0, which has the cluster metadata.
  *
  * SHARD_MSG_START_REPLICA deletes any log with the same name but another id, restores a deleted log
  * with this id, and opens it. A missing log is created on the thread pool, so that disk waits do
  * not delay heartbeats.
  *
- * SHARD_MSG_STOP_REPLICA closes the log and moves it to the trash. It stays there until the
- * metadata says that the topic is purged, regardless of the local clock, so a restorable topic
- * always has its replicas.
+ * SHARD_MSG_STOP_REPLICA closes the log and marks its directory as deleted. A deleted topic can be
+ * restored during a grace period, so the files are kept until the metadata, not the local clock,
+ * says that this period is over.
  *
- * A node that was down during a topic's whole grace period never sees the deletion. Each shard
- * therefore periodically asks shard 0 whether its logs still exist. Deleted, unhosted and
- * leaderless logs are checked every round.
+ * A node that was down for the whole grace period never sees the deletion. Each shard therefore
+ * periodically asks shard 0 whether its logs still exist. It asks most often about logs that are
+ * deleted, or that have no open replica or no leader.
  *
- * Operations that cannot run yet are retried in the next step, in order for each log. At shutdown,
- * a replica that leads is closed once another node has taken over, or after a timeout.
+ * Operations that cannot run yet are retried in the next event loop iteration, in order for each
+ * log. At shutdown, a leader is closed once another node has taken over, or after a timeout.
  */
 #ifndef NODE_REPLICA_MANAGER_H
 #define NODE_REPLICA_MANAGER_H

@@ -3,8 +3,9 @@
  * Messages between the shards of one node.
  *
  * Shard 0 sends SHARD_MSG_START_REPLICA and SHARD_MSG_STOP_REPLICA to the shard that a log's name
- * hashes to. Any shard sends the reports and questions to shard 0. Messages are allocated with
- * io_alloc, passed through a mailbox, and freed by the receiver.
+ * hashes to. In the other direction, shards report leader changes and finished reassignments to
+ * shard 0, and ask it whether a local log is still needed. Messages are allocated with io_alloc,
+ * passed through the receiver's queue, and freed by the receiver.
  */
 #ifndef NODE_SHARD_MSG_H
 #define NODE_SHARD_MSG_H
@@ -25,14 +26,15 @@ enum shard_msg_kind {
 struct shard_msg {
     enum shard_msg_kind kind;
     struct shard_msg *next; /* Queue link. */
-    struct op_mail *mail;   /* OPS: the first item of the list; see service/routing.c. */
+    /* For SHARD_MSG_OPS: the linked list of operations and results that this message carries. */
+    struct op_mail *mail;
     /* For starting or stopping a replica: earliest time to retry after a failure. */
     uint64_t retry_ns;
     struct log_id log;
     uint32_t from; /* CHECK_STRAY: the sending shard. */
     bool is_gone;  /* STOP_REPLICA: the log is deleted permanently and cannot be restored. */
-    /* STOP_REPLICA: the partition was reassigned away. Applies to local replicas up to
-     * options.assignment_epoch. */
+    /* For STOP_REPLICA: the partition was reassigned to other nodes. The message is ignored if this
+     * node was assigned the partition again after options.assignment_epoch. */
     bool has_moved;
     uint32_t move; /* Sequence number of the partition reassignment in progress, if any. */
     /* The log's name. Set for START_REPLICA, STOP_REPLICA and CHECK_STRAY. */

@@ -5,16 +5,17 @@
  *   delete:   flush and sync -> write deleted.state -> rename -> remove from the shard
  *   restore:  read deleted.state -> rename -> open the log as at startup
  *
- * A crash before a delete's rename leaves an extra file, which is ignored. After the rename,
- * recovery ignores checkpoint and WAL entries for the log id in the directory name (trash.h). A
- * crash after a restore's rename leaves a directory that no checkpoint lists, which orphans.c opens
- * from its deleted.state. That file is therefore kept until a checkpoint includes the log.
+ * A crash before a delete's rename leaves only deleted.state behind, which is ignored. The renamed
+ * directory has the log id in its name (trash.h), so recovery knows to skip that log's WAL and
+ * checkpoint entries. A crash just after a restore's rename leaves a log that the shard's
+ * checkpoint does not list yet. Recovery opens such a log from deleted.state (orphans.c), so that
+ * file is kept until a checkpoint lists the log.
  *
  * Uncommitted batches of a replicated log are in no segment (PAR-9). They are saved in
  * deleted.state, because other replicas may have committed them based on this replica's
  * acknowledgement.
  *
- * An open handle keeps the partition allocated: calls on it fail, and releasing it frees it.
+ * A deleted partition stays in memory until its handle is released; calls on the handle fail.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -156,7 +157,7 @@ enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struc
     if (!partition) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no log '%s'", name);
     }
-    if (partition->replica) { /* A running replica may commit more at any moment. */
+    if (partition->replica) { /* Refuse: replication could still change the log. */
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' has a running replica; stop it first", name);
     }
     partition->is_deleting = true;
@@ -202,9 +203,10 @@ static enum pyr_err restore_find(struct shard *shard,
     return PYR_OK;
 }
 
-/* Return whether the cache has space for the uncommitted batches in @state; if not, request a
- * flush. If nothing can be flushed, the cache grows instead: waiting for a quorum could deadlock
- * with a replica that is also waiting. */
+/* Return whether the uncommitted batches in @state may be loaded into the cache now; if not,
+ * request a flush to make space. If nothing can be flushed, return true and let the cache grow.
+ * Waiting for commits to free space could deadlock, because the other replicas may be waiting for
+ * space too. */
 static bool restore_has_space(struct shard *shard, const struct log_state *state)
 {
     ASSERT(shard->cache.bytes_unwritten <= shard->cache.bytes);
@@ -238,7 +240,8 @@ static enum pyr_err restore_now(struct shard *shard,
     err = log_load_now(shard, state, &report, &partition, reterr);
     recovery_add_cache_headroom(shard);
     if (err != PYR_OK) {
-        /* Undo the rename; otherwise the restored directory would make the next startup fail. */
+        /* Give the directory its deleted-log name back. A live log that cannot be loaded would make
+         * the next startup fail. */
         enum pyr_err back = rename_log(shard, deleted->name, name, NULL);
         return back == PYR_OK ? err : back;
     }

@@ -122,8 +122,8 @@ enum pyr_err shard_open(struct io_loop *loop,
 
     struct shard_report report = {.was_clean = true};
     enum pyr_err err = PYR_OK;
-    /* The queue of WAL entries that are not yet durable takes 2 MiB, but little of it is ever
-     * touched. */
+    /* This queue of WAL entries that are not yet durable is not zeroed: it takes 2 MiB, and most of
+     * its pages are never used. */
     shard->pending = io_alloc_raw(io, SHARD_PENDING_MAX * sizeof *shard->pending,
                                   _Alignof(struct partition_pending));
     if (!shard->pending) {
@@ -187,7 +187,8 @@ static void shard_run_until(struct shard *shard, bool (*is_done)(const struct sh
     }
 }
 
-/* Return whether all appends are synced and checkpointed, or saving has failed. */
+/* Return whether there is nothing left to wait for: all appends are synced and no checkpoint is
+ * running or ready to start, or the shard has failed or its disk is full. */
 static bool shard_is_saved(const struct shard *shard)
 {
     if (shard->failure.code != PYR_OK || shard->is_disk_full) {

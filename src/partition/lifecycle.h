@@ -104,8 +104,9 @@ MUST_CHECK enum pyr_err shard_partition_restore(struct shard *shard,
  * the next shard_step(). */
 const struct deleted *shard_deleted_first(const struct shard *shard);
 
-/** End the grace period of the deleted log @id now, if its assignment epoch (base/node_id.h) is at
- * most @assignment_epoch. */
+/** Let the files of the deleted log @id be removed now, without waiting for its grace period. Do
+ * nothing if the log's assignment epoch, which tells apart successive assignments of a partition to
+ * this node, is above @assignment_epoch. */
 void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t assignment_epoch);
 
 /** Process completed I/O and start any work that is due. Call after every io_loop_dispatch(). */
@@ -115,9 +116,9 @@ void shard_step(struct shard *shard);
  * sync policy if it is replicated. Other options are unchanged. */
 void partition_update_options(struct partition *partition, const struct partition_options *options);
 
-/** Open the WAL of shard options->index in WAL generation @wal_generation, creating it if it is
- * missing and @may_create is set. The caller must free it with wal_destroy(). Blocks. Errors are
- * those of wal_open(). */
+/** Open the WAL of shard options->index, creating it if it is missing and @may_create is set.
+ * @wal_generation selects the set of WALs; each change of the shard count starts a new set. The
+ * caller must free the WAL with wal_destroy(). Blocks. Errors are those of wal_open(). */
 MUST_CHECK enum pyr_err shard_wal_open(struct io_loop *loop,
                                        const struct shard_options *given,
                                        uint32_t wal_generation,

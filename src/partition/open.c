@@ -243,7 +243,8 @@ static enum pyr_err options_check(struct partition *partition,
     }
     if (!options->is_cached) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "log '%s': a replicated log requires the write cache", partition->name);
+                       "log '%s' is replicated, so the write cache must be enabled for it",
+                       partition->name);
     }
     return PYR_OK;
 }
@@ -298,7 +299,7 @@ void partition_update_options(struct partition *partition, const struct partitio
 {
     ASSERT(partition->is_replicated == options->is_replicated);
 
-    /* A replicated log can safely change its sync policy: all of its policies eventually fsync. */
+    /* Changing a replicated log's sync policy is safe: it may only use policies that call fsync. */
     if (partition->is_replicated) {
         ASSERT(options->policy != PARTITION_POLICY_OS);
         partition->options.policy = options->policy;

@@ -56,7 +56,7 @@ static bool table_grow(struct io *io, struct checkpoint_body *checkpoint_body, s
     return true;
 }
 
-/* Add the checkpoint entry of @partition to the table of its new shard. */
+/* Add the entry for @partition to the checkpoint being built for the partition's new shard. */
 static enum pyr_err collect_entry(struct reshard *reshard,
                                   const struct partition *partition,
                                   struct pyr_error *reterr)
@@ -72,8 +72,9 @@ static enum pyr_err collect_entry(struct reshard *reshard,
         &reshard->tables[dir_shard_of(state.name, reshard->shards)]; /* RSH-3 */
     if (checkpoint_body->rows == SHARD_PARTITIONS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "with %" PRIu32 " shards, one would have more than %d logs", reshard->shards,
-                       SHARD_PARTITIONS_MAX);
+                       "cannot change to %" PRIu32
+                       " shards: a shard would exceed its limit of %d logs",
+                       reshard->shards, SHARD_PARTITIONS_MAX);
     }
     if (!table_grow(reshard->io, checkpoint_body, checkpoint_entry_bytes(&state))) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
@@ -146,7 +147,8 @@ static enum pyr_err collect_shards(struct reshard *reshard,
 
 /* -- Removing unused WALs (steps 2 and 5 of resharding) -- */
 
-/* Parse a WAL directory name, "<generation>.<shard>". */
+/* Parse a WAL directory name, "<generation>.<shard>". Each attempt to change the shard count writes
+ * its WALs under a new generation number. */
 static bool parse_wal_name(const char *name, uint32_t *ret_generation)
 {
     char text[64];
@@ -265,7 +267,8 @@ static enum pyr_err choose_wal_generation(struct reshard *reshard, struct pyr_er
     }
     io_entries_free(reshard->io, &entries);
     if (last == UINT32_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' has run out of WAL generation numbers", path);
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cannot create a new WAL in '%s': the highest WAL number is in use", path);
     }
     reshard->wal_generation = last + 1;
     return PYR_OK;
@@ -322,7 +325,8 @@ static enum pyr_err write_first_checkpoint(struct reshard *reshard,
     return err;
 }
 
-/* Durably create WAL @index of the new generation. */
+/* Durably create the WAL of shard @index, one of the new WALs that will replace the old ones when
+ * the shard count changes. */
 static enum pyr_err create_wal(struct reshard *reshard, uint32_t index, struct pyr_error *reterr)
 {
     ASSERT(index < reshard->shards);
@@ -353,8 +357,8 @@ static void tables_free(struct reshard *reshard)
     reshard->tables = NULL;
 }
 
-/* Collect the checkpoint entries of all logs and remove leftover WALs (steps 1 and 2 in
- * reshard.h). */
+/* Collect each log's saved state from the checkpoints of the old shards, and remove any WALs left
+ * by an earlier attempt to change the shard count (steps 1 and 2 in reshard.h). */
 static enum pyr_err reshard_prepare(struct reshard *reshard,
                                     struct shard_report *report,
                                     struct pyr_error *reterr)

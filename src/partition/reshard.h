@@ -2,14 +2,15 @@
 /*
  * Changes the number of shards of a data directory at startup.
  *
- * A log's shard is derived from its name and the shard count (datadir.h), so a new count moves most
- * logs to another WAL. WAL contents cannot be moved, but once a log is fully flushed and synced,
- * its checkpoint entry is all that the WAL holds for it, and that entry can go into any WAL.
+ * Each shard has its own WAL. A log's shard is derived from its name and the shard count
+ * (datadir.h), so a new count moves most logs to another WAL. WAL records cannot be moved. But once
+ * a log is fully synced to its segments, the WAL holds only the log's entry in the checkpoint (a
+ * summary of its state), and that entry can go into any WAL.
  *
  *   1. Recover each old shard, checkpoint it, and collect its checkpoint entries.
  *   2. Remove the leftovers of any earlier attempt.
  *   3. Create the new generation of WALs beside the old, each with its checkpoint.
- *   4. Store the new shard count and WAL generation in the marker file, with one rename.
+ *   4. Store the new shard count and WAL generation in the file pyralog.store, with one rename.
  *   5. Remove the old WALs.
  *
  * A crash or error before step 4 leaves the old layout intact. After step 4 the new layout applies,
@@ -33,13 +34,13 @@
 #include "partition/lifecycle.h"
 
 /**
- * Change options->dir to @shards shards. Does nothing if @shards is 0 or the current count.
- * Blocks.
+ * Redistribute the logs in the data directory options->dir over @shards shards. Does nothing if
+ * @shards is 0 or the current count. Blocks.
  *
- * No shard may be open. @options are as for shard_open(); their index is ignored. Recovery results
- * are added to @report, except the log and segment counts, which the following open reports.
- * Returns PYR_ERR_INVALID above DIR_SHARDS_MAX, PYR_ERR_TOO_LARGE if a shard would have too many
- * logs, or an error of shard_open().
+ * No shard may be open. @options are as for shard_open(), but the shard index is ignored. Recovery
+ * results are added to @report, except the log and segment counts, which the next shard_open()
+ * reports. Returns PYR_ERR_INVALID if @shards exceeds DIR_SHARDS_MAX, PYR_ERR_TOO_LARGE if a shard
+ * would have too many logs, or an error of shard_open().
  */
 MUST_CHECK enum pyr_err reshard_run(struct io_loop *loop,
                                     const struct shard_options *options,

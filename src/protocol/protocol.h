@@ -23,7 +23,7 @@
 
 #include "node/broker_shard.h"
 
-/* The state that a front end keeps for one connection. */
+/* The state that a protocol implementation (Kafka or native) keeps for one connection. */
 struct protocol_session;
 
 /* An encoded response. Its pieces may point into the write cache, so that records are not
@@ -32,8 +32,8 @@ struct response {
     const struct bytes *pieces;
     uint32_t piece_count;
     size_t bytes; /* The total size of the pieces. */
-    /** Called by the host once the response is sent or its connection has closed. The host may call
-     * it from inside `send`. */
+    /** Called by the host (the server or the simulator) once the response is sent or its connection
+     * has closed. This can happen before the host's `send` function returns. */
     void (*release)(struct response *response);
     struct response *next; /* For the host. */
 };
@@ -76,7 +76,8 @@ struct protocol_host {
     struct working_memory (*charge)(void *connection, int64_t bytes);
 };
 
-/* A front end. Listeners differ only by this table. */
+/* The functions and settings that implement one client wire protocol. All other code is the same
+ * for every listener, whichever protocol it speaks. */
 struct protocol {
     const char *name;
 
@@ -86,11 +87,11 @@ struct protocol {
      * that the client does not speak this protocol, or that the frame is too large. */
     enum pyr_err (*frame_bytes)(const uint8_t *prefix, size_t *ret_bytes, struct pyr_error *reterr);
     /* The bytes that both ends send on an idle connection; empty if the protocol has no keepalive.
-     * The host sends them, and discards those that it receives. */
+     * The server's connection code sends and discards them, so `receive` never sees them. */
     struct bytes keepalive;
     uint32_t idle_ms; /* Close a connection that has been silent this long. */
-    /** Write the message that tells a client why the host closes its connection into @out, and
-     * return its size. NULL if the protocol has no such message. */
+    /** Encode into @out a message that tells the client why the server is closing the connection,
+     * and return its size. This pointer is NULL if the protocol has no such message. */
     size_t (*encode_error)(const struct broker_node *node,
                            const struct pyr_error *error,
                            struct bytes_mut out);

@@ -5,7 +5,8 @@
 #include "base/mutant.h"
 #include "quorum/rank.h"
 
-/* Return the highest offset that is durable on @needed voters of @half. */
+/* Return the highest offset that is durable on @needed voters of the configuration @half (one of
+ * two during joint consensus). */
 static int64_t reached_by(const struct quorum_half *half,
                           const int64_t *durable_ends,
                           int32_t needed)

@@ -3,8 +3,9 @@
  * Computes the commit offset (high watermark) from the voters' acknowledgements.
  *
  * For each voter, the leader tracks the offset up to which the voter's log matches its own and is
- * on stable storage. The commit offset is the highest offset that W voters of each configuration
- * have reached:
+ * on stable storage. Of N voters, W form a write quorum and E an election quorum. The commit offset
+ * is the highest offset that W voters have reached (during a membership change, in both the old and
+ * the new configuration):
  *
  *     W = 2 of 3            0        5    7  9
  *     A (leader)   durable  |--------|----|          the leader's own disk may lag;
@@ -35,7 +36,7 @@
  *     C            |-----|
  *
  * An unclean election can thus lose acknowledged records, but none that a consumer has seen. With
- * clean elections N - E + 1 equals W, and the two offsets differ only under relaxed acknowledgement
+ * clean elections N - E + 1 equals W, and the two offsets differ only if acks are sent before fsync
  * (partition/replica/relaxed_ack.c).
  *
  * End offsets are exclusive. -1 marks a voter whose position is not yet known in this epoch.
@@ -63,7 +64,7 @@
 /* The end offset of a voter whose position is not known. */
 #define QUORUM_END_UNKNOWN INT64_C(-1)
 
-/** Return the highest offset that is durable on W voters of each configuration of @set, or
+/** Return the highest offset that is durable on a write quorum of each configuration of @set, or
  * QUORUM_END_UNKNOWN if there is none. @durable_ends is indexed by voter. A leader may acknowledge
  * its own appends up to this offset; for the commit offset, use quorum_commit_offset. */
 int64_t quorum_durable_offset(const struct quorum_set *set, const int64_t *durable_ends);

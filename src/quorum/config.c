@@ -22,8 +22,8 @@ static enum pyr_err check_member(const struct replica_id *member,
     return PYR_OK;
 }
 
-/* Check that none of the @count members at @others has the storage id of @member or, if @by_node,
- * its node id. */
+/* Check that none of the @count members at @others has the same storage id (the id of a data
+ * directory) as @member. If @by_node, also check that none has the same node id. */
 static enum pyr_err check_unique(const struct replica_id *member,
                                  const struct replica_id *others,
                                  int32_t count,
@@ -39,7 +39,7 @@ static enum pyr_err check_unique(const struct replica_id *member,
         }
         if (storage_id_equal(&member->storage, &others[index].storage)) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "nodes %" PRId32 " and %" PRId32 " have the same storage id",
+                           "nodes %" PRId32 " and %" PRId32 " have the same data directory id",
                            others[index].node.value, member->node.value);
         }
     }

@@ -56,7 +56,8 @@ static inline bool replica_id_equal(const struct replica_id *left, const struct 
  * Validate @config.
  *
  * PYR_ERR_INVALID: invalid quorum sizes (see quorum_rules_check), a learner count or node id out of
- * range, a member without a storage id, or a duplicate node or storage id.
+ * range, a member without a storage id (the random id of its data directory), or a duplicate node
+ * id or storage id.
  */
 MUST_CHECK enum pyr_err quorum_config_check(const struct quorum_config *config,
                                             struct pyr_error *reterr);

@@ -10,10 +10,10 @@
  *     +----------------+----------+
  *
  * Raft lets a majority decide which node owns a term, so its election quorums must intersect. Ours
- * need not: with W = 3 of 4 an election takes 2 votes, and two candidates can win at the same time.
- * They cannot win the same epoch, because each campaigns only for epochs that contain its own id.
- * The leader with the lower epoch is fenced, because each of its write quorums contains a voter
- * that has promised the higher one.
+ * need not: if a write needs 3 of 4 voters, an election needs only 2 votes, and two candidates can
+ * win at the same time. They cannot win the same epoch, because each campaigns only for epochs that
+ * contain its own id. The leader with the lower epoch is fenced, because each of its write quorums
+ * contains a voter that has promised the higher one.
  *
  * A candidate advances to the next round rather than the next number, so that a high node id gives
  * no lasting advantage. There are only two million rounds. To conserve them, failed elections back
@@ -45,16 +45,19 @@
 /* No epoch yet. Lower than every valid epoch. */
 #define EPOCH_NONE 0
 
-/** Return whether @node is in the range of node ids that an epoch can encode. */
+/** Return whether @node is a valid id for use in an epoch. An epoch is one integer that combines an
+ * election round with the candidate's node id, so node ids have a limited range. */
 static inline bool epoch_node_is_valid(struct node_id node)
 {
     return node.value >= 1 && node.value < EPOCH_NODES;
 }
 
-/** Return the epoch of @node in @round, which is from 1 to EPOCH_ROUNDS_MAX. */
+/** Return the leader epoch that encodes the election round @round and the id of @node. @round is
+ * from 1 to EPOCH_ROUNDS_MAX. */
 int32_t epoch_of(int32_t round, struct node_id node);
 
-/** Return whether @epoch encodes a valid round and node id. Accepts any number. */
+/** A leader epoch encodes an election round and the leader's node id. Return whether both are in
+ * range in @epoch, which may be any number. */
 static inline bool epoch_is_valid(int32_t epoch)
 {
     bool has_node = epoch % EPOCH_NODES != 0;
@@ -84,8 +87,8 @@ MUST_CHECK enum pyr_err epoch_next(int32_t above, struct node_id node, int32_t *
  * the receiver's highest epoch. It may be lower than @own. */
 bool epoch_is_plausible(int32_t epoch, int32_t own);
 
-/** Append @epoch to @text as `round.node`, or `none`. An invalid epoch is printed as a plain
- * number. */
+/** Append @epoch to @text as its election round and its leader's node id, such as "7.3", or "none"
+ * for no epoch. An invalid epoch is printed as a plain number. */
 void epoch_put_text(struct strbuf *text, int32_t epoch);
 
 #endif /* QUORUM_EPOCH_H */

@@ -77,7 +77,8 @@ void quorum_set_init(struct quorum_set *set,
     ASSERT(set->member_count >= config->rules.voter_count);
 }
 
-/* Remove the voters in @excluded from @half. Returns false if @half was left unchanged. */
+/* Remove the voters in the bit mask @excluded from @half, the old or new configuration in joint
+ * consensus. Returns false if @half was left unchanged. */
 static bool half_exclude_voters(struct quorum_half *half, uint32_t excluded)
 {
     uint8_t left[QUORUM_VOTERS_MAX] = {0};

@@ -3,7 +3,8 @@
  * The active configurations: normally one, and two during a membership change (joint consensus).
  *
  * Membership cannot be switched in one step. Replicas learn of the new configuration at different
- * times, and a quorum of the old one need not intersect a quorum of the new one:
+ * times, and a quorum of the old one need not intersect a quorum of the new one. Here N is the
+ * number of voters, W the write quorum and E the election quorum:
  *
  *     old {A B C}, W 2, E 2      A B . . .   elect a leader under the old configuration
  *     new {C D E}, W 2, E 2      . . . D E   commit under the new one
@@ -87,8 +88,8 @@ static inline int32_t quorum_set_find(const struct quorum_set *set, const struct
     return QUORUM_NO_MEMBER;
 }
 
-/** Return whether an election can miss a record that W voters have, so that an acknowledged record
- * is not necessarily committed. See quorum/commit.h. */
+/** Return whether an election can miss a record that a write quorum has stored, so that an
+ * acknowledged record is not necessarily committed. See quorum/commit.h. */
 static inline bool quorum_set_may_lose(const struct quorum_set *set)
 {
     ASSERT(set->half_count >= 1);
@@ -99,9 +100,9 @@ static inline bool quorum_set_may_lose(const struct quorum_set *set)
 
 /**
  * Exclude the voters in the bitmask @excluded from all quorums of @set, and recompute the quorum
- * sizes for the remaining voters, capping W at their number. A configuration is left unchanged if
- * its remaining voters can elect and commit anyway, or if none remain. Returns whether anything
- * changed.
+ * sizes. The write quorum is capped at the number of remaining voters. A configuration is left
+ * unchanged if its remaining voters can elect a leader and commit anyway, or if none remain.
+ * Returns whether anything changed.
  */
 bool quorum_set_exclude_voters(struct quorum_set *set, uint32_t excluded);
 

@@ -4,7 +4,8 @@
 #include "base/assert.h"
 #include "quorum/rank.h"
 
-/* Return the latest time that @needed voters of @half have confirmed. */
+/* Return the send time of the newest heartbeat that at least @needed voters have confirmed. @half
+ * is one set of voters; a joint configuration has two. */
 static uint64_t confirmed_by(const struct quorum_half *half,
                              const uint64_t *confirmed_ns,
                              int32_t needed)

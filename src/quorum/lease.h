@@ -4,14 +4,15 @@
  *
  * The leader sends heartbeat rounds and records when it sent each. By confirming a round, a voter
  * states that it has not promised a higher epoch and will not grant a vote for one minimum election
- * timeout. For each voter, the leader keeps the send time of the last confirmed round:
+ * timeout. For each voter, the leader keeps the send time of the last confirmed round. Below, N is
+ * the number of voters, E is the size of the election quorum, and W that of the write quorum:
  *
  *     N = 5, E = 3, lease quorum N - E + 1 = 3  now
- *     A (leader)  ------------------------------*     confirms itself as of now
- *     B           ----------------*
- *     C           -----------*                        third latest: the lease starts here
- *     D           ------*
- *     E           (never)
+ *     1 (leader)  ------------------------------*     confirms itself as of now
+ *     2           ----------------*
+ *     3           -----------*                        third latest: the lease starts here
+ *     4           ------*
+ *     5           (never)
  *
  * N - E + 1 confirmations leave E - 1 voters, too few to elect a leader. So there is no other
  * leader from that send time until one minimum timeout later, and reads can be served locally. The
@@ -43,13 +44,14 @@
 /**
  * Return the time at which the leader's current lease starts, or 0 if it has none.
  *
- * @confirmed_ns holds, for each voter, the send time of the last round that it confirmed in this
- * epoch, or 0. If the leader is a voter, its own element is the current time.
+ * @confirmed_ns holds, for each voter, the send time of the last heartbeat that it acknowledged in
+ * this epoch, or 0. If the leader is a voter, its own element is the current time.
  */
 uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *confirmed_ns);
 
-/** Return the latest send time confirmed by enough voters for the leader to keep leading
- * (check-quorum), or 0 if there is none. @confirmed_ns is as for quorum_lease_since_ns. */
+/** Return the latest time at which the leader sent a message that enough voters acknowledged for it
+ * to keep leading (check-quorum), or 0 if there is none. @confirmed_ns holds, for each voter, the
+ * send time of the last message that the voter acknowledged. */
 uint64_t quorum_last_contact_ns(const struct quorum_set *set, const uint64_t *confirmed_ns);
 
 #endif /* QUORUM_LEASE_H */

@@ -8,15 +8,16 @@
  *     A   epoch 1: 0..9                 end 10        B is ahead: the leader of epoch 3 wrote
  *     B   epoch 1: 0..4   epoch 3: 5    end  6        offset 5, so A's 5..9 were not committed
  *
- * A voter grants its vote only to a candidate that is not behind it, which preserves every
- * committed entry. An entry of epoch e was committed on W voters. A log that ends in a later epoch
- * contains everything that epoch's leader had when it was elected. One of its E voters was among
- * the W and had the entry before it promised the later epoch, and the leader was not behind that
- * voter. By induction over epochs, any log that is not behind one of the W has the entry.
+ * A voter votes only for a candidate that is not behind it, which preserves every committed entry.
+ * A committed entry is on a write quorum, which overlaps every election quorum. So each later
+ * leader was elected by a voter that already had the entry, and was not behind that voter. A log
+ * that ends in a later epoch holds everything that epoch's leader had when elected. By induction
+ * over epochs, any log that is not behind a member of that write quorum has the entry.
  *
- * Quorum reads use the same order. R voters report their log positions. Because W + R > N, the
- * highest of these positions covers everything committed before the read began. That position may
- * itself be uncommitted, so the reader waits until the partition has committed up to it.
+ * Quorum reads use the same order. A read quorum of voters report their log positions. It overlaps
+ * every write quorum, so the highest position covers everything committed before the read began.
+ * That position may itself be uncommitted, so the reader waits until the partition has committed up
+ * to it.
  *
  * Invariants:
  *   QUO-13  A quorum read waits for the highest log position that the responding voters report. The
@@ -50,8 +51,8 @@ int quorum_position_compare(struct quorum_position left, struct quorum_position 
 bool quorum_candidate_is_up_to_date(struct quorum_position candidate, struct quorum_position own);
 
 /**
- * Set @ret_target to the position that a quorum read must wait for. Returns false until R voters of
- * every configuration have responded. @set must allow quorum reads.
+ * Set @ret_target to the log position that a quorum read must wait for. Returns false until a read
+ * quorum of every active configuration has responded. @set must allow quorum reads.
  *
  * @responses holds the log position reported by each voter. Recovering replicas do not respond.
  */
@@ -59,7 +60,8 @@ bool quorum_read_target(const struct quorum_set *set,
                         const struct quorum_position *responses,
                         struct quorum_position *ret_target);
 
-/** Append @position to @text as `round.node:offset`. */
+/** Append @position to @text as `round.node:offset`, where `round.node` is the epoch: its election
+ * round and its leader's node id. */
 void quorum_position_put_text(struct strbuf *text, struct quorum_position position);
 
 #endif /* QUORUM_LOG_POSITION_H */

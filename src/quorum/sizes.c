@@ -140,8 +140,9 @@ bool quorum_put_warning(const struct quorum_rules *rules, struct strbuf *text)
     if (quorum_may_lose(rules)) {
         strbuf_put(text, "with unclean_election, a failover may also lose acknowledged records");
     } else {
-        strbuf_format(text, "elections stay safe, and need %" PRId32 " of the %" PRId32 " replicas",
-                      quorum_election(rules), rules->voter_count);
+        strbuf_format(
+            text, "an election loses no records, but needs %" PRId32 " of the %" PRId32 " replicas",
+            quorum_election(rules), rules->voter_count);
     }
     return true;
 }
@@ -169,8 +170,8 @@ int32_t quorum_voters_to_keep_leading(const struct quorum_rules *rules)
 {
     assert_valid(rules);
 
-    /* Because the election quorum E is at most N - W + 1, the lease quorum N - E + 1 is at least W.
-     * So it also serves for check-quorum. */
+    /* With N voters, write quorum W and election quorum E, a leader needs N - E + 1 voters for its
+     * lease. That is at least W, since E <= N - W + 1, so check-quorum can use the same number. */
     int32_t needed = quorum_lease(rules);
     ASSERT(needed >= rules->write_quorum);
     if (rules->write_quorum == 1 && quorum_is_unclean(rules)) {

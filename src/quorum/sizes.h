@@ -12,7 +12,8 @@
  *
  * The other sizes follow from W:
  *
- *     election E    N - W + 1          votes to elect a leader, or denials to drop an entry
+ *     election E    N - W + 1          votes to elect a leader; also the number of voters that must
+ *                                      confirm they never had an entry before it may be dropped
  *     read R        any, W + R > N     voters asked by a quorum read; chosen by the user
  *     pre-vote      max(E, W)          responses needed to start an election: with fewer, the
  *                                      candidate could not win, or could not commit
@@ -60,8 +61,8 @@ struct quorum_rules {
     int32_t voter_count;  /* N: from 1 to QUORUM_VOTERS_MAX. */
     int32_t write_quorum; /* W: from 1 to N. */
     int32_t read_quorum;  /* R: from 1 to N. */
-    /* If true and W + R <= N, a majority can elect a leader, which can lose acknowledged
-     * records. */
+    /* If true and write_quorum + read_quorum <= voter_count, a majority of the voters is enough to
+     * elect a leader. Such an election can lose acknowledged records. */
     bool unclean_election;
 };
 
@@ -76,24 +77,27 @@ MUST_CHECK enum pyr_err quorum_rules_check(const struct quorum_rules *rules,
 /** Return the size of a majority, N / 2 + 1. */
 int32_t quorum_majority(const struct quorum_rules *rules);
 
-/** Return whether elections may be unclean: unclean_election is set and W + R <= N. */
+/** Return whether elections may be unclean: unclean_election is set and write_quorum + read_quorum
+ * <= voter_count. */
 bool quorum_is_unclean(const struct quorum_rules *rules);
 
 /** Return E, the number of voters needed to elect a leader or to prove that an entry was never
  * committed. */
 int32_t quorum_election(const struct quorum_rules *rules);
 
-/** Return whether an election can miss an acknowledged record: W + E <= N. This is possible only
- * with unclean_election. */
+/** Return whether an election can miss an acknowledged record, because the write quorum plus the
+ * election quorum does not exceed the number of voters. This requires unclean_election. */
 bool quorum_may_lose(const struct quorum_rules *rules);
 
 /** Return whether quorum reads are allowed: W + R > N. */
 bool quorum_reads_allowed(const struct quorum_rules *rules);
 
-/** If W + R <= N, append to @text which guarantees the topic gives up, and return true. */
+/** If the write quorum plus the read quorum does not exceed the number of voters, append to @text a
+ * warning about the guarantees that the topic gives up, and return true. */
 bool quorum_put_warning(const struct quorum_rules *rules, struct strbuf *text);
 
-/** Return how many voters must respond to a pre-vote. An election quorum of them must grant it. */
+/** Return how many voters must answer a pre-vote, yes or no, before an election may start: enough
+ * both to elect a leader and to commit a write. Only enough to elect a leader must answer yes. */
 int32_t quorum_prevote(const struct quorum_rules *rules);
 
 /** Return how many voters, including the leader, must confirm a lease. */

@@ -92,8 +92,8 @@ static enum quorum_decision decide_half(struct quorum_tally tally,
     return is_enough ? QUORUM_DECISION_YES : QUORUM_DECISION_OPEN;
 }
 
-/* Combine the results of the two configurations of a joint consensus. NO takes precedence, then
- * STUCK, OPEN and YES. */
+/* Combine the vote results of the two configurations of a joint consensus by taking the worse one.
+ * From worst to best: NO, STUCK (too few usable responses to decide), OPEN (still waiting), YES. */
 static enum quorum_decision combine_decisions(enum quorum_decision left, enum quorum_decision right)
 {
     static const enum quorum_decision worst_first[] = {
@@ -112,8 +112,9 @@ static enum quorum_decision combine_decisions(enum quorum_decision left, enum qu
     return QUORUM_DECISION_YES;
 }
 
-/* Return the result of @responses. Each configuration needs E responses equal to @positive and, if
- * @is_prevote, max(E, W) responses in total. */
+/* Decide a vote from @responses. In each configuration of @set (two during joint consensus), an
+ * election quorum must have answered @positive. If @is_prevote, the voters that answered at all
+ * must also be enough for a write quorum. */
 static enum quorum_decision decide(const struct quorum_set *set,
                                    const enum quorum_response *responses,
                                    enum quorum_response positive,
@@ -168,7 +169,7 @@ bool quorum_enough_responded(const struct quorum_set *set, const enum quorum_res
             responded += responses[half->members[voter]] != QUORUM_RESPONSE_NONE;
         }
         if (half->voter_count > 1) {
-            ASSERT(half->prevote > 1); /* At least one response must come from another replica. */
+            ASSERT(half->prevote > 1); /* A replica's own response must never be enough. */
         }
         is_enough = is_enough && responded >= half->prevote; /* QUO-7 */
     }

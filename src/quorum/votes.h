@@ -12,14 +12,15 @@
  *             (its data is unreadable, or it is still recovering)
  *     OPEN    the outstanding responses can still decide
  *
- * Each configuration needs:
+ * With N voters and a write quorum of W, the election quorum is E = N - W + 1. Each configuration
+ * needs:
  *
  *     request       positive responses   responses in total
  *     pre-vote      E grants             max(E, W)
  *     election      E grants             E
- *     absence       E "never had it"     E
+ *     entry query   E "never had it"     E
  *
- * E denials prove that an entry can be dropped: had it been committed, one of any E = N - W + 1
+ * E denials prove that an entry can be dropped: had it been committed, at least one of any E
  * voters would have had it. Only an explicit "never had it" is a denial, because a voter with an
  * unreadable disk or a lost unsynced tail may be that one voter. Treating "I cannot read it" as "I
  * do not have it" has caused some of the worst bugs in replicated logs.
@@ -82,8 +83,8 @@ bool quorum_record_response(const struct quorum_set *set,
                             int32_t member,
                             enum quorum_response response);
 
-/** Count the @responses from the voters of configuration @half of @set. @positive is the response
- * that counts as yes. */
+/** Count the @responses from the voters of one configuration in @set. @half is its index: 0, or 0
+ * or 1 during joint consensus. @positive is the response that counts as yes. */
 struct quorum_tally quorum_tally_of(const struct quorum_set *set,
                                     int32_t half,
                                     const enum quorum_response *responses,
@@ -93,8 +94,8 @@ struct quorum_tally quorum_tally_of(const struct quorum_set *set,
 enum quorum_decision quorum_decide_prevote(const struct quorum_set *set,
                                            const enum quorum_response *responses);
 
-/** Return the result of an election. If the candidate is a voter, its own vote is in @responses
- * once its promised epoch is durable. */
+/** Return the result of an election. If the candidate is a voter, @responses includes its own vote,
+ * but only after it has written its new epoch (Raft's currentTerm) to disk. */
 enum quorum_decision quorum_decide_election(const struct quorum_set *set,
                                             const enum quorum_response *responses);
 
@@ -108,10 +109,10 @@ bool quorum_all_responded(const struct quorum_set *set, const enum quorum_respon
 /**
  * Return whether enough voters have responded for a restarted replica to participate again.
  *
- * The replica needs max(E, W) voters of each configuration, where E is the election quorum. That
- * many intersect every quorum that it may have been part of before its disk lost writes. Any
- * response counts, including its own. With more than one voter, max(E, W) > 1, so at least one
- * response comes from another replica.
+ * The replica needs responses from max(E, W) voters of each configuration, where E and W are the
+ * sizes of the election and write quorums. Such a set intersects every quorum that the replica may
+ * have been part of before its disk lost writes. Any response counts, including the replica's own.
+ * With more than one voter, max(E, W) > 1, so at least one response comes from another replica.
  */
 bool quorum_enough_responded(const struct quorum_set *set, const enum quorum_response *responses);
 

@@ -24,7 +24,7 @@
 enum {
     ADAPTIVE_BYTES_MIN = 1024,
     ADAPTIVE_SAVING_DIVISOR = 8, /* Compression must save at least 1/8. */
-    ADAPTIVE_BACKOFF_MAX = 6,    /* At the maximum backoff, one batch in 2^6 = 64 is tried. */
+    ADAPTIVE_BACKOFF_MAX = 6,    /* At maximum backoff, try to compress one batch in 2^6 = 64. */
 };
 
 /* Counters for metrics. */

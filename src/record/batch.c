@@ -116,7 +116,8 @@ static enum pyr_err check_counts(const struct batch_header *header, struct pyr_e
     }
     if (header->record_count < 0 || header->record_count - 1 > header->last_offset_delta) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "%" PRId32 " records do not fit into last offset delta %" PRId32,
+                       "record count %" PRId32
+                       " is invalid for a batch whose last offset delta is %" PRId32,
                        header->record_count, header->last_offset_delta);
     }
     ASSERT(header->last_offset_delta >= 0);
@@ -204,7 +205,7 @@ void batch_set_offset_and_epoch(struct bytes_mut data, int64_t base_offset, int3
     ASSERT(data.data[BATCH_MAGIC_POSITION] == BATCH_MAGIC);
     ASSERT(base_offset >= 0);
     ASSERT(epoch >= -1);
-    /* REC-2: both fields come before the CRC and the range that it covers. */
+    /* REC-2: the CRC does not cover the base offset or the epoch, so it needs no update. */
     ASSERT_STATIC(BATCH_EPOCH_POSITION + sizeof(int32_t) <= BATCH_CRC_POSITION, "REC-2");
 
     put_be64(data.data + BATCH_OFFSET_POSITION, (uint64_t)base_offset);

@@ -23,8 +23,8 @@
  *   57        4      record count
  *   61        ...    records               concatenated, and optionally compressed as a whole
  *
- * The first 21 bytes, which the CRC does not cover, are protected by the checksums of WAL entries
- * and segment digests, together with the batch's position.
+ * The CRC does not cover the first 21 bytes. Those bytes, and the batch's place in the log, are
+ * protected by the WAL entry's checksum and, in segments, by a running hash of all batches.
  *
  * All functions are pure. See docs/reference/formats/batch.md.
  *
@@ -198,10 +198,10 @@ MUST_CHECK enum pyr_err batch_check_produced(const struct batch_header *header,
  * @data. */
 struct bytes batch_records(struct bytes data, const struct batch_header *header);
 
-/** Return how many internal entries (record/control.h) the batch with the encoded @header counts
- * as. That is 0 for a batch of records and 1 for a control batch. Compaction replaces a run of
- * internal entries with one placeholder (segment_writer_pad), which counts as all of them. A
- * transaction marker counts as 0, because it has a record offset, as in Kafka. */
+/** Return how many log offsets the batch with the encoded @header uses for entries that are hidden
+ * from consumers (record/control.h). That is 0 for a batch of records and 1 for a control batch.
+ * Compaction replaces consecutive hidden entries with one placeholder batch, which counts as all of
+ * them. A transaction marker counts as 0, because consumers see its offset, as in Kafka. */
 int64_t batch_internal_count(const uint8_t *header);
 
 /** Set the base offset and leader epoch of the batch @data in place. The CRC stays valid. */

@@ -63,7 +63,8 @@ bool subscription_topic(struct subscription_walk *walk, struct bytes *ret_topic)
  * have been read. */
 void subscription_parts(struct subscription_walk *walk);
 
-/** Return the generation, or -1 if absent. All partitions must have been read. */
+/** Return the group generation stored in the subscription, or -1 if absent. Call this only after
+ * subscription_part() has returned false. */
 int32_t subscription_generation(struct subscription_walk *walk);
 
 /** Start iterating over the assignment @data. */

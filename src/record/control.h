@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Pyralog's control batches: the internal entries of a replicated log. Consumers never receive
- * them, and they have no record offset (partition/log/offsets.h).
+ * them. Raw offsets count every log entry; record offsets, which users see, skip control batches
+ * (partition/log/offsets.h).
  *
  * A control batch has one record and uses one raw offset. As in Kafka, the key is a 2-byte version
  * (0) and a 2-byte type. Kafka's types end at 6, and its clients skip unknown ones; ours start at
@@ -70,7 +71,8 @@ struct control_gap {
 
 struct control {
     enum control_type type;
-    int64_t record_start; /* For CONTROL_START: the log start as a record offset. */
+    /* For CONTROL_START: the log start offset as users see it, not counting control entries. */
+    int64_t record_start;
 
     union {
         int64_t clock_ms;

@@ -169,7 +169,7 @@ bool record_iter_next(struct record_iter *record_iter, struct record_view *ret_v
                          "record offset does not increase, or exceeds the batch's last offset");
     }
 
-    /* May wrap around, like the builder's subtraction. */
+    /* Add as unsigned: the delta may have wrapped around when the record was encoded. */
     int64_t timestamp =
         (int64_t)((uint64_t)record_iter->base_timestamp + (uint64_t)timestamp_delta);
     *ret_view = (struct record_view){
@@ -204,8 +204,8 @@ enum pyr_err record_iter_end(const struct record_iter *record_iter, struct pyr_e
     return PYR_OK;
 }
 
-/* This runs for every produced record. Inlining the iterator keeps its state in registers and drops
- * the unused parts of the view. */
+/* This runs for every produced record. Inlining the iterator keeps its state in registers, and lets
+ * the compiler skip the fields of struct record_view that are not used here. */
 __attribute__((flatten)) enum pyr_err records_check_produced(struct batch_header *header,
                                                              struct bytes records,
                                                              bool require_keys,
@@ -238,7 +238,8 @@ __attribute__((flatten)) enum pyr_err records_check_produced(struct batch_header
     }
     if (walk.state == RECORD_ITER_FAILED) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "record %" PRId32 " (the header declares %" PRId32 "), at byte %td: %s",
+                       "record %" PRId32 " (the batch header declares %" PRId32
+                       " records), at byte %td: %s",
                        walk.records_seen, walk.record_count, walk.next - walk.first, walk.reason);
     }
     header->max_timestamp = max_timestamp;

@@ -81,8 +81,8 @@ struct record_iter {
  * Start iterating over @records, the uncompressed records of the batch described by @header.
  *
  * @header must have passed batch_verify. @records is batch_records() for an uncompressed batch, and
- * otherwise the output of compress_decode. It must stay valid while the iterator or any view is in
- * use.
+ * otherwise the output of compress_decode. It must stay valid while the iterator, or any record
+ * that it returned, is in use.
  */
 void record_iter_init(struct record_iter *record_iter,
                       const struct batch_header *header,
@@ -111,7 +111,7 @@ static inline bool record_is_null(struct bytes field)
 }
 
 /** Decode the first record header in @headers and advance past it. Returns false if none is left.
- * Initialize @headers from a view's `headers` field. */
+ * Initialize @headers from the `headers` field of a decoded record (struct record_view). */
 bool record_header_next(struct bytes *headers, struct record_header *ret_header);
 
 /** Find the last header named @key in the record @view, and return whether there is one. */

@@ -7,8 +7,9 @@
 #include "record/compress.h"
 #include "record/iterator.h"
 
-/* Gzip and zstd build Huffman tables for each block. Input that consists of tiny blocks therefore
- * takes a long time and produces little output, and so each input byte counts this many times. */
+/* When estimating the work of decompressing gzip or zstd, count each input byte this many times.
+ * These codecs build Huffman tables for each block, so input that consists of tiny blocks takes a
+ * long time even though it produces little output. */
 enum { HUFFMAN_INPUT_COST = 16 };
 
 static size_t workspace_bytes(enum batch_codec codec)
@@ -94,7 +95,7 @@ static enum pyr_err check_timestamps(const struct batch_validation *validation,
         if (view.timestamp != -1 && (is_early || view.timestamp > validation->latest_ms)) {
             return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                            "record %" PRId32 " has timestamp %" PRId64 ", but the topic's "
-                           "message.timestamp.%s.max.ms allows none %s %" PRId64,
+                           "message.timestamp.%s.max.ms forbids timestamps %s %" PRId64,
                            view.offset_delta, view.timestamp, is_early ? "before" : "after",
                            is_early ? "before" : "after",
                            is_early ? validation->earliest_ms : validation->latest_ms);
@@ -118,7 +119,7 @@ enum pyr_err batch_validate_records(struct batch_validation *validation,
         records.data = out.data;
         err = compress_decode(codec, validation->records, workspace, out, &records.count, reterr);
     }
-    /* Compaction may have to store the records uncompressed (segment/compact_filter.c). */
+    /* Compaction may rewrite the batch uncompressed, so that size must fit the batch limit too. */
     size_t bytes = BATCH_HEADER_BYTES + records.count;
     if (err == PYR_OK && validation->is_compacted && bytes > BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,

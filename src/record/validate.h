@@ -30,7 +30,7 @@ struct batch_validation {
     /* The caller sets this for a compacted topic. Every record must then have a key, and the batch
      * must not exceed BATCH_BYTES_MAX when decompressed. */
     bool is_compacted;
-    /* If the caller sets this, every timestamp must lie between the next two values. */
+    /* If the caller sets this, every timestamp must lie between earliest_ms and latest_ms. */
     bool has_time_limits;
     int64_t earliest_ms;
     int64_t latest_ms;

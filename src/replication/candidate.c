@@ -4,7 +4,7 @@
  * a write quorum.
  *
  *     1. On an election timeout, send PREVOTE to all voters.
- *     2. When max(E, W) have responded and E would grant, durably promise the next epoch.
+ *     2. When max(E, W) voters have responded and E of them say yes, persist the next epoch.
  *     3. Send VOTE to all voters. With E grants, become leader.
  *     4. On another timeout, start over with a longer, randomized timeout.
  *
@@ -216,7 +216,7 @@ void candidate_on_durable(struct consensus *consensus, uint64_t now_ns)
     /* Restart the timeout, so that time spent on the local fsync does not count against the
      * voters. */
     consensus->timer_start_ns = now_ns;
-    /* RPL-2: the candidate may vote for itself only now that its promised epoch is durable. */
+    /* RPL-2: the candidate may vote for itself only now that its new epoch is durable. */
     vote_for_self(consensus);
     request_votes(consensus, CONSENSUS_VOTE);
     tally_votes(consensus, now_ns);

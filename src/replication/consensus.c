@@ -186,7 +186,8 @@ static void on_timeout_now(struct consensus *consensus,
     }
 }
 
-/* Return whether the epochs in @message are not implausibly far ahead of the promised epoch. */
+/* Return false if an epoch in @message is implausibly far ahead of this replica's promised
+ * epoch. */
 static bool has_plausible_epochs(const struct consensus *consensus,
                                  const struct consensus_message *message)
 {
@@ -312,7 +313,8 @@ static void on_time(struct consensus *consensus, const struct consensus_event *e
         }
     }
     if (consensus->role != CONSENSUS_LEADER && consensus_is_recovering(consensus)) {
-        /* A recovering replica is a candidate only after a leadership transfer, which failed. */
+        /* A replica in crash recovery campaigns only if a leader hands leadership to it. If it is
+         * still a candidate at this timeout, that election has failed. */
         if (consensus->role == CONSENSUS_CANDIDATE) {
             consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
         }
@@ -363,8 +365,9 @@ static void on_config(struct consensus *consensus, const struct consensus_event 
     }
 }
 
-/* Set the deadline for the next TIME event. A leader's deadline moves only after its periodic check
- * has run; if every event moved it, a busy leader would never run the check. */
+/* Set when the consensus timer next fires. A leader's deadline moves only when the timer has fired
+ * and run the leader's periodic check; if every event moved it, a busy leader would never run the
+ * check. */
 static void update_deadline(struct consensus *consensus, bool is_time_event, uint64_t now_ns)
 {
     ASSERT(consensus->role != CONSENSUS_LEADER || now_ns >= consensus->leader_since_ns);

@@ -5,20 +5,20 @@
  *      message, timer, fsync done, ... --> consensus_step --> persist epoch, truncate, append,
  *                                                           commit, send, stop
  *
- * The core does no I/O, reads no clock and has its own random generator, so the same events produce
+ * This code does no I/O, reads no clock and has its own random generator, so the same events cause
  * the same effects in a server and in the simulator. It sees offsets and epochs, never record data.
- * The driver must execute all effects in order before the next step, and later report what has
+ * The caller must execute all effects in order before the next step, and later report what has
  * become durable. Messages that depend on durability (granted votes, acknowledgements) are held
  * back until that report.
  *
  * The roles are those of Raft, plus one for fatal errors:
  *
  *     FOLLOWER   becomes a candidate after an election timeout
- *     CANDIDATE  runs a pre-vote and a vote; becomes leader with E grants, or follower on
- *                seeing a higher epoch
+ *     CANDIDATE  runs a pre-vote and a vote; becomes leader once an election quorum votes for it,
+ *                or follower on seeing a higher epoch
  *     LEADER     steps down on seeing a higher epoch, losing its quorum or transferring leadership
- *     STOPPED    was asked to truncate committed data, or found that its disk was rolled back;
- *                ignores all further events
+ *     STOPPED    was asked to truncate committed data, or found that its disk has lost synced data
+ *                (was rolled back); ignores all further events
  *
  * The promised epoch (Raft's currentTerm) is the highest epoch that the replica has accepted.
  * README.md lists the source files.
@@ -88,16 +88,17 @@ ASSERT_STATIC(CONSENSUS_PEERS_MAX <= 32, "a peer bitmask must fit in 32 bits");
 #define CONSENSUS_NON_MEMBER_LEADER CONSENSUS_PEERS_MAX
 #define CONSENSUS_NON_MEMBER_SENDER (CONSENSUS_PEERS_MAX + 1)
 
-/* Maximum effects of one step: a promised epoch, a truncation, an append, a commit, a
- * configuration, two role changes, and two messages per peer. */
+/* Maximum number of actions that one consensus_step() call asks its caller to perform: persist an
+ * epoch, truncate, append, commit, change the configuration, change roles twice, and send two
+ * messages to each peer. */
 #define CONSENSUS_EFFECTS_MAX (8 + 2 * CONSENSUS_PEERS_MAX)
 
 /* Initial state of a replica, as recovered from the WAL and the segments. */
 struct consensus_start {
     struct consensus_envelope self;
     int32_t promised_epoch;
-    /* The leader epoch cache, whose end offset is the log end. Its rows must outlive the
-     * replica. */
+    /* The leader epoch cache, whose end offset is the log end. The array that it points to must
+     * outlive the replica. */
     struct epoch_table epochs;
     int64_t committed; /* Known commit offset; at least the log start offset. */
     /* The log start offset, and the epoch of the batch before it. */
@@ -111,7 +112,8 @@ struct consensus_start {
     uint64_t timeout_ns; /* Minimum election timeout. */
     uint64_t seed;
     uint64_t now_ns;
-    /* The log end before a damaged tail was dropped. Its end is 0 if nothing was lost. */
+    /* If recovery dropped a damaged tail of the log, this is where the log used to end. Otherwise
+     * its `end` field is 0. */
     struct quorum_position previous_log_end;
     /* If true, ask the peers at startup whether this replica's disk was rolled back, before taking
      * part in consensus; see rollback_check.c. */
@@ -122,8 +124,8 @@ struct consensus_start {
     bool is_recovering;
 
     /* The arrays below belong to the caller and must outlive the replica. */
-    /* Output array for each step, of CONSENSUS_EFFECTS_MAX elements. Replicas on the same thread
-     * may share it. */
+    /* Each consensus_step() call writes the actions for its caller to perform into this array of
+     * CONSENSUS_EFFECTS_MAX elements. Replicas on the same thread may share it. */
     struct replica_effect *effects;
     struct consensus_progress *progress; /* One element per peer. */
     /* Length of the `progress` array, at most CONSENSUS_PEERS_MAX. consensus_move_progress can grow
@@ -141,7 +143,8 @@ enum consensus_event_kind {
     CONSENSUS_EVENT_APPENDED,
     /* The leader sent batches up to `offset_end` to each peer in `members`. */
     CONSENSUS_EVENT_SENT,
-    /* The log up to `offset_end` and the promised epoch `epoch` are durable. */
+    /* The log is durable up to `offset_end`, and so is the replica's promise to reject leaders with
+     * an epoch below `epoch`. */
     CONSENSUS_EVENT_DURABLE,
     /* The replica may acknowledge its log up to `offset_end` before fsync. This is safe because,
      * after a crash, the replica will detect that it may have lost those records. */
@@ -150,8 +153,9 @@ enum consensus_event_kind {
     CONSENSUS_EVENT_HEARTBEAT,
     /* Voter `member` confirmed `epoch` in the heartbeat round sent at `sent_ns`. */
     CONSENSUS_EVENT_CONFIRMED,
-    /* The newest configuration in the log is now `config`, whose batch ends at `offset_end`. The
-     * previous step appended it or truncated a newer one. */
+    /* The newest membership configuration in the log is now `config`, whose batch ends at
+     * `offset_end`. Handling the previous event either appended `config` or truncated a
+     * configuration that followed it. */
     CONSENSUS_EVENT_CONFIG,
     /* An operator or the leader balancer wants `member` to become leader. */
     CONSENSUS_EVENT_TRANSFER_LEADERSHIP,
@@ -175,16 +179,17 @@ struct consensus_event {
     /* For CONSENSUS_EVENT_TIME: the local disk has been full for longer than an election
      * timeout. */
     bool is_disk_full;
-    /* MESSAGE: the sender. Must stay valid during the step. */
+    /* For CONSENSUS_EVENT_MESSAGE: the sender. Must stay valid until consensus_step() returns. */
     const struct consensus_envelope *from;
     const struct consensus_message *message;
-    /* CONFIG: the new configuration, already validated. Must stay valid during the step. */
+    /* For a CONFIG event: the new replica membership, already validated. It must stay valid until
+     * the state machine has handled the event. */
     const struct quorum_config *config;
     /* CONFIG: the target of a joint configuration, or NULL. */
     const struct quorum_config *config_next;
-    /* For a CONFIG event during the startup check for lost disk data: also query the voters of the
-     * old configuration, since one of them may have been leader. Only the new configuration needs a
-     * quorum. */
+    /* For a CONFIG event while a restarted replica is asking its peers whether its disk has lost
+     * acknowledged data: also ask the voters that this configuration change removes, since one of
+     * them may have been leader. A quorum of responses is needed only from the new voters. */
     bool includes_removed_voters;
     bool
         /* For a CONFIG event: the configuration lists this replica's disk (storage id) under
@@ -202,11 +207,12 @@ enum consensus_effect_kind {
      * record this before the effects that follow. */
     CONSENSUS_EFFECT_RESET_LOG,
     CONSENSUS_EFFECT_APPEND, /* Append the message's batches from `offset` on. */
-    /* Append the epoch-start batch of `epoch`, then report APPENDED. */
+    /* Append the control batch that starts `epoch` (like a new Raft leader's no-op entry), then
+     * deliver an APPENDED event. */
     CONSENSUS_EFFECT_START_EPOCH,
     CONSENSUS_EFFECT_SEND, /* Send `message` to `member`. */
-    /* Send `message`, an APPEND, to each peer in `members`, with batches up to at most its end
-     * offset. Then report SENT. */
+    /* Send `message`, an APPEND, to each peer in `members`. Attach batches, but none beyond the end
+     * offset given in `message`. Then deliver a SENT event. */
     CONSENSUS_EFFECT_SEND_BATCHES,
     CONSENSUS_EFFECT_COMMIT, /* The commit offset has advanced to `offset`. */
     /* The joint configuration is committed. The caller must append the final configuration, then
@@ -250,14 +256,16 @@ struct consensus_progress {
     uint64_t bytes;            /* Total bytes in flight. */
     /* The follower has the leader's log up to this offset, possibly unsynced; 0 if not reported. */
     int64_t buffered;
-    /* End offset of the batches whose latency is being measured, or 0; see slow_disk.c. */
+    /* End offset of the sent batches whose acknowledgement by this follower is being timed, or 0 if
+     * none are. The result is used to detect slow disks (slow_disk.c). */
     int64_t timed_end;
     uint64_t timed_ns;       /* Start time. */
     uint64_t ack_latency_ns; /* Measured time until sent batches are durable on the follower. */
     bool has_ack_latency;    /* Whether `ack_latency_ns` has been measured. */
     struct quorum_position
-        /* The highest promised epoch and durable offset that the peer has reported to this replica,
-         * under any leader; see rollback_check.c. */
+        /* The highest epoch that the peer has reported entering, and the highest offset that it has
+         * reported as durable. Kept across leader changes, to detect a peer whose disk has lost
+         * data; see rollback_check.c. */
         reported;
     uint32_t inflight_first;
     uint32_t inflight_count;
@@ -272,8 +280,8 @@ struct consensus {
     int64_t config_end;
     int32_t number;  /* This replica's voter index; QUORUM_NO_MEMBER if it is not a voter. */
     bool is_removed; /* A voter reported that a configuration without this replica is committed. */
-    /* The last CONFIG event listed this replica's storage id (its disk) under a different node
-     * id. */
+    /* A membership configuration lists this replica's storage id (which identifies its disk) under
+     * a different node id. */
     bool has_node_id_mismatch;
     int32_t peer; /* This replica's peer index; QUORUM_NO_MEMBER if it is in no configuration. */
     /* Peers are the voters, by their index in `set`, followed by the learners. */
@@ -315,16 +323,17 @@ struct consensus {
     /* Voters that an operator has declared permanently lost; see force_reconfigure.c. */
     struct replica_id excluded[QUORUM_MEMBERS_MAX];
     int32_t excluded_count;
-    /* Non-voters that asked for a vote with a log ahead of the local one; see
-     * force_reconfigure.c. */
+    /* Nodes that are not voters in this replica's (possibly stale) configuration, but asked for its
+     * vote and have a log ahead of its own. They can block a forced reconfiguration. */
     struct node_id rivals[QUORUM_VOTERS_MAX];
     int32_t rival_count;
     struct quorum_position
-        /* The local log end at the time `rivals` was recorded. */
+        /* The local log end when the non-voters in `rivals` were found to be ahead of it. */
         rivals_ahead_of;
 
-    /* Rollback check after startup; see rollback_check.c. */
-    /* The rollback check is running, so the replica neither votes nor acknowledges yet. */
+    /* Rollback check: at startup, a replica asks its peers whether its disk has lost data that it
+     * had reported as durable (rollback_check.c). */
+    /* The startup check for lost data is running, so the replica does not vote or acknowledge. */
     bool is_checking_rollback;
     bool has_other_nodes;                    /* See struct consensus_start. */
     struct quorum_position state_at_start;   /* The promised epoch and log end offset at startup. */
@@ -339,11 +348,11 @@ struct consensus {
     bool has_leader_response; /* A leader has responded. */
     /* The voter that sent batches while this replica was checking at startup for lost data. */
     int32_t append_sender;
-    /* The startup check for lost data also queries voters that were just removed, but needs a
-     * quorum only of the new configuration. */
+    /* At startup, a replica queries the voters to find out whether its disk has lost data. If true,
+     * it also queries voters that were just removed, but they do not count toward the quorum. */
     bool queries_removed_voters;
 
-    /* Recovery after a crash with relaxed acknowledgements; see recovering.c. */
+    /* Recovery after a crash of a replica that acknowledged writes before fsync (recovering.c). */
     /* Upper bound on where the log ended before a crash that may have lost unsynced writes. Its
      * `end` is 0 if the replica is not recovering. */
     struct quorum_position possible_log_end;
@@ -370,10 +379,11 @@ struct consensus {
     /* Last offset acknowledged to the leader as held in memory, though perhaps not yet durable. */
     int64_t acked_buffered;
     bool is_ack_pending; /* An acknowledgement is due as soon as the promised epoch is durable. */
-    /* The leader must be told that the logs diverge, once the promised epoch is durable. */
+    /* The leader must be told that the logs diverge, once this replica's current epoch (Raft's
+     * currentTerm) is durable. */
     bool is_diverged_pending;
-    /* Once the promised epoch is durable, tell the leader that the two logs have not been compared
-     * yet. */
+    /* The leader must be asked to find the offset up to which this follower's log matches its own.
+     * The request is sent once this replica's current epoch is durable. */
     bool is_unknown_pending;
     int64_t prev_offset; /* Start offset of the last APPEND. */
     int32_t prev_epoch;  /* Epoch of the batch before `prev_offset` in the leader's log. */
@@ -388,10 +398,12 @@ struct consensus {
     bool
         /* The candidate has persisted its new epoch and sent the vote requests. */
         has_sent_request;
-    bool is_fast_retry;     /* A pre-vote was rejected, and a fast retry is scheduled. */
-    uint32_t fast_retries;  /* Number of fast retries since there was last a leader. */
+    bool is_fast_retry; /* A pre-vote was rejected, and a fast retry is scheduled. */
+    /* Number of rejected pre-votes that were retried early, since there was last a leader. */
+    uint32_t fast_retries;
     int32_t transfer_epoch; /* The epoch whose leader requested this election, or EPOCH_NONE. */
-    /* Each voter's response to the election, or to the startup check for a rolled-back disk. */
+    /* Each voter's response in the current election. Also used at startup, when the replica asks
+     * the voters whether its disk has lost data that it had reported as durable. */
     enum quorum_response responses[QUORUM_MEMBERS_MAX];
 
     /* Leader state. */
@@ -422,12 +434,13 @@ struct consensus {
     struct replica_effect *effects;
 };
 
-/** Initialize @consensus as a follower with no known leader. The epoch rows, effects and progress
- * arrays of @start must outlive the replica. */
+/** Initialize @consensus as a follower with no known leader. The arrays that @start points to (in
+ * `epochs`, `effects` and `progress`) are not copied, and must outlive the replica. */
 void consensus_init(struct consensus *consensus, const struct consensus_start *start);
 
-/** Process @event. The resulting effects are in consensus->effects until the next step of any
- * replica that shares that array. */
+/** Process @event. The actions that the caller must then perform, such as sending messages, are in
+ * consensus->effects. Replicas may share that array, so the next call for any of them overwrites
+ * it. */
 void consensus_step(struct consensus *consensus, const struct consensus_event *event);
 
 /**
@@ -457,13 +470,13 @@ struct consensus_force_request {
 };
 
 /**
- * Exclude the voters named by @request from all quorums, in addition to those excluded earlier. A
- * recovering replica also stops waiting for them. Sets *@ret_missing to the number of records known
- * to be missing from this log.
+ * Exclude the voters that @request declares lost from all quorums, in addition to those excluded
+ * earlier. If crash recovery is waiting for them to report their log ends, it stops waiting. Sets
+ * *@ret_missing to the number of records known to be missing from this replica's log.
  *
- * PYR_ERR_CONDITION: there is a leader or a better candidate, or the remaining voters form a quorum
- * anyway and this replica is not waiting for the named ones. PYR_ERR_INVALID: a named node still
- * responds. Nothing changes on error.
+ * PYR_ERR_CONDITION: there is a leader or a better candidate, or the call is unnecessary (the other
+ * voters form a quorum, and crash recovery is not waiting for the lost ones). PYR_ERR_INVALID: a
+ * node declared lost still responds. Nothing changes on error.
  */
 MUST_CHECK enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
                                                     const struct consensus_force_request *request,
@@ -498,9 +511,9 @@ void consensus_move_progress(struct consensus *consensus,
                              struct consensus_progress *progress,
                              int32_t progress_max);
 
-/** Advance the log start to @log_start, which must be committed. Data below it may already be
- * deleted and is never sent. Its epochs stay in the epoch cache, because a client may still ask
- * about the outcome of an append there. */
+/** Advance the log start to @log_start, which must be committed. Records below it may already be
+ * deleted and are never sent. The leader epochs of those records stay in the epoch cache, because a
+ * client may still ask whether its append at such an offset succeeded. */
 void consensus_set_log_start(struct consensus *consensus, struct quorum_position log_start);
 
 /** Set the log start to @log_start, after this replica's log was replaced with segments copied from
@@ -540,14 +553,14 @@ bool consensus_has_lease(const struct consensus *consensus, uint64_t now_ns);
 
 /**
  * Return whether a linearizable read that began at @since_ns may be served locally, at the current
- * commit offset or later (Raft's ReadIndex). The epoch-start batch must be committed, and a lease
- * quorum, including the leader, must have confirmed a heartbeat round sent strictly after
- * @since_ns.
+ * commit offset or later (Raft's ReadIndex). The first batch of this leader's epoch must be
+ * committed. Also, so many voters, including the leader, must have confirmed a heartbeat round sent
+ * strictly after @since_ns that the remaining voters are too few to elect a leader.
  *
- * Those voters had not promised a higher epoch when the read began, and fewer than E others remain.
- * So no newer leader existed, and this log held every acknowledged record. This needs only a local
- * clock that never goes backward, and stays valid during a leadership transfer. A round stamped
- * exactly @since_ns may have been sent before the read, and does not count.
+ * The confirming voters had not accepted a higher epoch when the read began. So no newer leader
+ * existed, and this log held every acknowledged record. This needs only a local clock that never
+ * goes backward, and stays valid during a leadership transfer. A round stamped exactly @since_ns
+ * may have been sent before the read, and does not count.
  */
 bool consensus_read_barrier_passed(const struct consensus *consensus, uint64_t since_ns);
 

@@ -9,8 +9,8 @@ static void table_check(const struct epoch_table *table)
            table->rows[table->count - 2].epoch < table->rows[table->count - 1].epoch); /* EPT-1 */
 }
 
-/* Return the index of the last row that starts at or below @offset, or the row count if there is
- * none. */
+/* Return the index in @table of the last epoch that starts at or below @offset, or table->count if
+ * there is none. */
 static uint32_t row_of(const struct epoch_table *table, int64_t offset)
 {
     ASSERT(offset < table->offset_end);
@@ -116,8 +116,8 @@ int64_t epochs_next_probe_offset(const struct epoch_table *table,
     if (ours.end < tried) {
         return ours.end;
     }
-    /* A valid response would move the search for the divergence point to a lower offset. This one
-     * is stale or faulty, so step back one epoch to make progress. */
+    /* The search for the point where the two logs diverge must move to a lower offset with each
+     * response. This response does not, so it is stale or faulty; step back one epoch instead. */
     int32_t before = epochs_before(table, tried);
     return epochs_end_of(table, before == EPOCH_NONE ? EPOCH_NONE : before - 1).end;
 }

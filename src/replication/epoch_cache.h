@@ -3,8 +3,9 @@
  * The leader epoch cache: maps offset ranges to the epochs that wrote them, to find where two logs
  * diverge.
  *
- * A log is a sequence of ranges with increasing epochs. The table stores the start of each range;
- * the last one ends at the log end:
+ * A log is a sequence of offset ranges with increasing epochs. The cache is a table with one row
+ * per range: its epoch and start offset. The last range ends at the log end. An epoch is written as
+ * `round.node`, its election round and its leader's node id:
  *
  *      epoch     1.1         2.3      5.2
  *      offsets   |0 ....... 40|40 . 47|47 ......... 90|        rows: (1.1, 0) (2.3, 40) (5.2, 47)
@@ -48,7 +49,8 @@ int32_t epochs_before_slow(const struct epoch_table *table, int64_t offset_end);
 /** Search the whole table; the slow path of epochs_end_of. */
 struct quorum_position epochs_end_of_slow(const struct epoch_table *table, int32_t epoch);
 
-/** Return the last row, or NULL if the table is empty. Nearly all lookups concern this row. */
+/** Return the newest epoch and its start offset, or NULL if @table is empty. Nearly all lookups are
+ * for this epoch. */
 static inline const struct epoch_row *epochs_last(const struct epoch_table *table)
 {
     ASSERT(table->count <= table->count_max);
@@ -78,7 +80,8 @@ static inline bool epochs_has_space(const struct epoch_table *table)
     return table->count < table->count_max;
 }
 
-/** Add a row for a new epoch; the slow path of epochs_append. */
+/** Add the new @epoch to @table and extend the log to @offset_end; the slow path of
+ * epochs_append. */
 void epochs_append_row(struct epoch_table *table, int32_t epoch, int64_t offset_end);
 
 /** Extend the log to @offset_end in @epoch, which must not be below the last epoch. */
@@ -100,8 +103,8 @@ void epochs_truncate(struct epoch_table *table, int64_t offset_end);
  * batch. */
 void epochs_reset(struct epoch_table *table, struct quorum_position position);
 
-/** Drop the rows that end below @offset_start. The row that covers the preceding batch is kept, so
- * that its epoch stays known. */
+/** Drop the epochs that end below @offset_start. The epoch of the batch just before @offset_start
+ * is kept. */
 void epochs_drop_before(struct epoch_table *table, int64_t offset_start);
 
 /** Return the largest epoch at or below @epoch and its end offset in this log, like Kafka's
@@ -118,12 +121,13 @@ static inline struct quorum_position epochs_end_of(const struct epoch_table *tab
 
 /**
  * Return the next offset to probe, below @tried, after a follower reported that it lacks the batch
- * before @tried. @theirs is the follower's epochs_end_of for that batch's epoch.
+ * before @tried. @theirs is the follower's newest epoch at or below that batch's epoch, with its
+ * end offset in the follower's log.
  *
- * If both logs have the reported epoch, they match up to the lower of its two end offsets.
- * Otherwise they share nothing past the end of our next older epoch. Each probe eliminates an
- * epoch, and one or two usually suffice. If the logs share nothing, returns the table's first
- * offset.
+ * If the leader's log also has that epoch, the logs match up to the lower of the two end offsets.
+ * Otherwise they share nothing past the end of the leader's next older epoch. Each probe eliminates
+ * an epoch, and one or two probes usually suffice. If the logs share nothing, returns the first
+ * offset in @table.
  */
 int64_t epochs_next_probe_offset(const struct epoch_table *table,
                                  struct quorum_position theirs,

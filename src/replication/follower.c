@@ -3,7 +3,8 @@
  * The follower role: matching the leader's batches against the local log, truncating, and
  * acknowledging.
  *
- * An APPEND names the (epoch, offset) that precedes its batches, here (2.3, 47):
+ * An epoch (Raft's term) is written as round.node, so 2.3 is election round 2, led by node 3. An
+ * APPEND names the (epoch, offset) that precedes its batches, here (2.3, 47):
  *
  *     local     |1.1 .......|2.3 ....|          that position exists, so the logs match up to
  *     APPEND            (2.3, 47)|5.2 .....|    it (EPT-2): append the batches
@@ -37,8 +38,9 @@ static bool log_has_position(const struct consensus *consensus, struct quorum_po
     return is_present || before.end < consensus->log_start.end;
 }
 
-/* Return whether the leader's @epoch at @offset, which is below the local log start, is newer than
- * the epoch that this log committed there. If so, the leader lacks committed data. */
+/* Return whether @offset is below the local log start and the leader's @epoch there is newer than
+ * the last epoch below that start. Everything below the log start was committed, so the leader
+ * would then have a different entry in place of a committed one. */
 static bool conflicts_below_log_start(const struct consensus *consensus,
                                       int64_t offset,
                                       int32_t epoch)

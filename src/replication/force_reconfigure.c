@@ -3,14 +3,15 @@
  * Forced reconfiguration (unsafe recovery): excludes voters that an operator declares permanently
  * lost.
  *
- * Suppose A, B and C have W = 2, and B and C are destroyed. A alone can neither be elected nor
- * commit. Once the operator declares B and C lost, A elects itself with W = 1, and a normal
- * membership change follows.
+ * Suppose voters A, B and C have a write quorum of 2, and B and C are destroyed. A alone can
+ * neither be elected nor commit. Once the operator declares B and C lost, A elects itself with a
+ * write quorum of 1, and a normal membership change follows.
  *
  * The replica cannot verify the declaration. Records that only those voters had are lost, and if
  * the voters came back they could elect a second leader. So this happens only on an explicit
  * request, which is rejected if the remaining voters form a quorum anyway. If they form a quorum
- * but are recovering, the request only ends their wait for the lost voters (recovering.c).
+ * but have crashed and are waiting to learn the lost voters' log ends (recovering.c), the request
+ * only ends that wait.
  *
  * A replica that was offline may have a stale configuration in which it is the only survivor. If a
  * non-voter with a more up-to-date log has asked for its vote, the request is rejected unless it
@@ -18,13 +19,13 @@
  *
  * The exclusion (quorum_set_exclude_voters) is held in memory only, and must be requested on each
  * remaining replica. The membership should be changed before the process restarts. An excluded
- * storage id counts in no later configuration.
+ * replica stays excluded even if a later configuration lists it.
  */
 #include <inttypes.h>
 
 #include "replication/internal.h"
 
-/* Return a bitmask of the voters of @set that have been excluded. */
+/* Return a bitmask of the voters of @set that an operator has declared permanently lost. */
 static uint32_t excluded_mask(const struct consensus *consensus, const struct quorum_set *set)
 {
     uint32_t lost = 0;
@@ -57,8 +58,8 @@ static bool contains_node(struct node_id node, const struct node_id *nodes, int3
     return is_there;
 }
 
-/* Return the number of non-voters known to have a log ahead of the local one. The list is discarded
- * once the local log changes. */
+/* Return the number of non-voters known to have a log ahead of the local one. Returns 0 if the
+ * local log has changed since they were recorded. */
 static int32_t rivals_count(const struct consensus *consensus)
 {
     ASSERT(consensus->rival_count <= QUORUM_VOTERS_MAX);
@@ -106,7 +107,8 @@ static struct node_id find_rival(const struct consensus *consensus,
 }
 
 /* Set *@ret_lost to a bitmask of the unresponsive voters on the nodes that @request names. During a
- * membership change, one node may have two voters with different storage ids. */
+ * membership change, one node may count as two voters, for example one for its old disk and one for
+ * the replacement. */
 static enum pyr_err find_lost_voters(const struct consensus *consensus,
                                      const struct consensus_force_request *request,
                                      uint32_t *ret_lost,
@@ -130,8 +132,8 @@ static enum pyr_err find_lost_voters(const struct consensus *consensus,
     return PYR_OK;
 }
 
-/* Switch to the voter @set, which excludes the voters @lost. Returns the number of records known to
- * be missing from this log. */
+/* Make @set the current membership, and record the voters in the bitmask @lost as excluded. Return
+ * the number of records known to be missing from the local log. */
 static int64_t apply_exclusion(struct consensus *consensus,
                                const struct quorum_set *set,
                                uint32_t lost)
@@ -172,7 +174,8 @@ enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
                        has_leader ? "the partition already has a leader"
                                   : "this replica has stopped because its disk lost data");
     }
-    /* A recovering replica may be a voter in a configuration that it lost in the crash. */
+    /* A non-voter may proceed if it is recovering from a crash: the crash may have lost the
+     * membership change that made it a voter. */
     if (consensus->number == QUORUM_NO_MEMBER && !consensus_is_recovering(consensus)) {
         return err_set(reterr, PYR_ERR_CONDITION, "this replica is not a voter");
     }

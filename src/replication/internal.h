@@ -21,7 +21,8 @@ enum { LEADER_TICKS_PER_TIMEOUT = 4 };
 
 /* -- peers.c -- */
 
-/** Return whether @number is a valid peer index, including the two reserved for non-members. */
+/** Return whether @number is a valid peer index. Two extra indexes are valid too: they stand for
+ * senders that are in no membership configuration that this replica knows. */
 static inline bool peers_is_valid_index(const struct consensus *consensus, int32_t number)
 {
     bool is_non_member =
@@ -44,8 +45,8 @@ static inline bool peers_is_sole_voter(const struct consensus *consensus)
  * leads without counting itself.
  *
  * A replica does not campaign once it has been told that its removal is committed. Nor does one
- * whose disk was moved to a node with another id: it looks like a removed voter and would use up
- * another node's epochs.
+ * whose disk was moved to a node with another id, although it looks like a removed voter. Each
+ * epoch belongs to one node id, so that replica would campaign with another node's epochs.
  */
 static inline bool peers_can_campaign(const struct consensus *consensus)
 {
@@ -65,18 +66,19 @@ void peers_init(struct consensus *consensus,
  * the message must be ignored. */
 int32_t peers_sender(struct consensus *consensus, const struct consensus_event *event);
 
-/** Return whether @member, the sender of the pre-vote in @event, has been removed: a final
- * configuration without it is committed, and the sender has no newer one. */
+/** Return whether @member, the sender of the pre-vote in @event, has been removed: a non-joint
+ * configuration without @member is committed, and @member has no newer configuration. */
 bool peers_is_removed(const struct consensus *consensus,
                       const struct consensus_event *event,
                       int32_t member);
 
-/** Return a peer index for @member that stays valid after this step. Call it when following @member
- * or voting for it. */
+/** Call when following or voting for the peer with index @member. Return an index for that peer
+ * that stays valid after the current event; a peer outside the configuration has only a temporary
+ * index until then. */
 int32_t peers_retain(struct consensus *consensus, int32_t member);
 
-/** Return a bitmask of the voters on @node. During a membership change there may be two, with
- * different storage ids. */
+/** Return a bitmask of the voters on @node. During a membership change there may be two, for
+ * example the replica on a replaced disk and the replica on the new disk. */
 uint32_t peers_voters_of(const struct consensus *consensus, struct node_id node);
 
 /** Return whether @config has the same voters and quorum sizes as the current configuration. */
@@ -87,7 +89,8 @@ void peers_change(struct consensus *consensus, const struct consensus_event *eve
 
 /* -- Effects -- */
 
-/** Add an effect to the current step. Its message is left uninitialized. */
+/** Add an effect (an action that the consensus state machine asks its caller to perform) to the
+ * output for the current event. The effect's `message` field is left uninitialized. */
 static inline struct replica_effect *effect_add(struct consensus *consensus,
                                                 enum consensus_effect_kind kind)
 {
@@ -124,8 +127,8 @@ static inline struct consensus_message *effect_send(struct consensus *consensus,
 
 /* -- consensus.c -- */
 
-/** Raise the promised epoch to @epoch and become a follower, discarding all state and pending
- * responses of the previous epoch. */
+/** Raise `promised_epoch` (Raft's current term) to @epoch and become a follower, discarding all
+ * state and pending responses of the previous epoch. */
 void consensus_promise_epoch(struct consensus *consensus, int32_t epoch, uint64_t now_ns);
 
 /** Reset the election backoff, now that there is a leader. */
@@ -160,8 +163,9 @@ static inline void consensus_record_durable(struct consensus *consensus,
     }
 }
 
-/** Return whether the last durable batch is from the current (promised) epoch. Acknowledging before
- * fsync requires this, so that after a crash the replica knows which epoch may lack records. */
+/** Return whether the last durable batch is from the current (promised) epoch. Only then may the
+ * replica acknowledge before fsync: after a crash, it reads the epoch of that batch to learn in
+ * which epoch it may have lost acknowledged records. */
 static inline bool consensus_has_durable_batch_in_epoch(const struct consensus *consensus)
 {
     ASSERT(epoch_is_valid(consensus->promised_epoch));
@@ -181,15 +185,16 @@ void consensus_stop(struct consensus *consensus, int32_t epoch, int64_t offset);
 /** Start the rollback check. */
 void rollback_check_start(struct consensus *consensus, uint64_t now_ns);
 
-/** Restart the rollback check after a configuration change. */
+/** After a membership change, restart the startup check that asks the peers whether this replica's
+ * disk has lost durable data. */
 void rollback_check_restart(struct consensus *consensus);
 
-/** Ask peer @member for its log end and for the durable state that this replica had reported to
- * it. */
+/** Ask peer @member where its own log ends, and for the highest epoch and offset that this replica
+ * has ever reported as durable. The response shows whether this replica's disk has lost data. */
 void rollback_check_query(struct consensus *consensus, int32_t member);
 
-/** Finish the startup check for a rolled-back disk if enough peers have responded; otherwise query
- * the rest again. */
+/** At startup, a replica asks its peers whether its disk has lost writes that it had acknowledged.
+ * Finish that check if enough peers have responded; otherwise ask the rest again. */
 void rollback_check_tick(struct consensus *consensus, uint64_t now_ns);
 
 /** Handle a message that arrives during the startup check for lost (rolled-back) disk data. */
@@ -202,8 +207,8 @@ void rollback_check_record_report(struct consensus *consensus,
                                   const struct consensus_message *message,
                                   int32_t member);
 
-/** Return the epoch of the batch that ends at @reported.end in the log of the replica that led
- * @reported.epoch. Returns EPOCH_NONE if this replica cannot determine it. */
+/** Consider the log of the leader of epoch @reported.epoch. Return the epoch of its batch that ends
+ * at offset @reported.end, or EPOCH_NONE if that cannot be deduced from the local log. */
 int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
                                         struct quorum_position reported);
 
@@ -214,19 +219,20 @@ void rollback_check_record_peer_log(struct consensus *consensus,
                                     struct quorum_position log);
 
 /** Return the log position to report to a restarted peer that is checking whether it lost data. For
- * a while, that peer will not vote for a candidate behind this position. A replica that can become
- * leader reports its log end. Any other reports its commit offset, which some voter has also
- * reached. */
+ * a while, that peer will not vote for a candidate behind this position, so some candidate must
+ * have reached it. This replica therefore reports its log end if it can campaign itself, and
+ * otherwise only its commit offset. */
 struct quorum_position rollback_check_advertised_position(const struct consensus *consensus);
 
-/** Return the log position to report to a quorum read. This replica may have lost committed
- * records, so the result is the highest of three positions: the local log end, the highest log end
- * that a peer reported at startup, and the local log end before a damaged tail was dropped. */
+/** Return the log position to report to a replica that polls the voters for a linearizable read. A
+ * disk fault may have cost this replica committed records, so the result is the highest of three
+ * positions: the local log end, the highest log end that a peer reported at startup, and the local
+ * log end before a damaged tail was dropped. */
 struct quorum_position rollback_check_read_position(const struct consensus *consensus);
 
-/** Return whether a candidate whose log ends at @log must not be elected yet. That is the case if
- * this replica has just started and a peer reported a longer log than @log. It is also the case if
- * this replica's own log was, or may have been, longer than @log before the restart. */
+/** Return whether this replica must refuse to elect a candidate whose log ends at @log. It refuses
+ * if it has just started and a peer reported a longer log than the candidate's. It also refuses if
+ * its own log, before the restart, was or may have been longer than the candidate's. */
 bool rollback_check_blocks_election(const struct consensus *consensus,
                                     struct quorum_position log,
                                     uint64_t now_ns);
@@ -239,10 +245,12 @@ bool rollback_check_blocks_election(const struct consensus *consensus,
 /* A recovering replica queries its peers this many times per minimum election timeout. */
 enum { RECOVERING_QUERIES_PER_TIMEOUT = 4 };
 
-/** Start crash recovery by assuming that the log may have held every record of its last epoch. */
+/** Start recovery after a crash that may have lost acknowledged but unsynced records. The replica
+ * cannot know how long its log was, so it assumes that it held every record of its last epoch. */
 void recovering_start(struct consensus *consensus);
 
-/** Clear the bitmasks of responding and excluded voters after the voter indexes have changed. */
+/** Forget which voters have responded during crash recovery, and which ones recovery has stopped
+ * waiting for. Call when the voter indexes have changed, because both sets are bitmasks. */
 void recovering_reset_voters(struct consensus *consensus);
 
 /** Make crash recovery stop waiting for responses from the voters in the bitmask @lost. Returns
@@ -262,8 +270,9 @@ void recovering_on_response(struct consensus *consensus,
  * its crash. */
 bool recovering_blocks_election(const struct consensus *consensus, struct quorum_position log);
 
-/** Return the highest position that this replica's log may ever have reached. Records that every
- * replica is known to have lost do not count. */
+/** Return an upper bound on where this replica's log has ever ended. The bound covers records that
+ * the replica may have lost in a crash, unless it is known that no other replica has them
+ * either. */
 struct quorum_position recovering_upper_bound(const struct consensus *consensus);
 
 /* -- force_reconfigure.c -- */
@@ -314,7 +323,7 @@ void candidate_on_durable(struct consensus *consensus, uint64_t now_ns);
 
 /* -- leader.c -- */
 
-/** Become leader of the promised epoch after winning its election. */
+/** Become leader of the epoch whose election this replica has just won. */
 void leader_start(struct consensus *consensus, uint64_t now_ns);
 
 /** Record a local append and replicate it. */
@@ -404,7 +413,8 @@ void follower_send_responses(struct consensus *consensus);
 /** Start a latency measurement for the batches sent up to @offset_end, unless one is running. */
 void slow_disk_on_sent(struct consensus_progress *progress, int64_t offset_end, uint64_t now_ns);
 
-/** Finish timing the follower's disk if its @durable offset covers the batches being timed. */
+/** Handle a follower's acknowledgement that its log is durable up to @durable. If that covers the
+ * batches passed to slow_disk_on_sent(), update the follower's average latency. */
 void slow_disk_on_ack(struct consensus_progress *progress, int64_t durable, uint64_t now_ns);
 
 /** Return the voter that should take over because the leader's disk is full or much slower than the
@@ -414,9 +424,10 @@ int32_t slow_disk_choose_successor(struct consensus *consensus,
 
 /* -- quorum_read.c -- */
 
-/** Return whether @response belongs to a request that @consensus has sent since it was opened. A
- * process may open the same log several times, so requests carry a nonce. Older versions do not
- * echo the nonce and return the boot id instead. */
+/** Return whether @response answers a request that @consensus has sent since it was opened. A
+ * process may open the same log several times, so requests carry a nonce. Peers that run an older
+ * release return the requester's boot id (which identifies one run of its process) instead of the
+ * nonce, so that is accepted too. */
 bool quorum_read_is_own_response(const struct consensus *consensus,
                                  const struct consensus_log_end *response);
 

@@ -7,9 +7,9 @@
  * together with this batch, so the leader need not wait for a client's write.
  *
  * The leader counts itself like any other voter, by its durable offset, and may commit before its
- * own fsync if W followers have the data. It steps down when it sees a higher epoch, when too few
- * voters have confirmed its heartbeats for one election timeout (check-quorum), or after
- * transferring leadership.
+ * own fsync if a write quorum of followers has the data. It steps down when it sees a higher epoch,
+ * when too few voters have confirmed its heartbeats for one election timeout (check-quorum), or
+ * after transferring leadership.
  *
  * Leadership transfer:
  *
@@ -20,8 +20,8 @@
  *
  * Voters grant a transfer vote without waiting for their election timeout, and a delayed
  * TIMEOUT_NOW can arrive at any time. So the leader cannot trust its lease for the rest of the
- * epoch once it has sent one. That is why step 3 needs a new epoch; its election is also treated as
- * a transfer.
+ * epoch once it has sent TIMEOUT_NOW. That is why step 3 needs a new epoch. In that election too,
+ * voters do not wait for their timeout.
  *
  * A membership change is two batches: the joint configuration and, once that is committed, the
  * final one. A later leader appends the final one if this leader does not get to it. Each takes
@@ -154,8 +154,8 @@ int64_t consensus_quorum_buffered_offset(const struct consensus *consensus)
     ASSERT(consensus->buffered <= consensus->epochs.offset_end);
     ASSERT(consensus->set.member_count <= QUORUM_MEMBERS_MAX);
 
-    /* Acknowledging before fsync needs a stable, durable configuration: after a crash, the leader
-     * and its followers must know whom to query (recovering.c). */
+    /* Acknowledging before fsync needs a stable, durable membership configuration: a replica that
+     * crashes must know which peers to ask for the writes that it lost (recovering.c). */
     bool is_stable =
         consensus->role == CONSENSUS_LEADER && consensus->buffered > consensus->committed &&
         consensus->number != QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
@@ -208,7 +208,8 @@ void leader_on_config_change(struct consensus *consensus, uint64_t now_ns)
     ASSERT(now_ns >= consensus->leader_since_ns);
 }
 
-/* Return whether a final configuration without this leader is committed. */
+/* Return whether this leader's removal is committed: the membership configuration is committed, is
+ * no longer joint, and does not include this leader. */
 static bool is_removal_committed(const struct consensus *consensus)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);

@@ -10,12 +10,13 @@
  *                       compacted segments
  *     TIMEOUT_NOW       tells a caught-up follower to campaign at once (leadership transfer)
  *     GET_LOG_END       asks for the receiver's log end, for quorum reads (quorum_read.h)
- *                       and the rollback check (rollback_check.c)
+ *                       and the startup check for lost disk writes (rollback_check.c)
  *     REPAIR            asks for committed batches to replace damaged ones, or to copy a
  *                       compacted range
  *
- * Every message identifies its log and its sender, including the storage id and boot id, so that
- * messages from a node's previous disk or from a deleted log of the same name are never accepted.
+ * Every message carries the ids of its log, its sender, the sender's data directory and the
+ * sender's current run (boot id). Messages from a node's previous disk or from a deleted log of the
+ * same name are therefore never accepted.
  * Every message, including responses and rejections, carries an epoch for fencing (RPL-1). The
  * batches of an APPEND and the state snapshot of an INSTALL_SNAPSHOT travel as a separate payload
  * that the consensus core never sees.
@@ -76,8 +77,8 @@ struct consensus_install_snapshot {
     /* The offset from which the leader can send appends, and the epoch of the batch before that
      * offset. */
     struct quorum_position position;
-    uint64_t digest; /* Digest of all batches before the log start offset. */
-    /* Internal entries before the log start; see partition/log/offsets.h. */
+    uint64_t digest; /* Running hash of all batches before the log start offset. */
+    /* Number of control batches before the log start. The offsets that users see skip them. */
     int64_t internal_count;
     int64_t committed; /* The leader's commit offset. */
 };
@@ -117,7 +118,8 @@ struct consensus_log_end {
      * from before a restart. */
     uint64_t boot_id;
     uint64_t number; /* The request number. */
-    /* The sender's log end. Set in responses and in rollback check requests. */
+    /* The sender's log end. Set in responses, and in the requests that a replica sends at startup
+     * to check whether its disk has lost data. */
     struct quorum_position log;
     /* The highest promised epoch that the requester ever reported to the responder, and the durable
      * offset that the requester reported in that epoch. */
@@ -133,24 +135,24 @@ struct consensus_log_end {
  * The body of REPAIR and its response: a range of committed batches that is damaged on the
  * requester's disk.
  *
- * The requester verifies the batches against its own digests, so any replica may respond and no
- * fencing is needed (partition/replica/repair.c). If the range has been deleted and the requester
- * cannot read its membership configuration, the response has an empty range and carries a snapshot
- * instead.
+ * The requester verifies the batches against the hashes in its own segment index, so any replica
+ * may respond and no fencing is needed (partition/replica/repair.c). If the requester needs the
+ * range to read its membership configuration, but the responder has deleted it, the response has an
+ * empty range and carries a snapshot instead.
  */
 struct consensus_repair {
     int64_t offset;     /* Offset of the first batch. */
     int64_t offset_end; /* End offset, exclusive. */
-    /* The requester is copying the range into new segments, and accepts compacted batches
-     * (partition/replica/install_segments.c). */
+    /* The requester is copying [offset, offset_end) into new segments, so it also accepts batches
+     * that compaction has rewritten (partition/replica/install_segments.c). */
     bool is_copy;
 
     /* The remaining fields are set only in a response. */
-    bool is_compacted;  /* The responder has compacted the range; only a copy gets batches. */
+    bool is_compacted;  /* The responder compacted the range, so sends it only if is_copy is set. */
     uint32_t checksum;  /* For a copy: CRC32C of the payload. */
     int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
     int64_t purged_to;
-    int64_t internal_count; /* For a copy: internal entries before the batches. */
+    int64_t internal_count; /* If is_copy: the log's control entries before these batches. */
 };
 
 struct consensus_message {

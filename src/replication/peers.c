@@ -2,7 +2,7 @@
 /*
  * Assigns an index to each peer, and moves per-peer state when the configuration changes.
  *
- *     0 .. voters - 1            the voters, by their index in the quorum set
+ *     0 .. voters - 1            the voters, by their index in consensus->set
  *     voters .. peer_count - 1   the learners of the newest configuration
  *     CONSENSUS_NON_MEMBER_LEADER  a non-member that this replica follows or has voted for
  *     CONSENSUS_NON_MEMBER_SENDER    any other non-member; valid for the current step only
@@ -13,8 +13,9 @@
  * offline may hear from a candidate or leader that joined in the meantime. It may also hold an
  * uncommitted configuration that removes the current leader. If it ignored such senders it would
  * never catch up, and its vote might be the missing one. Responding is safe, because the requester
- * counts responses by its own configuration. The only sender that is ignored is a known node with a
- * different storage id and no newer configuration to explain it, which indicates a replaced disk.
+ * counts responses by its own configuration. One kind of sender is ignored: a known node whose
+ * storage id has changed, which means that its disk was replaced. Even that sender is served if its
+ * configuration is newer than this replica's, because that configuration may have added it again.
  *
  * A new configuration reassigns the indexes, and each peer's progress and reported durable state
  * (rollback_check.c) move with it. New peers are probed. The state of a removed peer is dropped,
@@ -221,9 +222,9 @@ static bool remains_peer(const struct consensus *consensus, const struct replica
     return number != QUORUM_NO_MEMBER && number < consensus->peer_count;
 }
 
-/* Reset the leader's replication state at index @peer for a new peer. If that index holds the state
- * of a replica that is still a peer, first move that state to an unused index. There is always an
- * unused index. */
+/* Initialize element @peer of the leader's per-peer arrays for a newly added peer. If the element
+ * still holds the state of another current peer, first move that state to an unused element; one
+ * always exists. */
 static void init_row(struct consensus *consensus, struct row_owners *owners, int32_t peer)
 {
     int32_t free = peer;
@@ -303,8 +304,8 @@ static struct quorum_position find_reported(const struct row_owners *owners,
 void peers_change(struct consensus *consensus, const struct consensus_event *event)
 {
     ASSERT(event->config);
-    /* The new configuration's batch can lie past the log end only on a follower whose log was
-     * reset. */
+    /* A leader's log always contains the batch that holds the new configuration. A follower's log
+     * may not, if it was emptied in order to catch up. */
     ASSERT(event->offset_end <= consensus->epochs.offset_end ||
            consensus->role != CONSENSUS_LEADER);
     ASSERT(consensus->role != CONSENSUS_CANDIDATE);

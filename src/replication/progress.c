@@ -85,8 +85,8 @@ static void describe_batches(const struct consensus *consensus,
     }
 }
 
-/* Request that @member be sent the batches from @next on. Followers at the same offset share one
- * effect, which is the usual case. */
+/* Ask the caller to send @member the batches from offset @next on. Followers usually need the same
+ * offset, and then share one entry in the output array, consensus->effects. */
 static void send_batches(struct consensus *consensus, int32_t member, int64_t next)
 {
     ASSERT(member != consensus->peer);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Quorum reads: linearizable reads on any replica, without the leader and without clocks.
+ * R and W are the read and write quorum sizes; any R voters overlap any W. A read has these states:
  *
  *     ASKING   send GET_LOG_END to all voters until R of each configuration have responded,
  *              including this replica if it is a voter
@@ -48,7 +49,8 @@ enum quorum_read_state {
     QUORUM_READ_AGAIN,
 };
 
-/* A read in progress. It becomes invalid if the replica is initialized again. */
+/* A quorum read in progress. It must be discarded if the replica's consensus state is reset with
+ * consensus_init(). */
 struct quorum_read {
     uint64_t number;         /* The request number. */
     uint64_t config_version; /* Version of the voter configuration when the read began. */
@@ -57,7 +59,8 @@ struct quorum_read {
 };
 
 /** Start @read on @consensus, whose configuration must allow quorum reads
- * (quorum_set_reads_allowed). @number must not have been used since the replica was opened. */
+ * (quorum_set_reads_allowed). @number is the request id that matches responses to this read; it
+ * must not have been used since the replica was opened. */
 void quorum_read_start(struct quorum_read *read,
                        const struct consensus *consensus,
                        uint64_t number);

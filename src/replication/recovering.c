@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Recovery of a replica that acknowledged unsynced writes and then crashed. It cannot know how long
- * its log was.
+ * its log was. In this example, A is the leader of epoch 5.1 (election round 5, node 1):
  *
  *     A leads 5.1   |==========|....|      durable up to 870, in memory up to 900
  *     B             |==========|....|      acknowledges 900; the producer gets its response
  *     C             |==========|
  *     B crashes     |==========|           B and C could now elect a leader without the last 30
  *
- * B therefore assumes that its log may have held all of its last epoch: (5.1,
- * RECOVERING_END_UNKNOWN). It replicates and acknowledges as usual, but it does not campaign, vote
- * for a log below that bound, or respond to quorum reads. Recovery ends when it has a batch of a
- * later epoch, or when its log reaches the position reported by the leader of that epoch.
+ * B therefore assumes that it may have had every batch of its last epoch, so the upper bound on its
+ * old log end is (5.1, RECOVERING_END_UNKNOWN). It replicates and acknowledges as usual, but it
+ * does not campaign, vote for a log below that bound, or respond to quorum reads. Recovery ends
+ * when B has a batch of a later epoch, or when its log reaches the position that the leader of
+ * epoch 5.1 reports.
  *
  * That leader had every batch of its epoch first, so it normally reports its own log end. If it
  * crashed too, it queries all voters and reports the highest log end among them. Only it can do so,
@@ -24,7 +25,7 @@
  * only one with an acknowledged record. An operator can declare it lost (force_reconfigure.c). It
  * is then no longer queried, and if it was the leader, each replica queries all the others itself.
  *
- * A replica sends no relaxed acknowledgement in an epoch until a batch of that epoch is durable, so
+ * A replica acknowledges unsynced writes in an epoch only once a batch of that epoch is durable, so
  * that it can determine the epoch after a restart.
  */
 #include "replication/internal.h"
@@ -46,9 +47,9 @@ void recovering_start(struct consensus *consensus)
     }
 }
 
-/* Return a bitmask of the voters on the node that led recovering_epoch, or 0 if that node has been
- * removed. In that case the local log holds the configuration that removed the node, and therefore
- * every record that the former leader acknowledged before fsync. */
+/* Return a bitmask of the voters on the node that led recovering_epoch (this replica's last epoch
+ * before it crashed), or 0 if that node has been removed. The removal comes after all of that
+ * leader's records in the log, so a replica that has seen it is not missing any of them. */
 static uint32_t former_leader_mask(const struct consensus *consensus)
 {
     ASSERT(epoch_is_valid(consensus->recovering_epoch));
@@ -90,8 +91,9 @@ struct quorum_position recovering_upper_bound(const struct consensus *consensus)
                : log;
 }
 
-/* Return a bitmask of the voters that are not queried: this replica, a former disk of its node, and
- * voters declared lost by an operator. */
+/* Return a bitmask of the voters that crash recovery does not ask for their log end: any voter on
+ * this node (this replica, or one whose disk was replaced), and voters that an operator has
+ * declared lost. */
 static uint32_t skipped_voters(const struct consensus *consensus)
 {
     ASSERT(consensus->recovering_excluded >> consensus->set.member_count == 0);
@@ -99,8 +101,9 @@ static uint32_t skipped_voters(const struct consensus *consensus)
     return peers_voters_of(consensus, consensus->self.from.node) | consensus->recovering_excluded;
 }
 
-/* Return whether crash recovery must query all voters, because the leader of this replica's last
- * epoch is this node or was declared lost. */
+/* Return whether this replica, after a crash, must ask all voters for their log ends. It normally
+ * asks only the leader of its last epoch, but cannot if that leader was this node or an operator
+ * has declared it permanently lost. */
 static bool must_query_all(const struct consensus *consensus)
 {
     uint32_t former_leader = former_leader_mask(consensus);
@@ -138,7 +141,8 @@ uint32_t consensus_unresponsive_voters(const struct consensus *consensus)
     return consensus_awaited_voters(consensus) & ~consensus->recovering_alive;
 }
 
-/* Tighten the upper bound on where the log ended before the crash to @bound. */
+/* After a crash, this replica knows only an upper bound on where its log used to end. Replace that
+ * bound with @bound if @bound is lower. */
 static void lower_bound_to(struct consensus *consensus, struct quorum_position bound)
 {
     if (quorum_position_compare(bound, consensus->possible_log_end) < 0) { /* RPL-12 */
@@ -200,7 +204,8 @@ void recovering_tick(struct consensus *consensus, uint64_t now_ns)
     ASSERT(!consensus->is_checking_rollback);
 
     if (must_query_all(consensus)) {
-        /* If this replica is the only voter, the round of queries is already complete. */
+        /* This replica needs the log end of every voter. If it is the only voter, there is no
+         * response to wait for. */
         finish_round_if_complete(consensus);
     }
     uint32_t awaited = consensus_awaited_voters(consensus);

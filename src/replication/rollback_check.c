@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The rollback check: at startup, a replica asks its peers whether its disk has lost data that it
- * had reported as durable.
+ * had reported as durable. Below, (5.3, 900) means leader epoch 5.3 (round 5, node 3), offset 900.
  *
  *     before   acknowledges (5.3, 900) ------------------------>  the peer records it
  *     crash    the disk is restored from an old backup, or drops synced writes
@@ -19,8 +19,8 @@
  * acknowledgements, and followers from the leader's APPENDs. The pairs are restored after a restart
  * (consensus_restore_peer_report), except possibly those of the last second.
  *
- * A disk that was rolled back to between a new promised epoch and the following truncation has a
- * tail of an older epoch, which may be longer than the current log. The pair does not reveal this,
+ * A replica first promises a new epoch and then truncates its log. A disk rolled back to between
+ * these steps has the new epoch but a stale tail, maybe a longer one. The pair does not show this,
  * so the response also carries the epoch of the last reported batch. Any peer that has a batch of
  * the promised epoch can supply it.
  *
@@ -37,9 +37,9 @@
  * ends when:
  *
  *     all voters have responded (the usual case), or
- *     QUORUM_WAIT_TIMEOUTS timeouts have passed and max(E, W) have responded, including itself, or
- *     ANY_PEER_WAIT_TIMEOUTS timeouts have passed and any peer has responded (it may be needed for
- *     W).
+ *     QUORUM_WAIT_TIMEOUTS timeouts have passed and enough voters for both an election quorum and a
+ *     write quorum have responded, counting this replica, or
+ *     ANY_PEER_WAIT_TIMEOUTS timeouts have passed and any peer has responded (commits may need us).
  *
  * The replica's configuration may be stale, and all voters in it may be gone. So it also queries
  * any non-voter that sends it batches, or that campaigns with a newer configuration. If a response
@@ -80,12 +80,13 @@ void rollback_check_start(struct consensus *consensus, uint64_t now_ns)
     ASSERT(consensus->role == CONSENSUS_FOLLOWER);
     ASSERT(consensus->promised_epoch == consensus->promised_epoch_durable);
 
-    /* Run the check for lost data even if the log is empty, since it may have lost everything. Run
-     * it even on a sole voter, whose configuration may be stale. */
+    /* Always ask the peers whether this replica's disk has lost data. An empty log is no exception,
+     * because the disk may have lost everything. Nor is a sole voter, because the disk may have
+     * lost the membership change that added other voters. */
     consensus->is_checking_rollback = true;
     int64_t end = consensus->epochs.offset_end;
-    /* Count the corrupt records that recovery dropped as still present. That loss is already known,
-     * and must not look like a disk that was restored to an older state. */
+    /* If recovery dropped corrupt records, use the log end from before it did so. That loss is
+     * already known, and the shorter log must not be mistaken for a disk restored from a backup. */
     end = consensus->previous_log_end.end > end ? consensus->previous_log_end.end : end;
     consensus->state_at_start =
         (struct quorum_position){.epoch = consensus->promised_epoch, .end = end};
@@ -117,7 +118,8 @@ static bool has_quorum(const struct consensus *consensus)
     ASSERT(set.half_count >= 1);
     ASSERT(!consensus->queries_removed_voters || set.half_count == 2);
 
-    /* Require a quorum of the new configuration only: removed voters may never respond. */
+    /* Voters that were just removed are queried too, but may never respond. So count only the
+     * responses from voters of the new configuration. */
     if (consensus->queries_removed_voters) {
         set.halves[0] = set.halves[1];
         set.half_count = 1;
@@ -195,8 +197,9 @@ bool rollback_check_blocks_election(const struct consensus *consensus,
     return is_behind || is_missing || recovering_blocks_election(consensus, log);
 }
 
-/* Return whether this replica may campaign after the startup check for lost data. During the check,
- * the voter set also includes removed voters, and this replica may be one of those. */
+/* Return whether this replica may start elections once its startup check for lost data is over.
+ * During that check, the voter set also lists removed voters so that they are queried too. Being in
+ * the set therefore does not prove that this replica is still a voter. */
 static bool will_campaign(const struct consensus *consensus)
 {
     const struct quorum_half *last = &consensus->set.halves[consensus->set.half_count - 1];
@@ -259,8 +262,9 @@ void rollback_check_record_report(struct consensus *consensus,
     bool is_matched = message->kind == CONSENSUS_APPEND_RESPONSE &&
                       message->promised_epoch == consensus->promised_epoch;
     if (member >= consensus->peer_count || is_matched) {
-        /* Nothing to record: the sender is not a member, or this is a current-epoch APPEND
-         * response, whose offset is already in `matches`. */
+        /* Nothing to record: the sender is not a member, or this is an APPEND response from the
+         * current epoch, whose offset the leader already tracks in `matches` (Raft's
+         * matchIndex). */
         return;
     }
     ASSERT(member >= 0);
@@ -271,8 +275,8 @@ void rollback_check_record_report(struct consensus *consensus,
         *reported = (struct quorum_position){.epoch = message->promised_epoch};
     }
     if (message->epoch != reported->epoch || message->promised_epoch != reported->epoch) {
-        /* Record the sender's durable offset only if the message belongs to the highest epoch that
-         * the sender has promised. */
+        /* Record the sender's durable offset only if the message belongs to the highest epoch
+         * (Raft's currentTerm) that the sender has ever reported. */
         return;
     }
     int64_t durable = message->kind == CONSENSUS_APPEND ? message->as.batches.durable : 0;
@@ -320,8 +324,8 @@ int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
         row--;
     }
     if (row == 0 || epochs->rows[row - 1].epoch != reported.epoch) {
-        /* The local log has no batch of the reported epoch, so this replica cannot tell which batch
-         * that epoch's leader had at the reported offset. */
+        /* The local log has no batch of the epoch `reported.epoch`. It therefore cannot show which
+         * batch the leader of that epoch had just before the offset `reported.end`. */
         return EPOCH_NONE;
     }
     bool is_own = reported.end > epochs->rows[row - 1].offset_start;

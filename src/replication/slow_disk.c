@@ -6,11 +6,11 @@
  * committing on its followers' disks, but sooner or later its epoch writes, its catch-up reads and
  * its consumers all wait for the local disk. Only the leader can observe this.
  *
- * The leader periodically records its commit offset as a mark. Its disk is slow if the mark is not
- * durable locally one election timeout later, or if a single flush has taken that long. The current
- * commit offset would not work as a mark, because under load it is always ahead. If commits need
- * the leader's disk, the commit offset never runs ahead of it, and no transfer happens; none would
- * help.
+ * The leader periodically saves its commit offset. Its disk is slow if the saved offset is still
+ * not durable locally one election timeout later, or if a single flush has taken that long. Merely
+ * trailing the latest commit offset proves nothing, because under load a healthy disk does too. If
+ * the write quorum cannot be reached without the leader's disk, that disk never trails the commit
+ * offset, so leadership is not transferred; a transfer would not help anyway.
  *
  * The successor is the voter with the lowest acknowledgement latency among those that have all
  * committed data and have responded within an election timeout. The latency is a moving average of

@@ -4,8 +4,9 @@
  *
  * With a stable leader, nearly all events belong to this cycle:
  *
- *     leader     APPENDED, SENT                        APPEND response --> commit
- *     follower                   APPEND, DURABLE ------^
+ *     1. The leader appends batches to its log (APPENDED) and sends them (SENT).
+ *     2. A follower receives them (APPEND), makes them durable (DURABLE) and responds.
+ *     3. The leader receives the response and advances the commit offset.
  *
  * None of them changes the role, the promised epoch or the leader, so the fast path skips those
  * checks. Any other event takes the general path in consensus.c, which can also handle these. The

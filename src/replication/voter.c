@@ -2,9 +2,9 @@
 /*
  * Granting votes and pre-votes.
  *
- * A request is granted if its epoch is above the promised epoch, the candidate's log is at least as
- * up to date, and no live leader is known. The last condition is waived for a vote that the current
- * leader initiated by transferring leadership.
+ * A request is granted if its epoch is above the voter's promised epoch (Raft's current term), the
+ * candidate's log is at least as up to date, and no live leader is known. The last condition is
+ * waived for a vote that the current leader initiated by transferring leadership.
  *
  * A pre-vote gets an immediate response. Granting a real vote promises to reject all lower epochs,
  * and that promise must be durable before the response is sent (RPL-2). Otherwise, after a crash,
@@ -13,7 +13,8 @@
  *
  * The live-leader condition protects leases: a leader that serves local reads relies on its voters
  * to grant no vote for one minimum election timeout after hearing from it. A replica that has just
- * started may have confirmed such a lease before it crashed (RPL-7).
+ * started also waits that long, because it may have heard from a leader right before it crashed
+ * (RPL-7).
  */
 #include "replication/internal.h"
 

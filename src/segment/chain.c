@@ -112,8 +112,9 @@ enum pyr_err segment_chain_step(const struct segment_info *info,
     return PYR_OK;
 }
 
-/* Return the reasons (a bitmask) to write a .digest entry before @batch: the index interval has
- * passed, a new epoch starts, or the offset crossed a multiple of SEGMENT_STRIDE_OFFSETS. */
+/* Return the reasons (a bitmask) to add an entry to the segment's checksum index before @batch:
+ * enough bytes were written since the last entry, a new leader epoch starts, or the offset crossed
+ * a multiple of SEGMENT_STRIDE_OFFSETS. */
 static uint16_t entry_kinds_due(const struct segment_info *shape, const struct segment_batch *batch)
 {
     ASSERT(shape->end.position >= shape->index_position);
@@ -203,8 +204,8 @@ struct digest_entry segment_info_end_entry(const struct segment_info *info)
         point.kind |= DIGEST_ENTRY_STRIDE;
     }
     point.batch_epoch = point.epoch;
-    /* The final entry of a .digest file describes no batch, so this field is reused for the number
-     * of .index entries. */
+    /* The final entry of the segment's checksum index (.digest) describes no batch, so this field
+     * is reused for the number of entries in the offset index (.index). */
     point.batch_delta = info->index_count;
     ASSERT(point.offset >= info->identity.offset_base);
     return point;

@@ -4,9 +4,9 @@
  * recovery.
  *
  * Kafka's CRC does not cover a batch's first 21 bytes: offset, length and epoch. The chain protects
- * them. Each batch must continue the offsets, must not lower the epoch, and updates a running
- * digest. The digest must match the next stored digest index entry before any of those batches is
- * returned to a reader.
+ * them. Each batch must continue the offsets, must not lower the epoch, and is added to a running
+ * hash, the digest. A segment's sparse index (.digest file) stores the digest at intervals. A batch
+ * is returned to a reader only after the recomputed digest has matched the next stored one.
  *
  * Invariants:
  *   SEG-4  Each batch starts at the offset where the previous batch ends; in a compacted segment it
@@ -28,14 +28,15 @@ struct segment_batch {
     int64_t timestamp_max;
 };
 
-/** Decode the batch header at @header without checking the chain. Returns NULL on success, or the
- * reason why it is not a valid batch of at most @bytes_left bytes. */
+/** Decode the batch header at @header without checking it against the previous batch. Returns NULL
+ * on success, or the reason why it is not a valid batch of at most @bytes_left bytes. */
 const char *segment_batch_peek(const uint8_t *header,
                                int64_t bytes_left,
                                struct segment_batch *ret_batch);
 
 /**
- * Check that the batch at @header continues the chain from @entry, and advance @entry past it.
+ * Check that the batch at @header validly follows the previous batch. @entry holds the offset,
+ * epoch and running hash at the end of that previous batch, and is advanced past the new one.
  *
  * @bytes_left counts from the header to the end of the data. On PYR_ERR_CORRUPT, @entry is
  * unchanged and *@ret_why gives the reason.
@@ -48,11 +49,12 @@ MUST_CHECK enum pyr_err segment_chain_step(const struct segment_info *info,
                                            const char **ret_why);
 
 /**
- * Check the first batch in @data like segment_chain_step, and add it to the end of @info.
+ * Validate the first batch in @data like segment_chain_step, and update the segment metadata @info
+ * to include that batch.
  *
- * If the .digest file needs a new entry before this batch, @ret_entry receives that entry;
- * otherwise its kind is 0. The caller stores the entry in slot info->entry_count and then calls
- * segment_info_count_entry.
+ * If the segment's sparse index (.digest file) needs a new entry before this batch, @ret_entry
+ * receives it; otherwise ret_entry->kind is 0. The caller writes a new entry to the index as entry
+ * number info->entry_count and then calls segment_info_count_entry.
  */
 MUST_CHECK enum pyr_err segment_info_add_batch(struct segment_info *info,
                                                struct bytes data,
@@ -61,11 +63,12 @@ MUST_CHECK enum pyr_err segment_info_add_batch(struct segment_info *info,
                                                struct segment_batch *ret_batch,
                                                const char **ret_why);
 
-/** Update the entry counts in @info for the .digest entry @entry. Returns whether a matching
- * .timeindex entry must be written too. */
+/** Update the entry counts in @info for a new @entry in the segment's sparse index (.digest file).
+ * Returns whether a matching .timeindex entry must be written too. */
 bool segment_info_count_entry(struct segment_info *info, const struct digest_entry *entry);
 
-/** Return the END entry, which closes the .digest file of the segment that @info describes. */
+/** Return the END entry for the segment that @info describes. It is the last entry in the segment's
+ * checksum index (.digest file). */
 struct digest_entry segment_info_end_entry(const struct segment_info *info);
 
 #endif /* SEGMENT_CHAIN_H */

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The compaction state machine. The phases after the first repeat for each group of segments.
+ * The compaction state machine. Each phase has a part in segment_compact_next() and a part in
+ * segment_compact_run(). The phases after the first repeat for each group of segments to merge.
  *
  *   phase            next(), on the log's thread     run(), on any thread
  *   PHASE_BUILD_MAP  references the next segment     adds its keys to the key-to-offset map
  *   PHASE_GROUP      claims the segments to merge    -
- *   PHASE_OPEN       holds files, waits for readers  opens files, reads their digest entries
+ *   PHASE_OPEN       pins files, waits for readers   opens files, reads their stored hashes
  *   PHASE_WRITE      installs the new segment        filters, writes, syncs, swaps
  */
 #include "segment/compact.h"
@@ -206,8 +207,8 @@ static enum pyr_err add_history_entry(struct segment_compact *compact,
     return PYR_OK;
 }
 
-/* Collects the original digests that a compacted segment keeps, so that replicas can still compare
- * their logs. */
+/* Collects the running hashes of the log from before compaction. The compacted segment keeps these
+ * hashes, so that replicas can still compare their logs. */
 struct history_visit {
     struct digest_visitor visit;
     struct segment_compact *compact;
@@ -281,8 +282,8 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
     return history.err;
 }
 
-/* Open the input segments, collect their pre-compaction digest entries, and initialize the output's
- * metadata. */
+/* Open the input segments and initialize the output's metadata. Also collect the running hashes of
+ * the uncompacted data, which replicas use to compare their logs. */
 static enum pyr_err open_group(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);
@@ -462,8 +463,9 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
     if (!rewrite->map.rows &&
         offset_map_init(&rewrite->map, compact->io, compact->options.map_bytes,
                         compact->options.seed) != PYR_OK) {
-        compact->err = err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory for the keys of '%s'",
-                               compact->dir);
+        compact->err =
+            err_set(&compact->error, PYR_ERR_NO_MEMORY,
+                    "out of memory for the key-to-offset map to compact '%s'", compact->dir);
         return;
     }
     compact->work_end = rewrite->work_bytes + bytes;
@@ -557,7 +559,8 @@ static void release_group(struct segment_compact *compact)
         ASSERT(segment->views > 0);
         segment_log_view_release(compact->log, &group->views[index]);
         if (group->is_swapping) {
-            /* The segment's files were already renamed, so keep its handle open for readers. */
+            /* The interrupted swap has renamed the segment's files, so readers could not reopen
+             * them. Keep them open. */
             continue;
         }
         segment->is_claimed = false;
@@ -565,7 +568,8 @@ static void release_group(struct segment_compact *compact)
         segment->pinned = NULL;
     }
     if (group->is_swapping) {
-        compact->log->has_failed = true; /* SEG-6: only recovery can finish the interrupted swap. */
+        /* SEG-6: the segment files are only partly replaced, and only recovery can finish that. */
+        compact->log->has_failed = true;
     }
     group->count = 0;
 }
@@ -617,8 +621,8 @@ static enum segment_compact_step next_group(struct segment_compact *compact)
     return SEGMENT_COMPACT_RUN;
 }
 
-/* Keep the files of the segments being compacted open, so that new readers can share the handles.
- * Wait for earlier readers that still need to open those files by name. */
+/* Compaction will replace the input segments' files, so keep them open and let new readers share
+ * these handles. Wait for any earlier reader that has yet to open the files by name. */
 static enum segment_compact_step next_open(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);
@@ -708,8 +712,8 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
     if (compact->err != PYR_OK) {
         compact->phase = PHASE_FAILED;
     }
-    /* If a compaction phase ends with no job to run, start the next phase. Try at most 3 phases per
-     * call. */
+    /* If a compaction phase finishes without producing a background job for the caller to run, go
+     * straight on to the next phase. Try at most 3 phases per call. */
     for (int passed = 0; passed < 3 && step == SEGMENT_COMPACT_WAIT; passed++) {
         enum phase phase = compact->phase;
         switch (phase) {

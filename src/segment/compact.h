@@ -16,8 +16,8 @@
  *
  * Internal entries, such as epoch starts, are replaced by placeholders; see segment_writer_pad().
  *
- * A compacted segment has its own hash chain, and also keeps its digests from before compaction for
- * replicas to compare.
+ * Every segment stores running hashes of its batches. A compacted segment gets new hashes, and also
+ * keeps those from before compaction, which replicas use to compare their logs.
  */
 #ifndef SEGMENT_COMPACT_H
 #define SEGMENT_COMPACT_H
@@ -45,7 +45,8 @@ struct segment_compact_options {
 struct segment_dirty {
     uint64_t clean_bytes;
     uint64_t bytes;
-    /* The log's clock (partition/log/clock.c) at the start of the first uncompacted segment. */
+    /* The latest time recorded in the log (partition/log/clock.c) when the first uncompacted
+     * segment was started. */
     int64_t since_ms;
 };
 

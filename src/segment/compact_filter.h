@@ -2,11 +2,12 @@
 /*
  * Filters one batch for compaction.
  *
- * A record is dropped if the offset map has a later offset for its key, or if it is a tombstone
- * below the purge horizon. A transactional record may have been aborted, so it supersedes nothing,
- * though a later record supersedes it. A rebuilt batch keeps its offsets, producer and base
- * timestamp, and normally its codec. An emptied batch is dropped, unless it may be its producer's
- * last: then its header preserves the sequence number until the purge horizon passes it.
+ * A record is dropped if a later record has the same key, or if it is a tombstone below the purge
+ * horizon (the offset below which tombstones may be removed). A transactional record may have been
+ * aborted, so it never causes an earlier record to be dropped. A rebuilt batch keeps its offsets,
+ * producer and base timestamp, and normally its codec. An emptied batch is dropped, unless it may
+ * be its producer's last batch. Its header is then kept, to preserve the sequence number, until the
+ * batch is below the purge horizon.
  *
  * Control batches and undecodable batches are kept unchanged. So is a batch that exceeds
  * BATCH_BYTES_MAX when decompressed. A compacted topic refuses such a batch (record/validate.h),
@@ -14,7 +15,7 @@
  *
  * Invariants:
  *   SEG-11  Compaction keeps the latest record of a key, unless it is a tombstone below the purge
- *           horizon (the offset below which tombstones may be removed).
+ *           horizon.
  *   SEG-13  Compaction drops a tombstone only if no older record of its key can remain. So it keeps
  *           a tombstone that lies past the part of the log that it scanned for keys. It also keeps
  *           a tombstone if it left an earlier batch unfiltered.
@@ -55,7 +56,7 @@ MUST_CHECK enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
                                               struct bytes data,
                                               struct bytes *ret_data);
 
-/** Free the map and buffers. A zeroed @rewrite is allowed. */
+/** Free the key-to-offset map and the buffers of @rewrite, which may be all zeros. */
 void segment_rewrite_deinit(struct segment_rewrite *rewrite);
 
 #endif /* SEGMENT_COMPACT_FILTER_H */

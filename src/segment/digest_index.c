@@ -8,7 +8,8 @@ enum {
     BLOCK_ENTRIES = 64, /* Entries per read; about 4 KiB. */
     BAD_ENTRIES_MAX = 16,
     PROBE_ENTRIES = 4, /* Entries read per probe, in case the first is corrupt. */
-    /* How far, in index entries, a caller's guess of the search position may overshoot. */
+    /* A search starts this many index entries before the entry that the caller suggests, in case
+     * the suggestion is too high. */
     GUESS_SLOTS = 4,
 };
 
@@ -54,7 +55,8 @@ static enum pyr_err read_block(const struct digest_index *points,
     return PYR_OK;
 }
 
-/* Decode the entry in @slot. Return false if it is corrupt or not in @block. */
+/* Decode entry number @slot of the segment's .digest index file from @block, a buffered part of
+ * that file. Return false if the entry is corrupt or not in @block. */
 static bool block_entry(const struct digest_index *points,
                         const struct block *block,
                         uint32_t slot,
@@ -182,7 +184,8 @@ static enum pyr_err search_from(const struct digest_index *points,
         }
     }
     if (err == PYR_OK && search->bad_count > BAD_ENTRIES_MAX) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "%020lld.digest: too many entries are corrupt",
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "%020lld.digest: too many entries of this segment index are corrupt",
                        (long long)points->shape->identity.offset_base);
     }
     return err;
@@ -222,8 +225,8 @@ enum pyr_err digest_index_floor(const struct digest_index *points,
     return PYR_OK;
 }
 
-/* Search the block starting at *@slot for the first valid entry at or after @position, and update
- * *@slot. */
+/* Read one block of index entries, starting at entry number *@slot, and find the first valid entry
+ * that points at or after @position in the .log file. Updates *@slot. */
 static enum pyr_err scan_block_from(const struct digest_index *points,
                                     uint32_t position,
                                     uint32_t *slot,
@@ -296,9 +299,9 @@ enum pyr_err digest_index_ceiling(const struct digest_index *points,
 
 /* -- Restoring segment metadata -- */
 
-/* State of a sequential scan of a .digest file. */
+/* State of a sequential scan of a segment's sparse index (its .digest file). */
 struct pass {
-    /* The segment metadata built so far; the newest entry read, `last`, is not applied yet. */
+    /* The segment metadata, built from all index entries read so far except the newest, `last`. */
     struct segment_info shape;
     struct digest_entry last;
     bool has_last;
@@ -350,7 +353,8 @@ static void scan_entry(struct pass *pass,
     }
 }
 
-/* Read the next block unless @block already contains @slot. */
+/* Read index entries into @block, starting at entry number @slot, unless it already has that
+ * one. */
 static enum pyr_err ensure_block(const struct digest_index *points,
                                  uint32_t slot,
                                  uint32_t slots,

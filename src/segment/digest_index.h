@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Searches a segment's digest index (.digest), and restores segment metadata from it.
+ * Searches a segment's .digest file, and restores segment metadata from it. The file is a sparse
+ * index whose entries also hold a running hash (digest) of the log's batches.
  *
- * Entries are ordered by offset, position and timestamp, so one binary search serves them all. A
- * corrupt entry is skipped, which only lengthens the verified scan from the previous one. May be
- * called from any thread.
+ * Offset, file position and timestamp all grow from entry to entry, so a binary search can use any
+ * of them. A corrupt entry is skipped; the reader then scans the log from the entry before it. May
+ * be called from any thread.
  */
 #ifndef SEGMENT_DIGEST_INDEX_H
 #define SEGMENT_DIGEST_INDEX_H
@@ -24,29 +25,32 @@ enum segment_key {
     SEGMENT_KEY_OFFSET,    /* Last entry at or before an offset. */
     SEGMENT_KEY_RECORD,    /* Last entry at or before a record offset. */
     SEGMENT_KEY_POSITION,  /* Last entry before a file position. */
-    SEGMENT_KEY_TIMESTAMP, /* Last entry whose maximum timestamp is below a given time. */
+    SEGMENT_KEY_TIMESTAMP, /* Last entry up to which all timestamps are before a given time. */
 };
 
-/* The digest entries on either side of a search target. */
+/* The result of searching a segment's checksum index (its .digest file): the entries on either side
+ * of the search target. */
 struct digest_range {
-    /* Last index entry before the search target, or the segment's START entry. */
+    /* Last index entry before the search target or, if there is none, the entry that marks the
+     * start of the segment. */
     struct digest_entry before;
     uint32_t slot;  /* Slot of that entry. */
     bool has_after; /* The search also found the index entry after the target (`after`). */
     struct digest_entry after; /* The index entry that follows `before`, or the segment's end. */
 };
 
-/** Find the entries around @value by @key. Returns PYR_ERR_CORRUPT if too many entries are
- * corrupt. */
+/** Search the segment's checksum index (.digest) for the entries just before and after @value. @key
+ * says whether @value is an offset, a file position or a timestamp. Returns PYR_ERR_CORRUPT if too
+ * many entries are corrupt. */
 MUST_CHECK enum pyr_err digest_index_floor(const struct digest_index *points,
                                            enum segment_key key,
                                            int64_t value,
                                            struct digest_range *ret_range,
                                            struct pyr_error *reterr);
 
-/** Find the first .digest entry at or after @position, or else the segment's end. On input, *@slot
- * is the entry number to search from (0 if unknown); earlier entries are not considered. On output,
- * it is the number of the entry found. */
+/** Search the segment's checksum index (.digest) for the first entry at or after byte @position. If
+ * there is none, the result is the segment's end. On input, *@slot is the entry number at which to
+ * start searching (0 if unknown). On output, it is the number of the entry found. */
 MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
                                              uint32_t position,
                                              uint32_t *slot,
@@ -55,26 +59,28 @@ MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
 
 /* Result of digest_index_restore. */
 struct segment_restored {
-    /* The segment's metadata, rebuilt from the valid .digest entries below `offset_limit`. The last
-     * of those entries is left out; see digest_index_restore. */
+    /* The segment's metadata, rebuilt from the valid entries of its index (.digest file) below
+     * `offset_limit`. The last such entry is not counted, because adding the next batch creates it
+     * again. */
     struct segment_info shape;
     uint32_t slots; /* Slots in the file. */
     bool is_valid;  /* All entries read were valid and in order. */
-    bool has_end;   /* The .digest file has the entry that marks the end of a sealed segment. */
+    /* The checksum index (.digest file) has the entry that marks the end of a sealed segment. */
+    bool has_end;
     struct digest_entry end; /* The entry that marks the end of a sealed segment, if any. */
 };
 
-/* A callback that receives each entry of a .digest file, in file order. */
+/* A callback that receives each entry of a segment's checksum index (.digest), in file order. */
 struct digest_visitor {
     void (*on_entry)(struct digest_visitor *visit, const struct digest_entry *point);
 };
 
 /**
- * Restore a segment's metadata by reading its digest entries in order.
+ * Restore a segment's metadata from its .digest file, an index of offsets and running hashes.
  *
- * Stops at the first corrupt entry or the first at or past @offset_limit. Adding the next batch
- * with segment_info_add_batch regenerates the last entry. @visit, if not NULL, is called for each
- * entry accepted.
+ * Reads entries in order until one is corrupt or at or past @offset_limit. @visit, if not NULL, is
+ * called for each entry accepted. The result does not count the last accepted entry, because
+ * segment_info_add_batch creates that entry again when the caller adds the next batch.
  */
 MUST_CHECK enum pyr_err digest_index_restore(const struct digest_index *points,
                                              int64_t offset_limit,

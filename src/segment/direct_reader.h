@@ -30,8 +30,8 @@ struct direct_reader {
     bool uses_page_cache;    /* Use the page cache for data that is already there. */
 };
 
-/** Open the .log of @view and route the view's reads through @reader. Blocks. Close with
- * direct_reader_close. Errors as for segment_view_open. */
+/** Open the .log file of the segment that @view refers to, and make reads of @view go through
+ * @reader. Blocks. Close with direct_reader_close. Errors are those of segment_view_open. */
 MUST_CHECK enum pyr_err direct_reader_open(struct direct_reader *reader,
                                            struct segment_view *view,
                                            struct pyr_error *reterr);
@@ -55,8 +55,9 @@ MUST_CHECK enum pyr_err segment_view_read_uncached(struct segment_view *view,
                                                    struct segment_run *ret_run,
                                                    struct pyr_error *reterr);
 
-/** Read @span at @position of the view's .log, using direct, cache-only or buffered I/O as the view
- * specifies. Returns 0 or an errno value. */
+/** Fill @span from byte @position of a segment's .log file. @view identifies the segment and
+ * selects direct I/O, buffered I/O, or reading only from the page cache. Returns 0 or an errno
+ * value. */
 MUST_CHECK int segment_view_read_raw(const struct segment_view *view,
                                      struct bytes_mut span,
                                      int64_t position,

@@ -2,11 +2,12 @@
 /*
  * Reference-counted handles to open segment files, and an LRU cache of them.
  *
- * A handle holds a segment's .log and .digest, and optionally a mapping. It is immutable, so any
- * thread with a reference can keep reading while the segment is deleted or replaced.
+ * A handle holds a segment's .log file, its .digest file (hashes that verify the batches), and
+ * optionally a memory mapping. It is immutable, so any thread with a reference can keep reading
+ * while the segment is deleted or replaced.
  *
- * The cache is shared by the logs of one owner and used only on its thread. Opening blocks, so on a
- * miss the reader or job opens the handle on its own thread and adds it to the cache afterward.
+ * The logs of one shard share a cache, which only the shard's thread uses. Opening a file blocks,
+ * so after a miss another thread opens the handle, and it is added to the cache afterward.
  *
  * Invariants:
  *   SEG-5  The cache of open segment files never exceeds its capacity, and never keeps a file of a
@@ -32,7 +33,7 @@ struct segment_handle {
     bool is_writable;
 };
 
-/* The handle cache and the pool of direct I/O buffers. */
+/* A cache of open segment files, and a pool of buffers for direct I/O. */
 struct file_cache {
     struct io *io;
     uint32_t handles_max; /* Each handle uses two file descriptors. */

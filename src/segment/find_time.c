@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds the first batch at or after a timestamp: searches the digest index, then scans verified
- * batches from that entry.
+ * Finds the first batch at or after a timestamp. It looks up a starting position in the segment's
+ * sparse index (the .digest file), then reads and verifies batches from there.
  */
 #include <inttypes.h>
 

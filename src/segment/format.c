@@ -207,7 +207,8 @@ enum pyr_err segment_digest_header_get(const uint8_t *data,
     return PYR_OK;
 }
 
-/* Seeded with the log id, base offset and slot, to detect misplaced entries. */
+/* Return the checksum of an index entry. It is seeded with the log id, the segment's base offset
+ * and @slot, the entry's number in the index, so that a misplaced entry is detected. */
 static uint32_t entry_checksum(const uint8_t *data,
                                const struct segment_identity *identity,
                                uint32_t slot)

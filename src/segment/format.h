@@ -5,7 +5,7 @@
  *   00000000000000004711.log        record batches, without padding
  *   00000000000000004711.index      Kafka's sparse offset index
  *   00000000000000004711.timeindex  Kafka's time index
- *   00000000000000004711.digest     digest index, used to locate and verify reads
+ *   00000000000000004711.digest     checksummed offset index, used to locate and verify reads
  *   leader-epoch-checkpoint         start offset of each epoch (text)
  *   partition.metadata              topic id and log id (text)
  *
@@ -34,12 +34,13 @@
  *                                 56  8  number of internal entries before the offset
  *                                 64  4  CRC32C of 0..63, seeded as in SEG-1
  *
- * The maximum timestamp of an INDEX entry includes the batch that starts there, as .timeindex
- * requires. The running digest spans segments; each batch adds its log id, base offset, epoch, size
- * and CRC (36 bytes).
+ * If an entry also appears in .index, its maximum timestamp includes the batch that starts there,
+ * as .timeindex requires. The digest is a running hash that continues across segments; each batch
+ * adds its log id, base offset, epoch, size and CRC (36 bytes). Internal entries are control
+ * batches, such as the one that starts an epoch.
  *
- * A compacted segment has its own chain. The original digests that replicas compare are stored
- * before it as history entries. See docs/reference/formats/segment.md.
+ * Compaction recomputes a segment's digests. Replicas compare the original ones, so some are kept
+ * as "history entries" before the other entries. See docs/reference/formats/segment.md.
  *
  * Invariants:
  *   SEG-1  An entry of a segment's checksummed offset index (the .digest file) is trusted only if
@@ -61,10 +62,11 @@ enum {
     SEGMENT_TIME_ENTRY_BYTES = 12,
     SEGMENT_DIGEST_HEADER_BYTES = 64,
     DIGEST_ENTRY_BYTES = 68,
-    /* Position in the .digest file of the two backups of the .log's last, partly filled block.
-     * Recovery uses them to repair a torn write. */
+    /* Position, in a segment's .digest file (its checksum index), of two backup copies of the .log
+     * file's last, partly filled block. Recovery uses them to repair a torn write. */
     SEGMENT_TAIL_AT = 4096,
-    SEGMENT_TAIL_BYTES = 8192, /* Size of each saved copy of the .log's partial last block. */
+    /* Size of one backup copy of the .log file's last, partly filled block. */
+    SEGMENT_TAIL_BYTES = 8192,
     DIGEST_ENTRIES_AT = 20480, /* Position of the second and later entries. */
     SEGMENT_METADATA_BYTES_MAX = 256,
     SEGMENT_NAME_DIGITS = 20,
@@ -103,29 +105,33 @@ enum segment_suffix {
     SEGMENT_SUFFIX_COUNT,
 };
 
-/* Flags that say why an entry was written to the .digest file. */
+/* Flags that say why an entry was written to a segment's .digest file, an index that stores the
+ * log's running hash at selected batch boundaries. */
 enum digest_entry_kind {
     DIGEST_ENTRY_INDEX = 1 << 0, /* The .index has an entry for the batch that starts here. */
     DIGEST_ENTRY_EPOCH = 1 << 1, /* The batch that starts here is the first of its epoch. */
-    /* This is the first batch boundary at or past a multiple of SEGMENT_STRIDE_OFFSETS. */
+    /* The entry is at the first batch boundary at or past a multiple of SEGMENT_STRIDE_OFFSETS.
+     * Replicas compare their log hashes at these points to detect divergence. */
     DIGEST_ENTRY_STRIDE = 1 << 2,
     DIGEST_ENTRY_START = 1 << 3, /* First entry of the segment. */
     DIGEST_ENTRY_END = 1 << 4,   /* Last entry of a sealed segment. */
 };
 
-/* A digest index entry: the log's state at a batch boundary, from which the next batch can be
- * verified. */
+/* An entry of a segment's .digest file. It holds the log's state at a batch boundary, including a
+ * running hash of all earlier batches, so that verification can start at the next batch. */
 struct digest_entry {
-    int64_t offset;            /* Offset of the first record after this batch boundary. */
-    uint64_t digest;           /* Covers all earlier batches. */
-    int64_t timestamp_max;     /* Milliseconds; INT64_MIN if no batch yet. */
-    int64_t clock_ms;          /* The log's clock. */
-    int64_t internal_count;    /* Internal entries before `offset`; see partition/log/offsets.h. */
-    uint32_t position;         /* Byte position in the .log. */
-    int32_t epoch;             /* Epoch of the previous batch; -1 if none. */
-    uint32_t timestamp_offset; /* Relative last offset of the batch with timestamp_max. */
-    /* Last offset of the next batch, minus `offset`. In a segment's END entry, the number of .index
-     * entries instead. */
+    int64_t offset;        /* Offset of the first record after this batch boundary. */
+    uint64_t digest;       /* Covers all earlier batches. */
+    int64_t timestamp_max; /* Milliseconds; INT64_MIN if no batch yet. */
+    int64_t clock_ms;      /* The log's clock. */
+    /* Number of control entries, such as the start of a leader epoch, before `offset`. */
+    int64_t internal_count;
+    uint32_t position; /* Byte position in the .log. */
+    int32_t epoch;     /* Epoch of the previous batch; -1 if none. */
+    /* Last offset of the batch that contains timestamp_max, minus the segment's base offset. */
+    uint32_t timestamp_offset;
+    /* Last offset of the batch that follows this index entry, minus `offset`. No batch follows a
+     * segment's final entry, which stores the number of entries in the .index file here. */
     uint32_t batch_delta;
     /* Epoch of the batch that follows this index entry. In a segment's first and last entries, it
      * equals `epoch`. */
@@ -133,7 +139,8 @@ struct digest_entry {
     uint16_t kind; /* Bits of enum digest_entry_kind. */
 };
 
-/** Return the record offset at @entry (partition/log/offsets.h). */
+/** Return the offset of @entry as users see it, which does not count the log's internal entries,
+ * such as the start of a leader epoch (partition/log/offsets.h). */
 static inline int64_t digest_entry_record_offset(const struct digest_entry *entry)
 {
     return entry->offset - entry->internal_count;
@@ -149,12 +156,13 @@ struct segment_identity {
 struct segment_digest_header {
     struct segment_identity identity;
     bool is_cleaned;
-    /* Compacted segments only: how many entries at the start of the .digest file were kept from
-     * before compaction. */
+    /* Compacted segments only: how many entries at the start of the segment's sparse index (the
+     * .digest file) were kept from before compaction. */
     uint32_t history_count;
 };
 
-/* A batch's input to the running digest: its CRC and the fields that the CRC does not cover. */
+/* What a batch contributes to the digest, a running hash of all batches in the log: its CRC and the
+ * fields that the CRC does not cover. */
 struct digest_input {
     struct log_id log;
     int64_t offset_base;
@@ -174,7 +182,9 @@ struct segment_metadata {
 struct segment_epoch {
     int32_t epoch;
     int64_t offset_start;
-    int64_t internal_count; /* Internal entries before offset_start. Not stored in the file. */
+    /* The number of internal log entries, such as leader changes, before offset_start. Not stored
+     * in the file. */
+    int64_t internal_count;
 };
 
 /** Format the path of a segment file into @path (PATH_BYTES_MAX bytes). Returns false if it does
@@ -194,7 +204,8 @@ MUST_CHECK bool segment_name_parse(const char *name,
                                    enum segment_kind *ret_kind,
                                    enum segment_suffix *ret_suffix);
 
-/** Return @digest extended with the batch @step. */
+/** Add the batch described by @step to @digest, the running hash of a log's batches, and return the
+ * new hash. */
 uint64_t segment_digest_next(uint64_t digest, const struct digest_input *step);
 
 /** Encode @header into SEGMENT_DIGEST_HEADER_BYTES bytes at @data. */
@@ -206,37 +217,39 @@ MUST_CHECK enum pyr_err segment_digest_header_get(const uint8_t *data,
                                                   const struct segment_identity *identity,
                                                   struct segment_digest_header *ret_header);
 
-/** Encode the digest entry @point for slot @slot of segment @identity into DIGEST_ENTRY_BYTES bytes
- * at @data. */
+/** Encode @point as entry number @slot of the sparse index (.digest file) of segment @identity.
+ * Writes DIGEST_ENTRY_BYTES bytes at @data. */
 void digest_entry_put(uint8_t *data,
                       const struct segment_identity *identity,
                       uint32_t slot,
                       const struct digest_entry *point);
 
-/** Decode the entry in slot @slot of segment @identity. Returns false if it is invalid (SEG-1). */
+/** Decode @data as entry number @slot of the sparse index (.digest file) of segment @identity.
+ * Returns false if the entry is invalid (SEG-1). */
 MUST_CHECK bool digest_entry_get(const uint8_t *data,
                                  const struct segment_identity *identity,
                                  uint32_t slot,
                                  struct digest_entry *ret_point);
 
-/** Return the byte position of @slot in a .digest file. */
+/** Return the byte position of entry number @slot in a segment's sparse index (.digest file). */
 int64_t digest_entry_position(uint32_t slot);
 
-/** Return the number of complete slots in a .digest file of @bytes bytes. */
+/** Return how many whole entries fit in a segment's sparse index (.digest) of @bytes bytes. */
 uint32_t digest_entry_slots(int64_t bytes);
 
-/** Encode the .index entry for the batch that starts at the digest entry @point. */
+/** Encode the entry of Kafka's .index file for the batch at the offset and position in @point. */
 void segment_index_entry_put(uint8_t *data, int64_t offset_base, const struct digest_entry *point);
 
-/** Encode the .timeindex entry for the digest entry @point. */
+/** Encode into @data the .timeindex entry that corresponds to @point, an entry of the segment's own
+ * sparse index (the .digest file). */
 void segment_time_entry_put(uint8_t *data, const struct digest_entry *point);
 
 /** Format partition.metadata into @text (SEGMENT_METADATA_BYTES_MAX bytes) and return its
  * length. */
 size_t segment_metadata_put(char *text, const struct segment_metadata *metadata);
 
-/** Parse partition.metadata. Returns PYR_ERR_VERSION for a newer format, PYR_ERR_FOREIGN for a
- * Kafka file without a log id, or PYR_ERR_CORRUPT. */
+/** Parse a partition.metadata file. Returns PYR_ERR_VERSION for a newer format, PYR_ERR_FOREIGN if
+ * Kafka wrote the file (it then lacks Pyralog's log_id line), or PYR_ERR_CORRUPT. */
 MUST_CHECK enum pyr_err segment_metadata_get(struct bytes text,
                                              struct segment_metadata *ret_metadata);
 

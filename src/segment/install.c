@@ -52,7 +52,7 @@ static struct segment_epoch epoch_get(const struct segment_manifest *manifest, u
                                   .internal_count = (int64_t)get_le64(data + 12)};
 }
 
-/* Return how many epochs of @manifest start below @offset. */
+/* Return how many of the leader epochs listed in @manifest start below @offset. */
 static uint32_t epochs_below(const struct segment_manifest *manifest, int64_t offset)
 {
     uint32_t low = 0;
@@ -122,7 +122,8 @@ struct bytes_mut segment_manifest_encode(const struct segment_log *log,
     return (struct bytes_mut){data, bytes + suffix.count};
 }
 
-/* Return whether the boundaries and epochs of @manifest ascend and agree with each other. */
+/* Return whether @manifest, the description of the compacted segments to install, is consistent:
+ * the segments' start offsets and the leader epochs must ascend and agree with each other. */
 static bool is_consistent(const struct segment_manifest *manifest)
 {
     struct digest_entry before = boundary_get(manifest, 0);
@@ -215,9 +216,9 @@ void segment_install_deinit(struct segment_install *install)
     *install = (struct segment_install){0};
 }
 
-/* Write the .digest entries that describe a compacted segment as it was before compaction. There is
- * one entry per epoch in the segment, starting at index @epoch_first of the manifest's epochs, and
- * a final entry for @end. */
+/* Write the running hashes (the .digest file) that a compacted segment had before compaction. There
+ * is one entry per leader epoch in the segment, starting at index @epoch_first of the epochs listed
+ * in @install->manifest, and a final entry for @end. */
 static enum pyr_err history_write(struct segment_install *install,
                                   uint32_t epoch_first,
                                   struct digest_entry end)
@@ -304,8 +305,9 @@ static enum pyr_err seal_below(struct segment_install *install, int64_t offset)
     return PYR_OK;
 }
 
-/* Write the first batch of *@batches to the staged segments, and advance *@batches past it.
- * *@internal_count is the number of internal entries before the batch, and is advanced too. */
+/* Write the first batch of *@batches to the new segment files, and advance *@batches past it.
+ * *@internal_count is a running count of the log's control entries, which consumers never see; any
+ * in this batch are added to it. */
 static enum pyr_err batch_write(struct segment_install *install,
                                 struct bytes *batches,
                                 int64_t *internal_count)
@@ -394,7 +396,8 @@ enum pyr_err segment_install_commit(struct segment_install *install)
                          : err;
 }
 
-/* Rename the staged files of @manifest into place, except those that are there already. */
+/* Rename the temporary files of the copied segments listed in @manifest to their final names. Skip
+ * files that were already renamed. */
 static enum pyr_err files_rename(struct io *io,
                                  const char *dir,
                                  const struct segment_manifest *manifest,
@@ -444,7 +447,8 @@ enum pyr_err segment_install_apply(struct segment_install *install,
     log->epoch_count = replaces_all ? manifest->epoch_count : log->epoch_count;
     log->epochs_dirty = true;
     log->cleaned_end = end;
-    /* segment_install_finish also deletes the segments left over from a log reset. */
+    /* Forget any old segments that were awaiting deletion since the log was last emptied:
+     * segment_install_finish deletes their files too. */
     log->pre_reset_count = 0;
     if (log->synced.offset <= end) {
         log->synced = segment_end_of(&log->rows[manifest->segment_count - 1]->info);
@@ -452,8 +456,8 @@ enum pyr_err segment_install_apply(struct segment_install *install,
     return PYR_OK;
 }
 
-/* Delete the files of every segment that lies below the end of @manifest and is not listed in
- * @manifest. */
+/* Delete the files of the old segments that are replaced by the copied segments listed in
+ * @manifest: those that start below its end offset and are not in the list. */
 static enum pyr_err old_segments_remove(struct io *io,
                                         const char *dir,
                                         const struct segment_manifest *manifest,
@@ -462,7 +466,7 @@ static enum pyr_err old_segments_remove(struct io *io,
     struct io_entries entries = {0};
     int number = io_list(io, dir, &entries);
     enum pyr_err err = number == 0 ? PYR_OK : err_set_errno(reterr, number, "list '%s'", dir);
-    uint32_t next = 0; /* The entries are sorted, so one pass over the manifest is enough. */
+    uint32_t next = 0; /* Index into the new segments; only grows, as file names are sorted. */
     for (size_t index = 0; err == PYR_OK && index < entries.count; index++) {
         int64_t base = 0;
         enum segment_kind kind;

@@ -3,8 +3,9 @@
  * Replaces all segments below an offset with compacted segments whose batches come from other
  * replicas.
  *
- * A manifest describes the new segments: their boundaries, the original digest at each boundary,
- * and the leader epochs. These cannot be derived from compacted batches. The steps are:
+ * The new segments come with a description, the manifest. It lists their boundaries, the leader
+ * epochs, and at each boundary the running hash (digest) of the log's batches before compaction.
+ * These cannot be derived from compacted batches. The steps are:
  *
  *   write    stage the segments as *.cleaned files, and sync them     recovery discards them
  *   commit   store the manifest as install.state                      from here, recovery finishes
@@ -25,7 +26,8 @@
 #include "segment/log.h"
 #include "segment/writer.h"
 
-/* A decoded manifest. It points into the encoded data. */
+/* A decoded manifest: the description of the segments to install, which are copied from another
+ * replica. It points into the encoded data. */
 struct segment_manifest {
     struct bytes data;
     uint32_t segment_count;
@@ -34,7 +36,8 @@ struct segment_manifest {
     int64_t record_start;    /* The log start as a record offset. */
     struct digest_entry end; /* The position after the last segment. */
 
-    /* The remaining fields are set by the replica that installs, before it commits. */
+    /* The remaining fields are set by the replica that copies these segments, before it switches
+     * its log to them. */
     int64_t cleaned_to;    /* The new segments are compacted below this offset. */
     int64_t purged_to;     /* They may lack tombstones below this offset. */
     uint64_t entry_number; /* The log's last WAL entry before the commit. */
@@ -49,8 +52,8 @@ struct bytes_mut segment_manifest_encode(const struct segment_log *log,
                                          int64_t offset_end,
                                          struct bytes suffix);
 
-/** Decode the manifest at the start of the untrusted @data. Returns false if there is no valid
- * one. */
+/** Decode a manifest (a list of segment boundaries and leader epochs) from the start of the
+ * untrusted @data. Returns false if @data does not start with a valid manifest. */
 MUST_CHECK bool segment_manifest_decode(struct bytes data, struct segment_manifest *ret_manifest);
 
 /** Return the epoch of the batch that was written at @offset. */
@@ -69,8 +72,8 @@ struct segment_install {
     struct segment_writer writer;
 };
 
-/** Start to install a copy of @manifest in @log. Returns false if out of memory. Either way, the
- * caller must call segment_install_deinit. */
+/** Start to copy another replica's segments, which @manifest lists, into @log. Returns false if out
+ * of memory. Either way, the caller must call segment_install_deinit. */
 MUST_CHECK bool segment_install_init(struct segment_install *install,
                                      const struct segment_log *log,
                                      const struct segment_manifest *manifest);
@@ -78,37 +81,41 @@ MUST_CHECK bool segment_install_init(struct segment_install *install,
 /** Free the memory of @install. An all-zero @install is allowed. */
 void segment_install_deinit(struct segment_install *install);
 
-/** Write the untrusted @batches to the staged segments. @internal_count is the number of internal
- * entries before them, and no other batch lies between them and @offset_next. After an error the
- * install can only be discarded. Blocks; any thread. */
+/** Write the untrusted @batches to the new segments of @install. @internal_count is the number of
+ * log entries before @batches that are hidden from consumers (control batches). The source log must
+ * have no batch between the end of @batches and @offset_next. After an error the install can only
+ * be discarded. Blocks; any thread. */
 MUST_CHECK enum pyr_err segment_install_write(struct segment_install *install,
                                               struct bytes batches,
                                               int64_t internal_count,
                                               int64_t offset_next);
 
-/** Delete the staged files. Recovery deletes any that remain. Blocks; any thread. */
+/** Abandon @install by deleting the new segment files that it has written. Crash recovery deletes
+ * any that remain. Blocks; may be called from any thread. */
 void segment_install_discard(struct segment_install *install);
 
-/** Commit the completely staged @install. May be repeated after an error. Blocks; any thread. */
+/** Durably commit to replacing the log's segments with the new ones in @install, which must be
+ * fully written. May be repeated after an error. Blocks; may be called from any thread. */
 MUST_CHECK enum pyr_err segment_install_commit(struct segment_install *install);
 
-/** Switch @log to the committed segments. Returns PYR_ERR_BUSY while a job or a reader uses the
- * old files by name, or PYR_ERR_NO_MEMORY. Other errors are permanent (SEG-6). */
+/** Switch @log to the new segments of @install, after segment_install_commit(). Returns
+ * PYR_ERR_BUSY while another operation is using the log's files, or PYR_ERR_NO_MEMORY. Other errors
+ * are permanent (SEG-6). */
 MUST_CHECK enum pyr_err segment_install_apply(struct segment_install *install,
                                               struct segment_log *log,
                                               struct pyr_error *reterr);
 
-/** Complete the committed segment install in @dir, at whichever step it was interrupted.
- * *@ret_manifest receives the install's manifest; its `data` field is no longer valid. Returns
- * PYR_ERR_NOT_FOUND if there is no such install. Blocks; any thread. */
+/** Finish replacing the segments in @dir with copies from another replica, if that was interrupted
+ * after its commit point. *@ret_manifest receives the description of the new segments; do not use
+ * its `data` field. Returns PYR_ERR_NOT_FOUND if there is nothing to finish. Blocks; any thread. */
 MUST_CHECK enum pyr_err segment_install_finish(struct io *io,
                                                const char *dir,
                                                struct segment_manifest *ret_manifest,
                                                struct pyr_error *reterr);
 
-/** Durably remove the file install.state from @dir. For a finished segment install, this is the
- * last step. For one that was committed but not applied, this cancels the install. Blocks; any
- * thread. */
+/** Durably remove install.state from @dir. That file tells recovery to finish replacing the log's
+ * segments with copies from another replica, so removing it before the copies are renamed into
+ * place cancels the replacement. Blocks; any thread. */
 MUST_CHECK enum pyr_err segment_install_forget(struct io *io,
                                                const char *dir,
                                                struct pyr_error *reterr);

@@ -22,7 +22,8 @@ struct segment_log {
     size_t count;
     size_t capacity;
     uint64_t serial_last; /* Last serial number given to a segment. */
-    /* The log's end offset, epoch and digest while it has no segments. */
+    /* Used while the log has no segments: its end offset, and the leader epoch and the running hash
+     * of its batches at that offset. */
     struct digest_entry first;
     int64_t offset_start;
     int64_t cleaned_end; /* See segment_log_cleaned_end. */
@@ -63,7 +64,7 @@ struct segment_log {
 /** Return the last segment, or NULL. */
 struct segment *segment_log_last(const struct segment_log *log);
 
-/** Return the offset, digest and epoch at the end of the log. */
+/** Return the log's end offset, the running hash of all its batches, and its last leader epoch. */
 struct digest_entry segment_log_end_entry(const struct segment_log *log);
 
 /** Return the index of the first segment that ends past @offset; the count if none does. */
@@ -91,8 +92,9 @@ void segment_log_replace(struct segment_log *log,
 
 struct segment_removal;
 
-/** Plan the removal of the segments left over from before a log reset. Returns false if there are
- * none, or if the log start offset has not passed them yet. */
+/** Plan the removal of the old segments that remain after the log was emptied and restarted at a
+ * later offset (a reset). Returns false if there are none, or if the start offset of @log has not
+ * yet been advanced past them. */
 bool segment_pre_reset_removal_plan(struct segment_log *log, struct segment_removal *job);
 
 /** Fill @ret_view with a snapshot of @segment that another thread can read. */
@@ -109,11 +111,11 @@ void segment_log_truncate_epochs(struct segment_log *log, int64_t offset);
 /** Trim the front of the epoch table to the new log start @offset. */
 void segment_log_trim_epochs(struct segment_log *log, int64_t offset);
 
-/** Return the end position of the segment that @shape describes. The running hash (digest) in the
- * result covers the batches as they were appended, even if the segment was compacted since. */
+/** Return the end position of the segment described by @shape. The result's `digest` is a running
+ * hash of the batches as they were appended, even if the segment has been compacted since. */
 struct segment_end segment_end_of(const struct segment_info *shape);
 
-/** Free @log and its segments, which must have no views. */
+/** Free @log and its segments. No reader may still hold a reference (segment_view) to a segment. */
 void segment_log_free(struct segment_log *log);
 
 /** Return an error if the log has failed (SEG-6), else PYR_OK. */

@@ -197,7 +197,8 @@ struct segment_end segment_end_of(const struct segment_info *shape)
     ASSERT(shape->identity.offset_base >= 0);
     ASSERT(shape->end.offset >= shape->identity.offset_base);
 
-    /* Nothing is appended to a compacted segment, so a checkpoint need not refer to its file. */
+    /* Nothing is appended to a compacted segment, so if the log ends with one, report the end as
+     * the start of an empty segment that follows it. */
     return (struct segment_end){
         .segment = shape->is_cleaned ? shape->end.offset : shape->identity.offset_base,
         .bytes = shape->is_cleaned ? 0 : shape->end.position,
@@ -553,8 +554,8 @@ bool segment_view_is_stale(const struct segment_view *view)
     return view->segment->state == SEGMENT_STATE_DELETED;
 }
 
-/* Return whether the file handle opened for @view should go into the file cache when the view is
- * released. */
+/* Return whether to cache the file handle that was opened for @view, a reader's reference to
+ * @segment, when that reference is released. */
 static bool should_cache_handle(const struct segment *segment, const struct segment_view *view)
 {
     if (!view->handle) {

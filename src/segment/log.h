@@ -9,8 +9,8 @@
  *   run     any thread  does the blocking I/O; touches only the job
  *   apply   owner       updates the log; must follow every successful plan
  *
- * One append, sync, preallocation, removal and compaction may run concurrently, with any number of
- * reader views. Truncation excludes all other jobs.
+ * One job of each kind (append, sync, preallocation, removal, compaction) may run at the same time,
+ * along with any number of readers. A truncation cannot run together with any other job.
  *
  * The log end is what has been written to the files; the synced end is what is durable and goes
  * into the next checkpoint as the recovery point. After a crash, opening the log truncates to the
@@ -37,8 +37,9 @@
 struct segment_log;
 struct direct_reader;
 
-/* Optional protection for reads of mapped memory. An embedded store installs no signal handlers and
- * provides no guard (docs/guides/durability.md). */
+/* Optional protection against SIGBUS when a memory-mapped segment cannot be read. An application
+ * that embeds the library does not get it, because the library installs no signal handlers
+ * (docs/guides/durability.md). */
 struct segment_guard {
     /** Fill @to from the mapped memory @from, stopping at the first unreadable page. Return the
      * number of bytes copied. Thread-safe. */
@@ -68,12 +69,14 @@ struct recovery_point {
     /* The log was emptied to restart at offset_end (segment_log_reset), so existing files are
      * obsolete. */
     bool is_reset;
-    bool has_end_digest; /* `digest` and `epoch` are set and must match the log at offset_end. */
+    /* If true, recovery checks that the log's running hash and leader epoch at offset_end equal
+     * `digest` and `epoch`. */
+    bool has_end_digest;
     uint64_t digest;
     int32_t epoch;
     int64_t internal_count; /* Internal entries before offset_end. */
     /* The time to assign to batches whose index entries have to be rebuilt. It is 0 for a
-     * replicated log, which stores its times as internal entries. */
+     * replicated log, because such a log records the time in its own control batches. */
     int64_t clock_ms;
     bool has_empty_segment; /* A new segment was started at offset_end; keep it, even if empty. */
     /* If a sealed segment's .log file is short or missing, extend it to its expected size, so that
@@ -130,9 +133,10 @@ MUST_CHECK enum pyr_err segment_log_identify(struct io *io,
                                              struct pyr_error *reterr);
 
 /**
- * Open and recover a log: finish or undo interrupted operations, verify it against @recovery_point,
- * truncate or keep later data, and rebuild bad indexes. Blocks. @ret_report may be NULL. Close the
- * log with segment_log_close.
+ * Open and recover a log: finish or undo interrupted operations, verify the data up to
+ * @recovery_point, and rebuild bad indexes. Data past that point is truncated, except that valid
+ * batches are kept if `may_scan` is set. Blocks. @ret_report may be NULL. Close the log with
+ * segment_log_close.
  *
  * Returns PYR_ERR_FOREIGN or PYR_ERR_NOT_FOUND if this is not the log's directory, and
  * PYR_ERR_CORRUPT if data below the recovery point is missing or corrupt. No segment is modified in
@@ -150,7 +154,7 @@ void segment_log_close(struct segment_log *log);
 
 /* -- State (owner's thread only) -- */
 
-/** Set the maximum segment size and age, and whether to use mmap, for future appends and views. */
+/** Set the maximum segment size and age for future appends, and whether future reads use mmap. */
 void segment_log_configure(struct segment_log *log,
                            int64_t segment_bytes_max,
                            int64_t segment_age_max_ms,
@@ -167,12 +171,12 @@ void segment_log_detach(struct segment_log *log);
 /** Return the log start offset. */
 int64_t segment_log_start(const struct segment_log *log);
 
-/** Advance the log start offset to @offset, at most the log end. The caller must persist it before
- * planning a removal. */
+/** Advance the log start offset to @offset, at most the log end. The caller must persist the new
+ * start offset before it begins to delete the segments below that offset. */
 void segment_log_set_start(struct segment_log *log, int64_t offset);
 
-/** Return the log's time (the clock passed to appends) at the end of the last segment, or 0 if
- * there is none. */
+/** Return the time of the last segment's latest append, as passed to segment_append_plan in
+ * clock_ms. Returns 0 if there are no segments. */
 int64_t segment_log_clock(const struct segment_log *log);
 
 /** Return the end of the batches written to segment files. */
@@ -201,17 +205,18 @@ uint64_t segment_log_bytes(const struct segment_log *log);
 /** Return the base offset of the segment that holds or will hold @offset. */
 int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset);
 
-/** Return the offset, digest and epoch at the start of the segment that holds or will hold
- * @offset. */
+/** Return the offset, the leader epoch and the running hash of all earlier batches, as of the start
+ * of the segment that holds or will hold @offset. */
 struct segment_end segment_log_base(const struct segment_log *log, int64_t offset);
 
-/** Convert the raw @offset, which also counts internal entries, to the record offset that users
- * see. partition_record_offset() calls this for offsets that are not in the write cache. */
+/** Convert the raw @offset to the offset that users see. Raw offsets count control entries, such as
+ * leader changes, as well as records. partition_record_offset() calls this for offsets that are not
+ * in the write cache. */
 int64_t segment_log_record_offset(const struct segment_log *log, int64_t offset);
 
-/** Return a raw offset (one that also counts internal entries) at or before the record at
- * @record_offset, in the same segment. partition_raw_floor() calls this for records that are not in
- * the write cache. */
+/** Return a raw offset at or before the record that users see at @record_offset, in the same
+ * segment. Raw offsets count control entries, such as leader changes, as well as records.
+ * partition_raw_floor() calls this for records that are not in the write cache. */
 int64_t segment_log_raw_floor(const struct segment_log *log, int64_t record_offset);
 
 /** Return PYR_OK if segment_log_reset may be called now. Otherwise returns PYR_ERR_BUSY (another
@@ -257,11 +262,11 @@ struct segment_append {
 };
 
 /**
- * Plan to append @parts at the log end, with log clock @clock_ms.
+ * Prepare @job to append @parts at the log end. @clock_ms is recorded as the time of the append.
  *
- * Each part holds whole batches with offsets and epochs assigned, and must stay valid until apply.
- * An append writes to one segment, so it may consume only a prefix. Returns PYR_ERR_FAILED,
- * PYR_ERR_BUSY or PYR_ERR_NO_MEMORY on failure.
+ * Each part holds whole batches with offsets and epochs assigned, and must stay valid until
+ * segment_append_apply(). An append writes to only one segment, so it might not take all of the
+ * batches. Returns PYR_ERR_FAILED, PYR_ERR_BUSY or PYR_ERR_NO_MEMORY on failure.
  */
 MUST_CHECK enum pyr_err segment_append_plan(struct segment_log *log,
                                             struct segment_append *job,
@@ -312,7 +317,8 @@ struct segment_sync {
     uint32_t count;
     uint32_t full_count; /* Number of FULL segments. */
     bool syncs_dir;
-    /* Selects which of the two saved copies of the last log block to overwrite. */
+    /* Each sync backs up the log's last, partly filled disk block in case of a torn write,
+     * alternating between two locations. This counter selects the location. */
     uint32_t tail_sequence;
     /* Leader epochs to write; NULL if leader-epoch-checkpoint is up to date. */
     struct segment_epoch *epochs;
@@ -322,8 +328,8 @@ struct segment_sync {
     struct segment_end end; /* Result: the position up to which the log is synced. */
 };
 
-/** Plan to fsync all written data and seal FULL segments. Returns PYR_ERR_FAILED, PYR_ERR_BUSY or
- * PYR_ERR_NO_MEMORY on failure. */
+/** Prepare @job, which will fsync all written data and finalize (seal) the segments that the log
+ * has rolled past. Returns PYR_ERR_FAILED, PYR_ERR_BUSY or PYR_ERR_NO_MEMORY on failure. */
 MUST_CHECK enum pyr_err segment_sync_plan(struct segment_log *log,
                                           struct segment_sync *job,
                                           struct pyr_error *reterr);
@@ -346,7 +352,8 @@ struct segment_truncate {
     const char *dir; /* Owned by the log. */
     int64_t offset;
     struct segment_info info; /* Metadata of the partially truncated segment. */
-    /* Selects which of the two saved copies of the last log block to overwrite. */
+    /* The log's last, partly filled disk block is backed up in case of a torn write, alternating
+     * between two locations. This counter selects the location. */
     uint32_t tail_sequence;
     /* The truncation cuts into a segment, rather than only deleting whole ones. */
     bool has_partial_segment;
@@ -369,17 +376,19 @@ MUST_CHECK enum pyr_err segment_truncate_plan(struct segment_log *log,
 /** Truncate and sync the files. Blocks; any thread. */
 void segment_truncate_run(struct segment_truncate *job);
 
-/** Update the log end, synced end and epoch table after the truncation @job. PYR_ERR_INVALID means
- * that the offset was inside a batch and nothing changed; other errors are permanent (SEG-6). */
+/** Update the end offset, the synced offset and the epoch table of @log after the truncation @job.
+ * PYR_ERR_INVALID means that the offset was inside a batch and nothing changed. After any other
+ * error, the log rejects all further writes (SEG-6). */
 MUST_CHECK enum pyr_err segment_truncate_apply(struct segment_log *log,
                                                struct segment_truncate *job,
                                                struct pyr_error *reterr);
 
 /* -- Reader views -- */
 
-/* A reference to a segment, with a copy of its metadata, for reading on another thread. Release it
- * promptly: a view that has to open the files itself blocks truncation and compaction of the
- * segment. To keep data longer, hold the file handle in the read result instead. */
+/* A view is a reference to a segment, with a copy of its metadata, for reading on another thread.
+ * Release it promptly: if the segment's files were closed when the view was taken, the view blocks
+ * truncation and compaction of the segment. To keep data longer, keep the file handle that a read
+ * returns instead. */
 struct segment_view {
     struct segment *segment; /* Accessed only on the owner's thread. */
     struct segment_handle *handle;
@@ -394,8 +403,9 @@ struct segment_view {
     bool is_cache_only; /* Read only from the page cache; a miss returns PYR_ERR_BUSY. */
 };
 
-/** Take a view of the segment that holds @offset, or the next one if @offset is in a gap. Release
- * it with segment_log_view_release. Returns PYR_ERR_OUT_OF_RANGE if @offset is outside the log. */
+/** Take a read reference to the segment that holds @offset, or to the next segment if @offset is in
+ * a gap. Release it with segment_log_view_release. Returns PYR_ERR_OUT_OF_RANGE if @offset is
+ * outside the log. */
 MUST_CHECK enum pyr_err segment_log_view(struct segment_log *log,
                                          int64_t offset,
                                          struct segment_view *ret_view,
@@ -427,8 +437,8 @@ bool segment_log_view_unopened(struct segment_log *log,
  * taken. */
 bool segment_view_is_stale(const struct segment_view *view);
 
-/** Release @view and cache any files that it opened. Read results keep their own handle
- * references. */
+/** Release @view, a reader's reference to a segment, and put any files that it opened in the file
+ * cache. Results already read stay valid, because they hold their own references to the files. */
 void segment_log_view_release(struct segment_log *log, struct segment_view *view);
 
 #endif /* SEGMENT_LOG_H */

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A read has three steps: seek over batch headers to the offset, collect batches while checking
- * their CRCs, and verify the hash chain up to the next digest entry.
+ * their CRCs, and compare the running hash of the batches with the next hash stored in the index.
  *
- * Data comes through two windows: the caller's buffer, which holds the result, and a small one for
- * headers outside it. A log with a SIGBUS guard fills the windows from its mapping, so that nothing
- * outside the guard touches a mapped page. A mapped log without a guard needs no windows: the
- * result points into the mapping.
+ * Data is read into two buffers ("windows"): the caller's, which holds the result, and a small one
+ * for batch headers outside the result. A memory-mapped log may have a guard, a copy function that
+ * catches SIGBUS. Then only the guard touches the mapping, and it fills the two buffers. A mapped
+ * log without a guard uses no buffers: the result points into the mapping.
  */
 #include "segment/read.h"
 
@@ -38,9 +38,11 @@ struct reader {
     bool has_bad_page; /* A mapped page could not be read, which looks like a short file. */
     /* The reader's position, and the running hash of the batches before it. */
     struct digest_entry point;
-    struct digest_entry next_entry; /* The next entry of the .digest file, if the seek found it. */
+    /* The next entry of the segment's sparse index, if the seek found one. */
+    struct digest_entry next_entry;
     bool has_next_entry;
-    /* Approximate index, in the .digest file, of the last entry that the reader has passed. */
+    /* Approximate number of the last entry that the reader has passed in the segment's sparse index
+     * (the .digest file). */
     uint32_t slot;
     /* Byte position in the .log of the last indexed batch that the reader has passed. */
     uint32_t slot_before;
@@ -65,7 +67,8 @@ static enum pyr_err report_corruption(struct reader *reader, const char *why)
                    reader->point.offset, why);
 }
 
-/* Return whether reads of @view return pointers into its mapping. */
+/* Return whether reads through @view return pointers into the memory-mapped segment file instead of
+ * copies. */
 static bool is_zero_copy(const struct segment_view *view)
 {
     return view->handle->log_map && !view->guard;
@@ -179,7 +182,8 @@ static enum pyr_err current_header(struct reader *reader, const uint8_t **ret_he
     return PYR_OK;
 }
 
-/* Advance the hash chain past the batch at @header. */
+/* Advance @reader past the batch at @header, and add that batch to the running hash that is used to
+ * detect corruption. */
 static enum pyr_err step_over(struct reader *reader,
                               const uint8_t *header,
                               struct segment_batch *ret_batch)
@@ -204,8 +208,8 @@ static enum pyr_err step_over(struct reader *reader,
 
 /* -- Seek -- */
 
-/* Resume where the previous read stopped (the cursor), unless an entry of the .digest file is
- * closer to the wanted offset. */
+/* Start at the cursor, where the previous read stopped. Return false if the cursor is unusable, or
+ * if the segment's index (.digest file) has an entry closer to the wanted offset. */
 static bool start_at_cursor(struct reader *reader)
 {
     const struct segment_view *view = reader->view;
@@ -227,7 +231,8 @@ static bool start_at_cursor(struct reader *reader)
     return true;
 }
 
-/* Start where the previous read ended, or else at the nearest .digest entry before the offset. */
+/* Start where the previous read ended. If that is not possible, look up the nearest position before
+ * the requested offset in the segment's offset index (the .digest file). */
 static enum pyr_err choose_start(struct reader *reader)
 {
     ASSERT(!reader->has_next_entry);
@@ -253,12 +258,13 @@ static enum pyr_err choose_start(struct reader *reader)
     reader->next_entry = range.after;
     reader->has_next_entry = range.has_after;
     if (reader->point.position > view->info.end.position) {
-        return report_corruption(reader, "a digest entry points past the end of the segment");
+        return report_corruption(reader, "a .digest index entry points past the segment's end");
     }
     return PYR_OK;
 }
 
-/* Return whether a read can start with the batch between the boundaries @before and @after. */
+/* Return whether the read @want can start with the batch that begins at @before and ends at
+ * @after. */
 static bool can_start(const struct segment_read *want,
                       const struct digest_entry *before,
                       const struct digest_entry *after)
@@ -383,8 +389,9 @@ static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
     return err;
 }
 
-/* Verify a batch that appears to be past the offset limit, since its header may be corrupt. It is
- * not returned, but is included in the running hash that verify_chain() checks. */
+/* Verify a batch whose header puts it past the last offset that the read may return, because that
+ * header may be corrupt. The batch is not returned, but it is added to the running hash of batches
+ * that verify_chain() checks. */
 static enum pyr_err verify_excluded_batch(struct reader *reader, struct bytes data)
 {
     ASSERT(reader->run->batches == 0);
@@ -435,8 +442,8 @@ static enum pyr_err collect_batches(struct reader *reader, struct bytes data)
 
 /* -- Verify the chain -- */
 
-/* Continue the hash chain to the next entry in the .digest file, and check that the digests
- * match. */
+/* The segment's .digest index file stores the log's running hash at selected batches. Hash the
+ * batches up to the next such point, and check that the result matches the stored hash. */
 static enum pyr_err verify_chain(struct reader *reader)
 {
     ASSERT(reader->point.position <= reader->view->info.end.position);
@@ -454,7 +461,7 @@ static enum pyr_err verify_chain(struct reader *reader)
     }
     if (reader->next_entry.position > view->info.end.position) {
         return report_corruption(reader,
-                                 "the next digest entry points past the end of the segment");
+                                 "the next .digest index entry points past the segment's end");
     }
     const struct digest_entry *next_entry = &reader->next_entry;
     while (err == PYR_OK && reader->point.position < next_entry->position) {
@@ -474,8 +481,8 @@ static enum pyr_err verify_chain(struct reader *reader)
         (!view->info.is_cleaned && (reader->point.offset != next_entry->offset ||
                                     reader->point.epoch != next_entry->epoch))) {
         return report_corruption(
-            reader,
-            "digest mismatch: offsets, epochs or lengths before here were changed"); /* SEG-9 */
+            reader, "running checksum mismatch: an earlier batch has a corrupt offset, "
+                    "epoch or length"); /* SEG-9 */
     }
     return PYR_OK;
 }
@@ -541,8 +548,9 @@ enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *rete
         segment_handle_release(view->handle);
         view->handle = NULL;
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s/%020" PRId64 ".log' is shorter than its batches", view->dir,
-                       view->info.identity.offset_base);
+                       "'%s/%020" PRId64
+                       ".log' is truncated: the file ends before its last batch does",
+                       view->dir, view->info.identity.offset_base);
     }
     return PYR_OK;
 }

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads verified batches from a segment view, on any thread.
+ * Reads and verifies batches from a segment_view, a snapshot of a segment that any thread can use.
  *
- * A read starts at the last digest entry at or before the offset. It checks the CRC of each batch
- * that it returns, and follows the hash chain on to the next digest entry, which must match. The
- * result (a "run" of consecutive batches) points into the mapping or into the caller's buffer. A
- * cursor lets sequential readers skip the index search.
+ * A read looks up the requested offset in the segment's sparse index, and scans forward from the
+ * last entry at or before that offset. It returns consecutive batches, which point into the
+ * memory-mapped file or into the caller's buffer. A cursor lets sequential readers skip the lookup.
  *
  * Invariants:
  *   SEG-9  A read returns batches only if each has a valid CRC and the log's running hash matches.
@@ -23,21 +22,24 @@
 /* Position of a sequential reader. Zero-initialize before first use. */
 struct segment_cursor {
     uint64_t serial; /* Serial number of the segment being read; 0 if the cursor is unset. */
-    struct digest_entry entry; /* Offset, file position and digest after the last batch read. */
-    struct digest_entry
-        next_entry; /* The .digest entry, at or after `entry`, that verified the last read. */
-    uint32_t slot;  /* Approximate slot of `next_entry`. */
+    /* Offset, file position and running hash after the last batch read. */
+    struct digest_entry entry;
+    /* The stored hash, from the segment's .digest file, against which the last read was verified.
+     * Its offset is at or after the end of that read. */
+    struct digest_entry next_entry;
+    uint32_t slot; /* Approximate index of `next_entry` in the .digest file. */
 };
 
 /* A read request. */
 struct segment_read {
     int64_t offset; /* The first record wanted. */
-    /* `offset` is a record offset (partition/log/offsets.h). `cursor` must then be NULL. */
+    /* If true, `offset` counts only user records, not the log's internal entries
+     * (partition/log/offsets.h). `cursor` must then be NULL. */
     bool is_record_offset;
     int64_t offset_end; /* Return only batches that end at or below this; INT64_MAX for all. */
     size_t bytes_max;   /* Size limit; at least one batch is always returned. */
-    /* Read buffer. A read through mmap uses it only if the log has a segment_guard. The returned
-     * batches may start anywhere in the buffer. */
+    /* Read buffer. The returned batches may start anywhere in it. For a memory-mapped log, it is
+     * used only if data is copied out of the mapping to catch SIGBUS (see segment_guard). */
     struct bytes_mut buffer;
     struct segment_cursor *cursor; /* Optional. */
 };
@@ -51,22 +53,24 @@ struct segment_run {
     uint32_t batches;
     uint32_t records;    /* Record count, according to the batch headers. */
     size_t bytes_needed; /* Required buffer size; set if the read returns PYR_ERR_TOO_LARGE. */
-    /* If `data` is in a mapping, a reference that the caller must release; else NULL. */
+    /* If `data` points into a memory-mapped segment file, a reference to that file, which the
+     * caller must release. Otherwise NULL. */
     struct segment_handle *handle;
 };
 
-/** Open the files of @view if they are not open yet. Blocks. Errors as for segment_view_read. */
+/** Open the files of the segment that @view refers to, if they are not open yet. Blocks. Errors as
+ * for segment_view_read. */
 MUST_CHECK enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *reterr);
 
 /**
- * Read batches from @view, starting with the one that holds `offset`, or the next if compaction
- * left a gap. An empty result with offset_next at the segment's end means to continue in the next
- * segment. Blocks.
+ * Read batches from the segment @view, starting with the one that holds want->offset, or the next
+ * if compaction left a gap. If the result is empty and its offset_next is the segment's end,
+ * continue in the next segment. Blocks.
  *
- * Returns PYR_ERR_CORRUPT with the file, position and offset, setting offset_next to a raw offset
- * in the index interval where the read started; PYR_ERR_TOO_LARGE, setting bytes_needed, if the
- * first batch does not fit the buffer; or PYR_ERR_NOT_FOUND if the segment was deleted and a new
- * view is needed.
+ * PYR_ERR_CORRUPT: offset_next is set to an offset between the same two index entries as the start
+ * of the read. That offset counts control batches too, even if want->offset does not.
+ * PYR_ERR_TOO_LARGE: the first batch does not fit the buffer; bytes_needed is set.
+ * PYR_ERR_NOT_FOUND: the segment was deleted; acquire a new @view.
  */
 MUST_CHECK enum pyr_err segment_view_read(struct segment_view *view,
                                           const struct segment_read *want,

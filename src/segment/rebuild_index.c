@@ -101,7 +101,8 @@ static void index_expect(struct index_file *index, const uint8_t *entry)
     index->expected_count++;
 }
 
-/* Generates the expected entries of both indexes from the digest entries. */
+/* Computes what a segment's .index and .timeindex files should contain, from the entries of its
+ * .digest file (a checksummed offset index). */
 struct index_check {
     struct digest_visitor visit;
     const struct segment_info *shape;
@@ -129,7 +130,8 @@ static void check_entry(struct digest_visitor *visit, const struct digest_entry 
     }
 }
 
-/* Compare the remaining entries and truncate any excess. */
+/* Finish checking the index file: compare its last entries with the expected ones, and truncate any
+ * extra entries unless this is a dry run. */
 static enum pyr_err index_finish(struct index_file *index, struct pyr_error *reterr)
 {
     int64_t bytes = 0;
@@ -199,7 +201,8 @@ static void check_close(struct index_check *check, struct io *io)
     io_free(io, check);
 }
 
-/* Check both indexes against all entries of @digest. */
+/* Check the segment's .index and .timeindex files against all entries of @digest, the segment's
+ * checksum index file. */
 static enum pyr_err check_entries(struct index_check *check,
                                   struct io *io,
                                   struct io_file *digest,
@@ -269,7 +272,8 @@ enum pyr_err segment_rebuild_index(struct io *io,
 struct walk {
     struct segment_rebuild *rebuild;
     struct io_file *log;
-    /* The existing .digest file, which a dry run compares with the scanned batches. */
+    /* The segment's existing checksummed offset index (.digest file). A dry run compares it with
+     * the scanned batches. */
     struct io_file *digest;
     int64_t log_bytes;
     struct bytes_mut buffer;
@@ -390,7 +394,8 @@ static bool is_blank(struct walk *walk)
     return true;
 }
 
-/* Check that the scan reached the required offset, and count trailing bytes. */
+/* Check that the segment has valid batches up to the end offset that the caller expects, and count
+ * the bytes that follow the last valid batch. */
 static enum pyr_err scan_finish(struct walk *walk, struct pyr_error *reterr)
 {
     ASSERT(walk->rebuild->info.end.offset >= walk->rebuild->info.start.offset);
@@ -400,7 +405,7 @@ static enum pyr_err scan_finish(struct walk *walk, struct pyr_error *reterr)
     if (shape->end.offset < rebuild->offset_end || shape->end.position > walk->log_bytes) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64 ".log' at position %" PRIu32 ", offset %" PRId64
-                       ": %s, but batches up to offset %" PRId64 " were there",
+                       ": %s; the file should hold valid batches up to offset %" PRId64,
                        rebuild->dir, shape->identity.offset_base, shape->end.position,
                        shape->end.offset, rebuild->why, rebuild->offset_end);
     }
@@ -413,8 +418,8 @@ static enum pyr_err scan_finish(struct walk *walk, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Return whether @point matches the entry at its place in the .digest file. A missing or invalid
- * entry counts as a match. */
+/* Return whether the recomputed entry @point matches the one stored in the segment's checksum index
+ * (.digest file). A stored entry that is missing or invalid counts as a match. */
 static bool entry_matches(const struct walk *walk, const struct digest_entry *point)
 {
     ASSERT(walk->rebuild->is_dry_run);
@@ -435,8 +440,8 @@ static bool entry_matches(const struct walk *walk, const struct digest_entry *po
            on_disk.offset == point->offset;
 }
 
-/* Return @clock_ms, advanced if the batch is a control record that stores a later time. Ignoring
- * these records would make retention expire the segment too soon. */
+/* If the batch in @data is a control record that holds a time later than @clock_ms, return that
+ * time; otherwise return @clock_ms. Retention measures the segment's age from the result. */
 static int64_t clock_after_batch(struct bytes data, int64_t clock_ms)
 {
     struct batch_header header;
@@ -449,7 +454,8 @@ static int64_t clock_after_batch(struct bytes data, int64_t clock_ms)
     return is_clock_record && control.as.clock_ms > clock_ms ? control.as.clock_ms : clock_ms;
 }
 
-/* Add a scanned batch to the segment's indexes. A dry run updates only its in-memory metadata. */
+/* Add a scanned batch to the segment's indexes. In a dry run, write nothing and update only the
+ * segment's in-memory metadata. */
 static enum pyr_err scan_add_batch(struct walk *walk,
                                    struct bytes data,
                                    struct segment_batch *ret_batch,
@@ -471,7 +477,8 @@ static enum pyr_err scan_add_batch(struct walk *walk,
         if (!entry_matches(walk, &point)) {
             return err_set(reterr, PYR_ERR_CORRUPT,
                            "'%s/%020" PRId64 ".log' at position %" PRIu32 ", offset %" PRId64
-                           ": digest mismatch: offsets, epochs or lengths before here were changed",
+                           ": running checksum mismatch: an earlier batch has a corrupt offset, "
+                           "epoch or length",
                            walk->rebuild->dir, shape->identity.offset_base, point.position,
                            point.offset);
         }
@@ -520,8 +527,8 @@ static enum pyr_err scan_batches(struct walk *walk, struct pyr_error *reterr)
 
 /* -- Rebuilding -- */
 
-/* Restore the segment's metadata from its .digest file, up to rebuild->offset_trusted. Sets
- * *@ret_is_new if the file is unusable. */
+/* Restore the segment's metadata from its checksum index (.digest file), up to
+ * rebuild->offset_trusted. Sets *@ret_is_new if that file is unusable and must be created again. */
 static enum pyr_err restore(struct segment_rebuild *rebuild,
                             struct io_file *digest,
                             bool *ret_is_new,
@@ -565,7 +572,8 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
     return err;
 }
 
-/* Seal and sync the segment if requested; otherwise flush and trim the .digest. */
+/* Seal and sync the segment if rebuild->is_sealed is set. Otherwise flush it, and cut its .digest
+ * index file off after the last entry written. */
 static enum pyr_err finish(struct segment_rebuild *rebuild,
                            struct segment_writer *writer,
                            struct pyr_error *reterr)
@@ -706,8 +714,8 @@ static bool read_exactly(struct probe *probe, uint8_t *data, size_t count, int64
     return probe->error == 0 && got == count;
 }
 
-/* Read the START and END entries of a .digest file. For a compacted segment, also read the last
- * entry kept from before compaction. */
+/* Read the first (START) and last (END) entries of a segment's checksum index (.digest file). For a
+ * compacted segment, also read the last entry kept from before compaction. */
 static enum segment_status probe_digest(struct probe *digest, struct segment_info *shape)
 {
     ASSERT(digest->file);
@@ -760,7 +768,7 @@ static enum segment_status probe_digest(struct probe *digest, struct segment_inf
 }
 
 /* Return whether the sizes of the .index and .timeindex files, and the last indexed timestamp,
- * match the final entry of the .digest file. */
+ * match the last entry of the segment's checksummed index (.digest file). */
 static bool is_index_good(struct io *io, const char *dir, struct segment_info *shape)
 {
     ASSERT(shape->time_count == 0);

@@ -2,10 +2,11 @@
 /*
  * Creates a log directory, and recovers a log at startup.
  *
- * Recovery first cleans up interrupted operations, then verifies the files up to the recovery
- * point, and only then truncates or scans what lies beyond. Sealed segments get only a quick check.
- * In the last segment, only batches after the last trusted digest entry are read. If the recovery
- * point cannot be reached, recovery returns PYR_ERR_CORRUPT. See docs/internals/segment.md.
+ * Recovery first cleans up interrupted operations, then verifies the files up to the recovery point
+ * (the end of the synced data), and only then truncates or scans what lies beyond. Closed segments
+ * get only a quick check. The last segment is read only from the last trusted entry of its sparse
+ * index (.digest file) onward. If the valid data ends before the recovery point, recovery returns
+ * PYR_ERR_CORRUPT. See docs/internals/segment.md.
  *
  * Invariants:
  *   SEG-10  Recovery keeps every batch below the recovery point, which is the end of the synced
@@ -142,7 +143,8 @@ static bool is_contiguous(const struct recovery *recovery, const struct segment_
     return is_same_offset && shape->start.digest == end->digest && shape->start.epoch == end->epoch;
 }
 
-/* Fail if the segment has a valid START entry that does not match the previous segment's end. */
+/* Fail if the segment's index records where the segment starts (a valid START entry), and that is
+ * not where the previous segment ends. */
 static enum pyr_err check_contiguous(struct recovery *recovery, const struct segment_info *seen)
 {
     bool is_known = (seen->start.kind & DIGEST_ENTRY_START) != 0;
@@ -152,13 +154,15 @@ static enum pyr_err check_contiguous(struct recovery *recovery, const struct seg
     return err_set(
         recovery->reterr, PYR_ERR_CORRUPT,
         "'%s/%020" PRId64
-        ".digest' does not continue from the end of the previous segment, at offset %" PRId64,
+        ".digest' (a segment index) does not continue from the end of the previous segment, "
+        "at offset %" PRId64,
         recovery->log->dir, seen->identity.offset_base, recovery->end.offset);
 }
 
 /* -- Sealed segments -- */
 
-/* Rebuild the indexes of a segment that should be sealed and end at @offset_end. */
+/* Rebuild the indexes of a segment that is no longer appended to. The segment is expected to end at
+ * @offset_end. */
 static enum pyr_err rebuild_sealed(struct recovery *recovery,
                                    int64_t offset_base,
                                    int64_t offset_end,
@@ -205,8 +209,8 @@ static enum pyr_err rebuild_sealed(struct recovery *recovery,
     return PYR_OK;
 }
 
-/* Extend a short .log with zeros to the size in its .digest. Readers and the scrubber then see
- * ordinary corruption, which can be repaired. */
+/* If a segment's .log file is shorter than its index (.digest file) says, pad it with zeros.
+ * Readers and the scrubber then see ordinary corruption, which can be repaired. */
 static enum pyr_err extend_short_log(struct recovery *recovery,
                                      const struct segment_identity *identity,
                                      const struct segment_info *shape)
@@ -294,8 +298,8 @@ static enum pyr_err check_recovery_point(struct recovery *recovery,
     if (is_exact && (shape->history_digest != recovery_point->digest ||
                      shape->end.epoch != recovery_point->epoch)) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
-                       "'%s/%020" PRId64 ".log' up to position %" PRIu32 ", offset %" PRId64
-                       ": not the batches that were checkpointed",
+                       "'%s/%020" PRId64 ".log': the batches up to byte %" PRIu32
+                       " (offset %" PRId64 ") do not match the checksum or epoch in the checkpoint",
                        recovery->log->dir, shape->identity.offset_base, shape->end.position,
                        shape->end.offset);
     }
@@ -335,8 +339,8 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
     return PYR_OK;
 }
 
-/* Get the digest and epoch at a segment's start, from the previous segment or from the START entry
- * of its .digest file. */
+/* Get the log's running hash (digest) and leader epoch at a segment's start. They come from the
+ * previous segment's end, or from the START entry of this segment's index (.digest file). */
 static enum pyr_err start_of(struct recovery *recovery,
                              int64_t offset_base,
                              const struct segment_info *seen,
@@ -362,8 +366,8 @@ static enum pyr_err start_of(struct recovery *recovery,
     return PYR_OK;
 }
 
-/* Rebuild the last segment up to the recovery point. On corruption, retry with each saved copy of
- * the tail block, which may have been torn. */
+/* Rebuild the last segment up to the recovery point. A crash may have torn its last, partly filled
+ * disk block, so on corruption, retry with each of the two backups of that block. */
 static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
 {
     ASSERT(!rebuild->is_dry_run);
@@ -411,7 +415,7 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
     if (err == PYR_OK && seen.is_cleaned) {
         err = err_set(recovery->reterr, PYR_ERR_CORRUPT,
                       "'%s/%020" PRId64
-                      ".log' is compacted, but should contain the log end at offset %" PRId64,
+                      ".log' must not be compacted: it is the active segment (log end %" PRId64 ")",
                       log->dir, offset_base, recovery_point->offset_end);
     }
     if (err != PYR_OK) {
@@ -527,8 +531,9 @@ static enum pyr_err drop_segment(struct recovery *recovery, int64_t offset_base)
     return segment_files_retire(log->io, log->dir, offset_base, recovery->reterr);
 }
 
-/* Delete segments past the log end, which WAL replay restores. When scanning or when asked to,
- * quarantine them instead, since they may be the only copy. */
+/* Delete the segments past the log end; WAL replay restores their data. If the recovery option
+ * `may_scan` or `quarantines_tail` is set, move them aside instead, since they may be the only
+ * copy. */
 static enum pyr_err drop_beyond(struct recovery *recovery)
 {
     ASSERT(recovery->next <= recovery->bases.count);
@@ -606,15 +611,17 @@ static enum pyr_err check_ends(struct recovery *recovery)
         return PYR_OK;
     }
     if (!recovery->has_end || recovery->end.offset < recovery_point->offset_end) {
-        return err_set(recovery->reterr, PYR_ERR_CORRUPT,
-                       "'%s' ends at offset %" PRId64 ", but held batches up to %" PRId64, log->dir,
-                       recovery->has_end ? recovery->end.offset : recovery_point->offset_start,
-                       recovery_point->offset_end);
+        return err_set(
+            recovery->reterr, PYR_ERR_CORRUPT,
+            "'%s' ends at offset %" PRId64 ", but is known to have reached offset %" PRId64,
+            log->dir, recovery->has_end ? recovery->end.offset : recovery_point->offset_start,
+            recovery_point->offset_end);
     }
     if (log->rows[0]->info.identity.offset_base > recovery_point->offset_start) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
-                       "'%s' begins at offset %" PRId64 ", but should hold %" PRId64, log->dir,
-                       log->rows[0]->info.identity.offset_base, recovery_point->offset_start);
+                       "'%s' begins at offset %" PRId64 ", but must include offset %" PRId64,
+                       log->dir, log->rows[0]->info.identity.offset_base,
+                       recovery_point->offset_start);
     }
     return PYR_OK;
 }
@@ -655,8 +662,8 @@ static void visit_epoch(struct digest_visitor *visit, const struct digest_entry 
     }
 }
 
-/* Collect the leader epochs of a compacted segment from the entries that its .digest file keeps
- * from before compaction. */
+/* Collect the leader epochs of a compacted segment. They come from its checksum index (@digest),
+ * which keeps entries that describe the segment as it was before compaction. */
 static enum pyr_err visit_history(struct segment_log *log,
                                   const struct segment_info *shape,
                                   struct io_file *digest,
@@ -678,16 +685,16 @@ static enum pyr_err visit_history(struct segment_log *log,
         if (count == sizeof data && digest_entry_get(data, &shape->identity, slot, &point)) {
             visit_epoch(&epochs->visit, &point);
         } else if (epochs->must_be_complete && !MUTANT(damaged_epoch_skipped)) {
-            /* Compaction may have removed every batch of the corrupt entry's epoch, so the entry
-             * cannot be rebuilt. */
+            /* This index entry is corrupt, and the leader epoch that it recorded cannot be
+             * recovered from the log: compaction may have removed every batch of that epoch. */
             return PYR_ERR_CORRUPT;
         }
     }
     return PYR_OK;
 }
 
-/* Collect leader epochs from the digest index of an uncompacted segment. Clears *@ret_is_whole if a
- * corrupt entry stopped the scan. */
+/* Collect leader epochs from the sparse index (the .digest file) of an uncompacted segment. Clears
+ * *@ret_is_whole if a corrupt index entry stopped the scan. */
 static enum pyr_err visit_entries(struct segment_log *log,
                                   const struct segment_info *shape,
                                   struct io_file *digest,
@@ -780,7 +787,8 @@ static bool is_epoch_file_good(struct segment_log *log)
     return is_good;
 }
 
-/* Build the epoch table from the digest entries, and rewrite the epoch file if it differs. */
+/* Build the table of leader epochs from the segments' .digest index files, which record where each
+ * epoch starts. Rewrite leader-epoch-checkpoint if it differs from that table. */
 static enum pyr_err recover_epochs(struct recovery *recovery)
 {
     ASSERT(recovery->log->epoch_count == 0);
@@ -802,7 +810,7 @@ static enum pyr_err recover_epochs(struct recovery *recovery)
             epochs_of_segment(log, &log->rows[index]->info, &epochs, recovery->reterr);
         if (err != PYR_OK) {
             recovery->report->offset_intact = log->rows[index]->info.identity.offset_base;
-            return err_set(recovery->reterr, err, "the epoch table of '%s' cannot be read: %s",
+            return err_set(recovery->reterr, err, "cannot read the leader epochs of '%s': %s",
                            log->dir, err_text(err));
         }
     }
@@ -924,7 +932,8 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
         segment_log_free(log);
         return err;
     }
-    /* Data past the recovery point may not be durable until the first sync. */
+    /* Count the log as synced up to its end or the recovery point, whichever is lower. Data past
+     * the recovery point may not be durable until the first sync. */
     log->synced = segment_log_end(log);
     if (log->synced.offset > recovery_point->offset_end) {
         log->synced = (struct segment_end){

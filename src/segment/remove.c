@@ -148,8 +148,9 @@ enum pyr_err segment_quarantine(struct io *io,
         number = io_rename(io, from, path);
         return number == 0 ? PYR_OK : err_set_errno(reterr, number, "quarantine '%s'", from);
     }
-    return err_set(reterr, PYR_ERR_EXISTS, "'%s' holds too many files named '%s'", quarantine_dir,
-                   name);
+    return err_set(reterr, PYR_ERR_EXISTS,
+                   "'%s' already holds too many numbered copies of '%s'; remove some",
+                   quarantine_dir, name);
 }
 
 /* -- The swap -- */
@@ -253,7 +254,8 @@ enum pyr_err segment_cleaned_adopt(struct io *io,
     return err;
 }
 
-/* Read the end offset of a .log.swap from its .digest, which may not have been renamed yet. */
+/* Read the end offset of a compacted segment (.log.swap) from its sparse index (.digest). First
+ * rename that index into place, if it still has the .cleaned suffix. */
 static enum pyr_err swap_end(struct io *io,
                              const char *dir,
                              const struct segment_identity *identity,
@@ -270,8 +272,9 @@ static enum pyr_err swap_end(struct io *io,
     if (err != PYR_OK) {
         return err;
     }
-    /* `status` compares the .digest with the .log, but the compacted .log is not in place yet. So
-     * check only `shape`, which comes from the new .digest. */
+    /* Ignore `status`: it compares the new .digest file (the segment's checksum index) with the
+     * .log, but the compacted .log is not in place yet. Check only `shape`, which is read from the
+     * .digest file alone. */
     if (!shape.is_cleaned || shape.end.offset <= shape.identity.offset_base) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64
@@ -347,8 +350,9 @@ static bool has_log_file(const struct io_entries *entries, size_t place, int64_t
     return false;
 }
 
-/* Create an empty .log for each segment below the recovery point that has a .digest file but no
- * .log. Such a .log was lost, not deleted: deletion only happens below the log start offset. */
+/* Create an empty .log for each segment that was synced (is below the recovery point) and still has
+ * its index (.digest file) but no .log. Such a .log was lost rather than deleted, because segments
+ * are deleted only below the log start offset. */
 static enum pyr_err recreate_missing_logs(struct io *io,
                                           const char *dir,
                                           const struct recovery_point *claim,
@@ -447,7 +451,7 @@ static enum pyr_err apply_action(struct io *io,
     switch (action) {
     case ACTION_KEEP:
         if (entry->kind == IO_KIND_DIR && segment_path_join(path, dir, entry->name)) {
-            /* The total includes files quarantined at earlier startups. */
+            /* Also count unknown files that earlier startups moved to quarantine/. */
             report->quarantine_total = count_quarantined(io, path);
         }
         return PYR_OK;

@@ -62,8 +62,9 @@ struct segment_bases {
 };
 
 /** Clean up the directory of @log after a crash: finish replacing segments with their compacted
- * versions, delete temporary files and quarantine unknown ones. If @recovery_point allows repair,
- * recreates a missing .log as an empty file. Lists the remaining segments in *@ret_bases. */
+ * versions, delete temporary files, and move unknown files to the quarantine subdirectory. If
+ * @recovery_point->may_repair is set, recreate each missing .log file as an empty file. List the
+ * remaining segments in *@ret_bases. */
 MUST_CHECK enum pyr_err segment_dir_cleanup(const struct segment_log *log,
                                             const struct recovery_point *recovery_point,
                                             struct segment_report *report,
@@ -98,15 +99,16 @@ struct segment_retention {
 int64_t segment_retention_start(const struct segment_log *log,
                                 const struct segment_retention *retention);
 
-/** Return the time, on the log's clock, at which the oldest segment that ends after @offset_start
- * becomes older than @age_max_ms. Returns INT64_MAX if that segment is the log's last one or has no
- * recorded time. */
+/** Return when the oldest segment that ends after @offset_start becomes older than @age_max_ms.
+ * Times are on the clock that the log stores for retention (partition/log/clock.c), not the wall
+ * clock. Returns INT64_MAX if that segment is the log's last one or has no recorded time. */
 int64_t segment_retention_due_ms(const struct segment_log *log,
                                  int64_t offset_start,
                                  int64_t age_max_ms);
 
-/** Return the log clock time at which the active segment must roll, and its base offset in
- * *@ret_base. Returns INT64_MAX if it is empty or there is no age limit. */
+/** Return when the active segment must roll, on the clock that the log stores for retention, and
+ * set *@ret_base to its base offset. Returns INT64_MAX if the segment is empty or has no age
+ * limit. */
 int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base);
 
 /** Plan to remove the segments entirely below the log start offset, which must be durable. They
@@ -119,8 +121,9 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job);
  * the second unlinks them. Blocks; any thread. */
 void segment_removal_run(struct segment_removal *job);
 
-/** Record that @job has renamed the segment files to *.deleted. After the grace period, the caller
- * runs the job again to unlink the files. Otherwise recovery unlinks them at the next startup. */
+/** Record that @job has renamed the segment files to *.deleted. After a grace period, the caller
+ * runs the job again to unlink the files. If the process stops before that, recovery unlinks them
+ * at the next startup. */
 MUST_CHECK enum pyr_err segment_removal_apply(struct segment_log *log,
                                               struct segment_removal *job,
                                               struct pyr_error *reterr);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Repair opens the file by name. That is safe because only compaction replaces segments, and
- * compacted logs are not repaired. Writing to a segment that was just deleted is harmless.
+ * Repair opens a segment file by name, so the name must still refer to the same file. It does,
+ * because only compaction replaces segment files, and compacted logs are not repaired. Writing to a
+ * segment that was just deleted is harmless.
  */
 #include "segment/repair.h"
 
@@ -17,8 +18,8 @@
 #include "segment/read.h"
 #include "segment/rebuild_index.h"
 
-/* Maximum size of a range to repair, from a .digest entry to the end of a disk block. Only corrupt
- * entries can make a range larger. */
+/* Maximum size of a range to repair, which runs from a batch listed in the segment's checksum index
+ * (.digest) to the end of a disk block. A larger range means that the index is corrupt. */
 #define RANGE_BYTES_MAX ((size_t)BATCH_BYTES_MAX + (size_t)4 * BLOCK_BYTES)
 
 enum pyr_err segment_repair_find(struct segment_view *view,
@@ -65,7 +66,8 @@ enum pyr_err segment_repair_find(struct segment_view *view,
     return err;
 }
 
-/* Return NULL if @batches match the original range, or else the reason. */
+/* Return NULL if the replacement @batches are the ones originally written to the damaged range of
+ * the segment. Otherwise return a text that says why they are not. */
 static const char *verify_replacement(const struct segment_info *shape,
                                       const struct segment_repair *repair,
                                       struct bytes batches)
@@ -107,7 +109,8 @@ enum pyr_err segment_repair_write(struct segment_view *view,
     const char *why = verify_replacement(shape, repair, batches);
     if (why && !MUTANT(repair_unverified)) { /* SEG-15 */
         return err_set(reterr, PYR_ERR_INVALID,
-                       "batches from offset %" PRId64 " on do not match the original: %s",
+                       "cannot repair the segment at offset %" PRId64
+                       ": the replacement batches differ from those first written: %s",
                        repair->before.offset, why);
     }
     if (!segment_path(path, view->dir, shape->identity.offset_base, SEGMENT_KIND_LOG,
@@ -124,7 +127,8 @@ enum pyr_err segment_repair_write(struct segment_view *view,
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "repair '%s'", path);
 }
 
-/* Find the last valid entry of the .digest file at or before byte @position of the .log. */
+/* Search a segment's checksum index (.digest file) for the last valid entry that points at or
+ * before byte @position of the segment's .log file. */
 static bool find_entry_before(struct io *io,
                               struct io_file *digest,
                               const struct segment_identity *identity,

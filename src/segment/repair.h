@@ -2,9 +2,9 @@
 /*
  * Repairs a corrupt range of a segment in place, with batches from another replica.
  *
- * The digest entries on either side fix the range's offsets, positions and digests, so the peer
- * need not be trusted: its batches are written only if they fill the range exactly and reproduce
- * the digest.
+ * The segment's .digest index stores the offset, file position and running hash of the log at both
+ * ends of the range. So the other replica need not be trusted: its batches are written only if they
+ * fill the range exactly and reproduce the hash stored for its end.
  *
  * Compacted segments differ between replicas, so they are replaced instead (install.h). The last
  * block of the active segment is verified but not rewritten, so the caller closes that segment if
@@ -20,7 +20,8 @@
 
 #include "segment/log.h"
 
-/* The range to fetch from a replica, bounded by two digest entries. */
+/* A corrupt range of a segment, to be fetched from another replica. It is bounded by two entries of
+ * the segment's sparse index (.digest file). */
 struct segment_repair {
     struct digest_entry before;
     struct digest_entry after;
@@ -37,16 +38,17 @@ MUST_CHECK enum pyr_err segment_repair_find(struct segment_view *view,
                                             struct segment_repair *ret_repair,
                                             struct pyr_error *reterr);
 
-/** Verify @batches and durably write them over the range @repair. Returns PYR_ERR_INVALID, writing
- * nothing, if they do not match the original. */
+/** Durably overwrite the corrupt range @repair with @batches. Returns PYR_ERR_INVALID, and writes
+ * nothing, if @batches do not match the hash stored when the range was first written. */
 MUST_CHECK enum pyr_err segment_repair_write(struct segment_view *view,
                                              const struct segment_repair *repair,
                                              struct bytes batches,
                                              struct pyr_error *reterr);
 
-/** Return whether the last disk block before @end matches the hash in the .digest file. The segment
- * is not open. If the block matches, recovery must not restore it from the backup copy kept against
- * torn writes, because that copy may predate a repair. */
+/** Return whether a segment's last disk block before @end matches its checksum. Opens the segment's
+ * files itself. The checkpoint keeps a copy of that block to undo a torn write. If the block
+ * matches, recovery must not restore that copy, which may hold damage that has since been
+ * repaired. */
 bool segment_tail_is_intact(struct io *io,
                             const char *dir,
                             const struct segment_identity *identity,

@@ -2,9 +2,9 @@
 /*
  * Time- and size-based retention.
  *
- * Age is measured by timestamps that the log itself records, so wrong producer timestamps or a
- * wrong system clock delete nothing. Segments that predate the first such timestamp are aged from
- * it.
+ * A segment's age comes from timestamps that the leader writes into the log. These ignore large
+ * jumps of the system clock, so neither a jump nor a wrong producer timestamp deletes data early.
+ * Segments written before the log's first such timestamp count as written at that time.
  *
  * The log start offset is advanced and checkpointed first. Segments below it are then renamed to
  * *.deleted, oldest first, and unlinked after a grace period.
@@ -13,8 +13,9 @@
 #include "segment/internal.h"
 #include "segment/remove.h"
 
-/* Return the earliest time that the log's clock recorded at the end of a segment, or INT64_MAX if
- * there is none. Retention also uses this time for segments that have no recorded time. */
+/* Retention measures a segment's age from the time recorded at its end. Return that time for the
+ * oldest segment that has one, or INT64_MAX if none does. Older segments, which have no recorded
+ * time, are treated as having this one. */
 static int64_t first_clock_ms(const struct segment_log *log)
 {
     for (size_t index = 0; index < log->count; index++) {

@@ -2,10 +2,10 @@
 /*
  * Background scrubbing: finds corruption in an open log before a reader does.
  *
- * Each step (plan, run, apply) verifies part of one segment through the normal read path, using
- * direct I/O. Index files are checked at the end of a sealed segment. Only synced data is covered,
- * and segments being compacted or deleted are skipped. The caller sets the pace. The scrubber
- * reports corruption but modifies nothing.
+ * Each step verifies part of one segment through the normal read path, using direct I/O. On
+ * reaching the end of a sealed segment, the scrubber also checks its index files. Only synced data
+ * is covered, and segments being compacted or deleted are skipped. The caller sets the pace. The
+ * scrubber reports corruption but modifies nothing.
  */
 #ifndef SEGMENT_SCRUB_H
 #define SEGMENT_SCRUB_H
@@ -51,14 +51,15 @@ void segment_scrub_start(struct segment_scrub *scrub,
                          const struct segment_log *log,
                          int64_t offset);
 
-/** Plan to check about @bytes_max more bytes. Returns false when @log is finished. */
+/** Choose the next range of @log, about @bytes_max long, to check for corruption. Returns false
+ * when the whole log has been checked. */
 bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, uint64_t bytes_max);
 
 /** Read and verify the planned range. Blocks; any thread. */
 void segment_scrub_run(struct segment_scrub *scrub);
 
-/** Finish the step. After PYR_ERR_CORRUPT or PYR_ERR_IO the rest of the segment is skipped. After
- * PYR_ERR_NO_MEMORY, plan the step again later. */
+/** Process the result of segment_scrub_run(). After PYR_ERR_CORRUPT or PYR_ERR_IO, the rest of the
+ * segment is skipped. After PYR_ERR_NO_MEMORY, call segment_scrub_plan() again later. */
 MUST_CHECK enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
                                             struct segment_log *log,
                                             struct pyr_error *reterr);

@@ -8,7 +8,7 @@
  *
  *   OPEN     the active segment; becomes FULL when the log rolls
  *   FULL     accepts no appends, may have preallocated space; a sync makes it SEALED
- *   SEALED   trimmed, END entry written, all files synced
+ *   SEALED   preallocated space removed, end of the data recorded in an index, all files synced
  *   CLEANED  created by compaction; like SEALED, but offsets may have gaps
  *   DELETED  files are being removed; only open handles remain
  *
@@ -40,8 +40,10 @@ enum segment_state {
 struct segment_info {
     struct segment_identity identity;
     bool is_cleaned;
-    struct digest_entry start; /* Offset, epoch and digest before the first batch. */
-    /* Offset and digest after the last batch; `position` is the valid size of the .log. */
+    /* The log's offset, epoch and running hash just before the segment's first batch. */
+    struct digest_entry start;
+    /* The log's offset and running hash just after the segment's last batch. `end.position` is the
+     * size of the valid data in the .log file. */
     struct digest_entry end;
     /* Running hash after the segment's last batch as originally written. Equals end.digest unless
      * the segment was compacted. */
@@ -49,9 +51,11 @@ struct segment_info {
     /* The .digest index file needs a new entry, because the last batch crossed an offset that is a
      * multiple of SEGMENT_STRIDE_OFFSETS. */
     bool is_stride_due;
-    /* Number of .digest entries kept from before compaction; compacted segments only. */
+    /* For a compacted segment: how many entries of its .digest file (an index of the log's running
+     * hash) were kept from before compaction. */
     uint32_t history_count;
-    /* Number of entries in the .digest file, including those kept from before compaction. */
+    /* Number of entries in the segment's .digest file, an index that stores the log's running hash
+     * at selected batches. Includes the entries kept from before compaction. */
     uint32_t entry_count;
     uint32_t index_count;    /* Entries of the .index. */
     uint32_t time_count;     /* Entries of the .timeindex. */
@@ -87,7 +91,8 @@ struct segment *segment_create(struct io *io,
                                const struct segment_info *info,
                                enum segment_state state);
 
-/** Free @segment (may be NULL), which must have no views and no cached handle. */
+/** Free @segment, which may be NULL. No reader may still refer to it, and its files must not be in
+ * the cache of open files. */
 void segment_destroy(struct io *io, struct segment *segment);
 
 /** Return the metadata for a new, empty segment that starts at @end. */

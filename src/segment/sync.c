@@ -2,10 +2,11 @@
 /*
  * Makes written segment data durable.
  *
- * A sync seals the FULL segments, oldest first, then saves the active segment's tail block
- * (segment/tail.h) and syncs its .log and .digest, and finally syncs the epoch file and the
- * directory. The synced end advances only if every step succeeds. The active segment's Kafka
- * indexes are not synced, because recovery rebuilds them.
+ * A sync first finalizes the segments that have rolled, oldest first. For the active segment, it
+ * backs up the last, partly filled block against torn writes (segment/tail.h), and syncs the .log
+ * and its checksummed index (.digest). Last, it syncs the leader epoch file and the directory. The
+ * log's synced offset advances only if every step succeeds. The active segment's .index and
+ * .timeindex are not synced, because recovery rebuilds them.
  *
  * A failed fsync is permanent: the kernel may have dropped the dirty pages, and a retry would not
  * report it.

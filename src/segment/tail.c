@@ -52,13 +52,13 @@ enum pyr_err segment_tail_save(struct io *io,
     int number = io_read_whole(io, handle->log, (struct bytes_mut){.data = data, .count = count},
                                position, &got);
     if (number != 0) {
-        (void)err_set_errno(reterr, number, "cannot copy the end of segment %020lld",
+        (void)err_set_errno(reterr, number, "cannot back up the end of segment %020lld",
                             (long long)shape->identity.offset_base);
         return err_recode(reterr, PYR_ERR_IO);
     }
     if (got != count) {
         return err_set(reterr, PYR_ERR_IO,
-                       "cannot copy the end of segment %020lld: the file is %zu bytes too short",
+                       "cannot back up the end of segment %020lld: the file is %zu bytes too short",
                        (long long)shape->identity.offset_base, count - got);
     }
     struct bytes bytes = {.data = data, .count = count};
@@ -75,7 +75,7 @@ enum pyr_err segment_tail_save(struct io *io,
                                 slot_position(sequence), false);
     }
     return number == 0 ? PYR_OK
-                       : err_set_errno(reterr, number, "cannot copy the end of segment %020lld",
+                       : err_set_errno(reterr, number, "cannot back up the end of segment %020lld",
                                        (long long)shape->identity.offset_base);
 }
 
@@ -186,7 +186,8 @@ enum pyr_err segment_tail_restore(struct io *io,
     io_close(io, digest);
     io_close(io, log);
     if (number != 0) {
-        return err_set_errno(reterr, number, "cannot restore the end of segment %020lld",
+        return err_set_errno(reterr, number,
+                             "cannot restore the last block of segment %020lld from its backup",
                              (long long)identity->offset_base);
     }
     *ret_changed = has_changed;
@@ -217,7 +218,7 @@ enum pyr_err segment_tail_last_sequence(struct io *io,
     io_close(io, digest);
     if (number != 0) {
         return err_set_errno(reterr, number,
-                             "cannot read the saved copy of a segment's last block");
+                             "cannot read the torn-write backup of a segment's last disk block");
     }
     *ret_sequence = newest;
     return err;

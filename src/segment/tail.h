@@ -4,8 +4,8 @@
  *
  * The next append rewrites the block in which the synced data ends. A power failure then could
  * destroy acknowledged bytes that the WAL no longer has. So each sync of the active segment first
- * copies that block into the .digest. Two slots alternate, so the copy needed for the last recovery
- * point is never the one being overwritten.
+ * copies that block into the segment's sparse index file (.digest). That file has two slots for the
+ * copy, used in turn, so the copy that crash recovery would need is never being overwritten.
  *
  * Slot layout, little-endian: "PYRTAIL1", then four bytes each for the block position, length,
  * sequence number and CRC32C (seeded with the segment identity). The data follows at byte 4096.
@@ -16,16 +16,18 @@
 #include "io/io.h"
 #include "segment/segment.h"
 
-/** Copy the partly filled last block of the segment @shape into its .digest file, as protection
- * against torn writes. Uses slot @sequence % 2 and does not sync. Blocks. */
+/** Back up the partly filled last block of the segment @shape, as protection against torn writes.
+ * The segment's .digest index file holds two backups; this overwrites number @sequence % 2. Blocks
+ * the calling thread, and does not sync. */
 MUST_CHECK enum pyr_err segment_tail_save(struct io *io,
                                           struct segment_handle *handle,
                                           const struct segment_info *shape,
                                           uint32_t sequence,
                                           struct pyr_error *reterr);
 
-/** Restore the last, partly filled block of the .log from backup slot @sequence % 2, if that backup
- * is valid and differs from the block. Sets *@ret_changed if the .log was written. Blocks. */
+/** Restore the last, partly filled block of the .log from a backup, if the backup is valid and
+ * differs from the block. The segment's index file holds two backups; this uses number @sequence %
+ * 2. Sets *@ret_changed if the .log was written. Blocks the calling thread. */
 MUST_CHECK enum pyr_err segment_tail_restore(struct io *io,
                                              const char *dir,
                                              const struct segment_identity *identity,

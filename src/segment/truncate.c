@@ -43,8 +43,9 @@ static enum pyr_err can_truncate(const struct segment_log *log,
         }
         if (segment->state == SEGMENT_STATE_CLEANED) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "offset %" PRId64 " of '%s' is in a compacted segment", offset,
-                           log->dir);
+                           "cannot truncate at offset %" PRId64
+                           " of '%s': it is in a compacted segment",
+                           offset, log->dir);
         }
     }
     return PYR_OK;

@@ -15,7 +15,7 @@ struct pass {
     struct segment_verify_result *result;
     int64_t *bases;
     size_t count;
-    struct digest_entry end; /* End of the previous segment, with its pre-compaction digest. */
+    struct digest_entry end; /* Previous segment's end offset and pre-compaction log hash. */
     bool has_end;
     struct bytes_mut buffer;
     int64_t offset_end; /* The log is known to be durable below this offset; -1 if unknown. */
@@ -137,8 +137,8 @@ static void check_continuity(struct pass *pass, const struct segment_info *shape
     }
     if (shape->start.offset != pass->end.offset) {
         (void)snprintf(text, sizeof text,
-                       "offsets %" PRId64 " to %" PRId64 " before it are missing", pass->end.offset,
-                       shape->start.offset - 1);
+                       "offsets %" PRId64 " to %" PRId64 " are missing before this segment",
+                       pass->end.offset, shape->start.offset - 1);
         add_file_finding(pass, shape->identity.offset_base, ".log", text);
     } else if (shape->start.digest != pass->end.digest || shape->start.epoch != pass->end.epoch) {
         add_file_finding(pass, shape->identity.offset_base, ".digest",
@@ -251,8 +251,8 @@ static void check_ends(struct pass *pass, int64_t offset_start, int64_t offset_e
 
     if (pass->count > 0 && result->offset_start > offset_start && offset_start >= 0) {
         (void)snprintf(text, sizeof text,
-                       "'%s' begins at offset %" PRId64 ", but should hold %" PRId64, pass->dir,
-                       result->offset_start, offset_start);
+                       "'%s' begins at offset %" PRId64 ", but must include offset %" PRId64,
+                       pass->dir, result->offset_start, offset_start);
         add_finding(pass, PYR_ERR_CORRUPT, -1, text);
     }
     if (result->offset_end < offset_end) {

@@ -36,7 +36,8 @@ struct segment_verify_result {
 };
 
 /**
- * Verify the metadata, batches, hash chain and indexes of the log in @dir. Blocks.
+ * Verify the log in @dir: its metadata, batches and indexes, and the stored running hash of its
+ * batches. This call blocks.
  *
  * Corruption is reported in @ret_result; the call itself fails only if it cannot read
  * (PYR_ERR_NOT_FOUND, PYR_ERR_IO, PYR_ERR_NO_MEMORY). @offset_start and @offset_end give the range

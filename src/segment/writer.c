@@ -167,7 +167,8 @@ static enum pyr_err flush_indexes(struct segment_writer *writer, struct pyr_erro
     return PYR_OK;
 }
 
-/* Buffer a digest entry and its .index and .timeindex entries. */
+/* Buffer an entry for the segment's checksum index (.digest), and the matching .index and
+ * .timeindex entries. */
 static enum pyr_err buffer_entry(struct segment_writer *writer,
                                  const struct digest_entry *point,
                                  struct pyr_error *reterr)
@@ -356,8 +357,9 @@ enum pyr_err segment_writer_pad(struct segment_writer *writer,
     }
     if (count < 0 || count > offset - end.offset) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "%" PRId64 " internal entries cannot lie between the raw offsets %" PRId64
-                       " and %" PRId64 " of a compacted segment",
+                       "compacted segment is corrupt: %" PRId64
+                       " control records cannot fit between "
+                       "its on-disk offsets %" PRId64 " and %" PRId64,
                        count, end.offset, offset);
     }
     uint8_t data[BATCH_HEADER_BYTES];
@@ -550,7 +552,7 @@ enum pyr_err segment_epochs_write(struct io *io,
     size_t bytes = (count + 1) * SEGMENT_EPOCH_ROW_BYTES_MAX;
     char *text = io_alloc(io, bytes, 1);
     if (!text) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the epoch table");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory writing the leader epoch file");
     }
     size_t used = segment_epochs_put(text, bytes, rows, count);
     ASSERT(used > 0);

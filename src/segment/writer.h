@@ -21,7 +21,8 @@ struct segment_writer {
     uint8_t *memory;            /* Backs the three entry buffers below. */
     struct write_buffer stream; /* Buffer for the .log. */
     uint8_t *entries;
-    uint32_t entry_first; /* Index in the .digest file of the first entry buffered in `entries`. */
+    /* `entries` buffers part of the segment's sparse index, starting at this entry number. */
+    uint32_t entry_first;
     uint32_t entry_count;
     uint8_t *index;
     uint32_t index_first;
@@ -44,25 +45,26 @@ MUST_CHECK enum pyr_err segment_writer_open(struct segment_writer *writer,
                                             struct segment_info *info,
                                             struct pyr_error *reterr);
 
-/** Use the already open @file for @kind. The caller still owns it. */
+/** Use the already open @file as the segment's file of type @kind (.log, .index and so on). The
+ * caller still owns @file. */
 void segment_writer_set_file(struct segment_writer *writer,
                              enum segment_kind kind,
                              struct io_file *file);
 
-/** Enable direct I/O, after setting the .log file and before adding a batch. See
- * write_buffer_set_direct. */
+/** Enable direct I/O (see write_buffer_set_direct). Call this after setting the .log file with
+ * segment_writer_set_file, and before adding any batch. */
 void segment_writer_set_direct(struct segment_writer *writer,
                                struct io_file *direct,
                                struct bytes_mut buffer);
 
-/** Create the segment's files, and write the header and START entry of the .digest file. Skip the
- * .log file if this writer writes only indexes, or if the caller supplied one with
- * segment_writer_set_file. */
+/** Create the segment's files, and write the header and first entry of its .digest file, which
+ * stores running hashes of the batches. The .log file is not created if this writer writes only
+ * indexes, or if the caller supplied one with segment_writer_set_file. */
 MUST_CHECK enum pyr_err segment_writer_create_files(struct segment_writer *writer,
                                                     struct pyr_error *reterr);
 
-/** Write the pre-compaction digest entries that a compacted segment preserves. @count must equal
- * the history_count in the segment's metadata. */
+/** For a compacted segment, write the @entries that it keeps from the checksum index (.digest) that
+ * it had before compaction. @count must equal the history_count in the segment's metadata. */
 MUST_CHECK enum pyr_err segment_writer_history(struct segment_writer *writer,
                                                const struct digest_entry *entries,
                                                uint32_t count,
@@ -78,14 +80,15 @@ MUST_CHECK enum pyr_err segment_writer_add(struct segment_writer *writer,
                                            struct pyr_error *reterr);
 
 /**
- * Account for the internal entries that compaction has removed before @offset. Call this before
- * adding the batch at @offset, and before sealing a segment that ends there. @internal_count is the
- * number of internal entries before @offset in the whole log.
+ * Account for the internal entries (such as the start of a leader epoch) that compaction has
+ * removed before @offset. Call this before adding the batch at @offset, and before sealing a
+ * segment that ends there. @internal_count is the log's total of internal entries before @offset.
  *
- * Record offsets depend on that number (partition/log/offsets.h). If entries were removed since the
- * previous batch, this writes one placeholder for all of them: an empty control batch at
- * @offset - 1, whose base timestamp field holds how many there were. Returns PYR_ERR_CORRUPT if the
- * gap between the previous batch and @offset is too small to have held them.
+ * The offsets that users see skip internal entries, so that total must be preserved
+ * (partition/log/offsets.h). If entries were removed since the previous batch, this writes one
+ * placeholder for all of them: an empty control batch at @offset - 1, whose base timestamp field
+ * holds how many there were. Returns PYR_ERR_CORRUPT if the gap between the previous batch and
+ * @offset is too small to have held them.
  */
 MUST_CHECK enum pyr_err segment_writer_pad(struct segment_writer *writer,
                                            int64_t offset,
@@ -96,7 +99,8 @@ MUST_CHECK enum pyr_err segment_writer_pad(struct segment_writer *writer,
 MUST_CHECK enum pyr_err segment_writer_flush(struct segment_writer *writer,
                                              struct pyr_error *reterr);
 
-/** Write buffered data and the final .digest and .timeindex entries, then trim all files. */
+/** Finish the segment: write the buffered data and the last entries of its .digest and .timeindex
+ * index files, then cut the preallocated space off all its files. */
 MUST_CHECK enum pyr_err segment_writer_seal(struct segment_writer *writer,
                                             struct pyr_error *reterr);
 
@@ -114,7 +118,8 @@ MUST_CHECK enum pyr_err segment_file_replace(struct io *io,
                                              struct bytes data,
                                              struct pyr_error *reterr);
 
-/** Write @count rows as the epoch file of @dir. Does not sync the directory. */
+/** Write the @count leader epochs in @rows to the leader-epoch-checkpoint file in @dir. Does not
+ * sync the directory. */
 MUST_CHECK enum pyr_err segment_epochs_write(struct io *io,
                                              const char *dir,
                                              const struct segment_epoch *rows,

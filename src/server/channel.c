@@ -7,7 +7,8 @@
 
 #include "transport/socket_address.h"
 
-/* I/O vectors per write, and writes per connection and event loop iteration. */
+/* PARTS_MAX limits the I/O vectors in one write. WRITES_MAX limits the writes to one connection in
+ * one iteration of the event loop. */
 enum { PARTS_MAX = 128, WRITES_MAX = 4 };
 
 /* A response that tells a client why it is disconnected. */
@@ -94,8 +95,8 @@ static void log_event(const struct channel *channel,
         LOGGER_STRING("protocol", channel->protocol->name), LOGGER_STRING("reason", reason));
 }
 
-/* Stop delivering the requests of @channel, and enter @state. The input is freed by the next flush,
- * because the caller may be in the middle of reading it. */
+/* Stop delivering the requests of @channel, and enter @state. The next channel_flush() frees the
+ * input buffers; they cannot be freed here, because the caller may still be reading them. */
 static void begin_ending(struct channel *channel, enum channel_state state, uint32_t within_ms)
 {
     struct processor *processor = channel->processor;
@@ -243,7 +244,7 @@ struct gather {
     struct iovec parts[PARTS_MAX];
     int count;
     size_t bytes;
-    uint8_t *buffer; /* For copies of small pieces, which are cheaper than a vector for each. */
+    uint8_t *buffer; /* Small writes are copied here, which is cheaper than one iovec each. */
     size_t buffer_used;
 };
 
@@ -364,7 +365,8 @@ static const struct protocol_host host = {
     .charge = host_charge,
 };
 
-/* Discard the complete prefix if it is a keepalive, and otherwise validate it. */
+/* Handle the first bytes of a frame, which give its length, once all of them have arrived. Discard
+ * them if they are a keepalive; otherwise validate the length. */
 static void parse_prefix(struct channel *channel)
 {
     const struct protocol *protocol = channel->protocol;
@@ -429,7 +431,8 @@ static void deliver(struct channel *channel)
     channel->protocol->receive(channel->session, &frame);
 }
 
-/* Move bytes from the front of @input to @to, which has *@filled of its @capacity. */
+/* Move as many bytes as fit from the front of @input to the buffer @to. The buffer's size is
+ * @capacity, and *@filled counts the bytes in it. */
 static void take(struct bytes *input, uint8_t *to, uint32_t *filled, uint32_t capacity)
 {
     size_t count = input->count < capacity - *filled ? input->count : capacity - *filled;
@@ -486,7 +489,8 @@ static size_t read_ahead_bytes(const struct channel *channel)
         return CHANNEL_READ_BYTES;
     }
     if (channel->processor->leftover_bytes >= CHANNEL_LEFTOVER_BYTES_MAX) {
-        /* Read only the next prefix, so that nothing is left over if reading pauses. */
+        /* Read only the next frame's size prefix, so that no unprocessed bytes have to be kept if
+         * reading pauses. */
         return channel->protocol->prefix_bytes - channel->prefix_count;
     }
     /* Read ahead only a little after a large frame. The next frame is probably large too, and bytes

@@ -8,8 +8,8 @@
  *
  * Reading pauses before the next frame if the connection has too many pending requests or unsent
  * bytes, if the shard is overloaded, or if there is no memory. Bytes that were already read are
- * then kept aside. While it is paused or has a pending request, a connection is neither idle nor
- * slow.
+ * then kept aside. The timeouts for receiving from the client do not run while reading is paused,
+ * and the idle timeout does not run while a request is pending.
  *
  *            the client closed its end, or the node stops
  *     OPEN ------------------------------------------------> FINISHING ---+
@@ -51,8 +51,9 @@ struct progress {
     size_t bytes;     /* Bytes transferred since `slow_ms` was reset. */
 };
 
-/* Times are counted in ticks of the processor, so the data path never reads the clock, and a stall
- * of the node does not count against a client. */
+/* A client connection. Its timeouts advance by CHANNEL_TICK_MS at each periodic check, not by clock
+ * time. Reads and writes thus never need the clock, and if the node stalls, the lost time does not
+ * count against the client. */
 struct channel {
     struct channel_stream stream; /* First, because epoll events point here. */
     struct processor *processor;
@@ -66,8 +67,7 @@ struct channel {
     /* Input. */
     uint8_t prefix[CHANNEL_PREFIX_BYTES_MAX];
     uint32_t prefix_count;
-    uint32_t
-        frame_bytes; /* Size of the current frame once its prefix is complete, or of the last. */
+    uint32_t frame_bytes; /* Size of the latest frame whose length prefix has fully arrived. */
     uint32_t frame_filled;
     struct request_buffer *frame;
     uint8_t *leftover; /* Bytes that had been read when reading paused, or NULL. */
@@ -107,7 +107,7 @@ struct processor {
     struct list unflushed; /* Channels to write, close or free. */
     uint32_t ending_count; /* Channels that are finishing or rejecting. */
     uint64_t tick_ns;      /* Time of the next check for timeouts. */
-    uint64_t retry_ns;     /* Time at which the starved channels try again. */
+    uint64_t retry_ns;     /* When connections that are waiting for memory next retry. */
     struct request_pool pool;
     uint64_t request_count;
     uint64_t request_count_seen; /* `request_count` at the last tick. */
@@ -157,7 +157,8 @@ struct working_memory processor_charge(struct processor *processor, int64_t byte
 /** Count the new @channel as open, and start its session unless @refusal is set. */
 void channel_open(struct channel *channel, const struct pyr_error *refusal);
 
-/** Queue @channel for the reading and writing that has become possible. */
+/** Schedule a read of the client connection @channel if it is readable, and a write if it is
+ * writable and has responses queued. */
 void channel_wake(struct channel *channel);
 
 /** Read @channel once, and pass the complete frames to its protocol. Return the bytes read. */

@@ -29,14 +29,15 @@
 #define CHANNEL_PENDING_BYTES_MAX ((uint64_t)(2 * BATCH_BYTES_MAX))
 #define CHANNEL_UNSENT_BYTES_MAX  ((uint64_t)(8 * MIB))
 
-/* Per shard: the buffer for reading ahead, the bytes that paused connections have read ahead, and
- * the request buffers that are kept for reuse. */
+/* Per shard, in order: the size of the buffer for reading ahead from sockets; the limit on
+ * unprocessed bytes held by connections whose reading is paused; and the limit on request buffers
+ * kept for reuse. */
 #define CHANNEL_READ_BYTES         ((size_t)(64 * KIB))
 #define CHANNEL_LEFTOVER_BYTES_MAX ((uint64_t)(1 * MIB))
 #define CHANNEL_CACHED_BYTES_MAX   ((uint64_t)(5 * MIB))
 
-/* A write to a client takes no more pieces once it has CHANNEL_WRITE_BYTES. Pieces up to
- * CHANNEL_COPY_BYTES are copied into one buffer of CHANNEL_GATHER_BYTES. */
+/* One socket write to a client gathers response buffers until it has CHANNEL_WRITE_BYTES. Buffers
+ * of at most CHANNEL_COPY_BYTES are merged by copying them into one of CHANNEL_GATHER_BYTES. */
 #define CHANNEL_WRITE_BYTES  ((size_t)(256 * KIB))
 #define CHANNEL_GATHER_BYTES ((size_t)(32 * KIB))
 #define CHANNEL_COPY_BYTES   ((size_t)512)
@@ -49,8 +50,9 @@
 #define CHANNEL_PROGRESS_MS    1000
 #define CHANNEL_PROGRESS_BYTES ((size_t)(64 * KIB))
 
-/* A node reports a stall once a request has waited CHANNEL_STALL_MS to be read. If its client has
- * closed the connection, the request is abandoned after CHANNEL_HUNG_UP_MS. */
+/* A node reports itself as stalled once it has left a client's request unread for CHANNEL_STALL_MS.
+ * If the client has closed the connection, the unread request is dropped after
+ * CHANNEL_HUNG_UP_MS. */
 #define CHANNEL_STALL_MS   2500
 #define CHANNEL_HUNG_UP_MS 5000
 
@@ -59,7 +61,8 @@
 #define CHANNEL_ENDING_MS  1000
 #define CHANNEL_ENDING_MAX 256
 
-/* File descriptors that client connections leave to the rest of a node, and to each shard. */
+/* File descriptors that client connections may not use, so that the node can still open files: a
+ * fixed number per node, plus a number per shard. */
 #define SERVER_FILES_RESERVED 512
 #define SHARD_FILES_RESERVED  256
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The byte stream of a client connection. Every read and write goes through this table, so that a
- * filter such as TLS needs only a second table.
+ * The byte stream of a client connection. Every read and write goes through the function pointers
+ * in struct channel_stream_ops, so adding a layer such as TLS takes only another set of functions.
  *
  * Sockets are nonblocking and edge-triggered. The event loop sets `is_readable` and `is_writable`,
  * and only the stream clears them, because only the stream knows whether it has buffered bytes.

@@ -78,7 +78,8 @@ static size_t class_capacity(uint8_t class)
     return ((size_t)CLASS_BYTES_FIRST << class) + CLASS_BYTES_HEADER;
 }
 
-/* Return the smallest class that fits @count bytes, or REQUEST_CLASSES. */
+/* Return the index of the smallest standard buffer size that holds @count bytes, or REQUEST_CLASSES
+ * if none does. */
 static uint8_t class_of(size_t count)
 {
     uint8_t index = 0;
@@ -135,8 +136,8 @@ static struct request_buffer *acquire(struct request_pool *pool, size_t count)
     return buffer;
 }
 
-/* Acquire a buffer for bytes that have not arrived, unless all such buffers together would exceed
- * @bytes_max. */
+/* Acquire a buffer for a request that is still being received, unless the buffers of all such
+ * incomplete requests would then exceed @bytes_max. */
 static struct request_buffer *acquire_provisional(struct request_pool *pool,
                                                   size_t count,
                                                   uint64_t bytes_max)
@@ -165,7 +166,8 @@ struct request_buffer *request_acquire(struct request_pool *pool, size_t bytes, 
         step /= GROWTH_FACTOR;
     }
     if (step < bytes) {
-        /* Whole buffers may use only half of the budget. The rest is for buffers that grow. */
+        /* Allocate the full size only while bytes that have not arrived take at most half of their
+         * budget. Otherwise start with a smaller buffer, which grows as data arrives. */
         buffer = acquire_provisional(pool, bytes, budget / 2);
         buffer = buffer ? buffer : acquire_provisional(pool, step, budget);
     }

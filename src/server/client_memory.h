@@ -6,10 +6,11 @@
  * requests is divided among the shards and kept for small requests, so the common case touches no
  * shared counter, and large requests cannot keep small ones out.
  *
- * A client can announce a long frame and never send it, so the memory for bytes that have not
- * arrived has a budget. Normally a frame gets its whole buffer at once. If the budget is used up,
- * the buffer starts small and grows fourfold each time it is full. Growing buffers always leave
- * space for one frame of the maximum size, so that they cannot deadlock.
+ * A client can announce a long frame and never send it, so there is a limit on memory allocated for
+ * bytes that have not arrived. Below that limit, a frame gets its whole buffer at once. Above it,
+ * the buffer starts small and grows fourfold each time it is full. Enough memory for one frame of
+ * the maximum size is always held back from these growing buffers. Otherwise they could use up all
+ * memory and each wait forever for more.
  *
  * Invariants:
  *   CHM-1  the memory that clients reserve never exceeds three quarters of limits.network_bytes,
@@ -31,8 +32,8 @@
 struct memory_share {
     uint64_t bytes_max;
     _Atomic uint64_t bytes;
-    /* Until this time, the share is short of memory, and slow clients that hold some of it are
-     * disconnected. */
+    /* Until this time, this memory budget counts as exhausted, and slow clients that hold memory
+     * from it are disconnected. */
     _Atomic uint64_t short_until_ns;
 };
 
@@ -75,10 +76,12 @@ void client_memory_init(struct client_memory *memory,
                         uint64_t network_bytes,
                         uint32_t shard_count);
 
-/** Return the shards' memory for small requests to the transport. */
+/** Give back to the transport's memory budget the bytes that client_memory_init reserved for small
+ * requests. */
 void client_memory_deinit(struct client_memory *memory);
 
-/** Reserve @bytes of @share. Return false if they do not fit. */
+/** Reserve @bytes from @share, the memory budget for either requests or responses. Return false if
+ * they do not fit. */
 MUST_CHECK bool client_memory_reserve(struct client_memory *memory,
                                       struct memory_share *share,
                                       uint64_t bytes);
@@ -88,8 +91,9 @@ void client_memory_release(struct client_memory *memory,
                            struct memory_share *share,
                            uint64_t bytes);
 
-/** Return a buffer for a frame of @bytes, of which @arrived have been received, or NULL at the
- * limit. The buffer is either large enough for the frame, or larger than @arrived. */
+/** Return a buffer for a frame of @bytes, or NULL if the memory limit for requests is reached. When
+ * memory is short, the buffer may be smaller than the frame, but it is always larger than the
+ * @arrived bytes received so far. */
 struct request_buffer *request_acquire(struct request_pool *pool, size_t bytes, size_t arrived);
 
 /** Record that all bytes of @buffer have arrived. */

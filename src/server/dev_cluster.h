@@ -25,7 +25,8 @@ struct dev_cluster_options {
     /* Configuration file for all nodes; may be NULL. Its ids, paths and addresses are ignored. */
     const char *file;
     int64_t nodes; /* 1 to DEV_CLUSTER_NODES_MAX. */
-    /* First port; 0: PORT_CLIENTS if it is free, or else any free range. */
+    /* First of the ports that the nodes listen on. If 0, the ports start at PORT_CLIENTS when those
+     * are free, and otherwise a free range of ports is chosen. */
     int64_t port;
     const char *const *assignments; /* "key=value" overrides for all nodes. */
     size_t assignment_count;

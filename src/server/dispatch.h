@@ -25,9 +25,10 @@
 /* The state for detecting duplicate node ids, for one configured node. */
 struct network_peer {
     uint32_t connection_count; /* Established connections from that node. */
-    /* ID of the data directory of the process that opened those connections. */
+    /* ID of the data directory used by the peer process that opened the current connections. */
     struct storage_id storage;
-    /* Start and end of the latest series of "node id is in use" rejections from that node. */
+    /* First and last time in the latest series of handshakes that this peer rejected because
+     * another process uses the local node's id. */
     uint64_t rejected_first_ns;
     uint64_t rejected_last_ns;
 };

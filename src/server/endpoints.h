@@ -43,7 +43,7 @@ struct server_info {
     struct endpoint_peer peers[CONFIG_NODES_MAX];
 };
 
-/* The latest snapshots of all shards, valid until the next endpoint_snapshot. */
+/* The latest statistics of every shard, valid until the next call to endpoint_snapshot(). */
 struct endpoint_snapshot {
     const struct stats_snapshot *views[DIR_SHARDS_MAX];
     size_t count;
@@ -62,7 +62,7 @@ void endpoint_put_metrics(const struct endpoint_snapshot *snapshot,
                           const struct server_info *info,
                           struct strbuf *text);
 
-/** Write the status as one JSON object. Overwrites `sum` in @snapshot. */
+/** Write the node's status as one JSON object. Uses snapshot->sum as scratch space. */
 void endpoint_put_status(struct endpoint_snapshot *snapshot,
                          const struct server_info *info,
                          struct strbuf *text);

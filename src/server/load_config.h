@@ -39,7 +39,7 @@ MUST_CHECK enum pyr_err settings_load(const struct settings_sources *sources,
 /** Return the default quorums for new topics in the valid @config. */
 struct quorum_rules settings_quorums(const struct config *config);
 
-/* What an operator should know about a valid configuration, as sentences. */
+/* Messages for the operator that describe a valid configuration and warn about its risks. */
 struct settings_notes {
     char acknowledgement[PYR_ERROR_MESSAGE_MAX]; /* What an acknowledgement means by default. */
     char warnings[2][PYR_ERROR_MESSAGE_MAX];

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A writer claims a buffer by setting its flag, and the logger thread releases it after writing.
- * The search for a free buffer is round-robin and gives up after a few probes. The queue has a slot
- * for every buffer, so a push never fails.
+ * A thread that logs a line claims a free buffer by setting the buffer's flag, fills it, and queues
+ * it. The logger thread writes the line out and releases the buffer. The search for a free buffer
+ * is round-robin and gives up after a few probes. The queue can hold all buffers at once, so
+ * queuing never fails.
  *
  * Writes are at most PIPE_BUF bytes and follow a successful poll(). They cannot block on a pipe, so
  * the thread can always be stopped.

@@ -6,7 +6,8 @@
 #include <stdatomic.h>
 #include <string.h>
 
-/* A signal handler takes no context, so it finds the interrupted copy here. */
+/* Tells the SIGBUS handler, which takes no context argument, where to jump if the signal interrupts
+ * this thread's copy from a memory-mapped file. */
 static _Thread_local struct {
     sigjmp_buf *volatile jump; /* Set while this thread copies from a mapping. */
     bool is_unblocked;         /* This thread has unblocked SIGBUS. */
@@ -45,7 +46,8 @@ static size_t guarded_copy(const struct segment_guard *guard,
             done += count;
         }
     } else {
-        /* ThreadSanitizer ignores SA_NODEFER, and leaves the signal blocked after the jump. */
+        /* ThreadSanitizer ignores SA_NODEFER, so SIGBUS stays blocked after its handler returns
+         * here through siglongjmp(). */
         this_thread.is_unblocked = false;
     }
     this_thread.jump = NULL;
@@ -55,7 +57,8 @@ static size_t guarded_copy(const struct segment_guard *guard,
 const struct segment_guard *map_guard_install(void)
 {
     static const struct segment_guard guard = {.copy = guarded_copy};
-    /* With SA_NODEFER the signal mask never changes, so the jump need not restore it. */
+    /* With SA_NODEFER the handler runs with an unchanged signal mask, so its siglongjmp() need not
+     * restore the mask. */
     const struct sigaction action = {.sa_handler = on_sigbus, .sa_flags = SA_NODEFER};
     (void)sigaction(SIGBUS, &action, NULL); /* Fails only for an invalid signal number. */
     return &guard;

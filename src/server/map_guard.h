@@ -11,8 +11,8 @@
 
 #include "segment/log.h"
 
-/** Install the process's SIGBUS handler, and return the guard that relies on it. May be called
- * repeatedly and from any thread. */
+/** Install the process's SIGBUS handler. Return an object whose `copy` function uses that handler
+ * to survive I/O errors in memory-mapped files. May be called repeatedly and from any thread. */
 const struct segment_guard *map_guard_install(void);
 
 #endif /* SERVER_MAP_GUARD_H */

@@ -51,12 +51,14 @@ static const struct shard_metric shard_metrics[] = {
      NUMBER(elections_won)},
     {"pyralog_repairs_total", "counter",
      "Corrupt log ranges repaired from other replicas; indicates a failing disk.", NUMBER(repairs)},
-    {"pyralog_quarantine_files", "gauge", "Unexpected files in the data directory's quarantine.",
+    {"pyralog_quarantine_files", "gauge",
+     "Unexpected files that the node has set aside in its quarantine directory.",
      NUMBER(quarantined)},
     {"pyralog_mailbox_messages_total", "counter",
      "Frames and inter-shard messages received by the shard.", NUMBER(messages_received)},
     {"pyralog_mailbox_refused_total", "counter",
-     "Messages rejected because the shard's mailbox was full.", NUMBER(messages_rejected)},
+     "Messages to a shard (worker thread) that were rejected because its queue was full.",
+     NUMBER(messages_rejected)},
     {"pyralog_cache_bytes", "gauge", "Bytes in the write cache.", NUMBER(cache_bytes)},
     {"pyralog_compaction_backlog_bytes", "gauge",
      "Bytes in closed segments of compacted partitions that have not been compacted yet.",
@@ -202,7 +204,7 @@ static void put_shards(const struct endpoint_snapshot *snapshot, struct strbuf *
     }
 }
 
-/* Write the labels of @row. Topic names never need escaping. */
+/* Write the Prometheus labels of the partition @row. Topic names never need escaping. */
 static void put_labels(const struct stats_partition *row, struct strbuf *text)
 {
     ASSERT(row->topic[TOPIC_NAME_BYTES_MAX] == '\0');

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * /proc/self/cgroup names the cgroup: "0::/a/b" under v2, "4:memory:/a/b" under v1. Ancestors limit
- * their children, so all are checked. In a container that path may not be visible; the mount root
- * is then the container's own cgroup and is checked last.
+ * Finds this process's memory and CPU limits. /proc/self/cgroup gives the path of its cgroup:
+ * "0::/a/b" under v2, "4:memory:/a/b" under v1. The limits of parent cgroups apply too, so every
+ * directory up to the root of the cgroup mount is checked. In a container the path may not exist;
+ * the root is then the container's own cgroup.
  */
 #include "server/resources.h"
 
@@ -71,7 +72,8 @@ static uint64_t least_of(uint64_t left, uint64_t right)
     return left < right ? left : right;
 }
 
-/* Return the cgroup's own limit, in bytes or millionths of a core. */
+/* Return the memory limit (in bytes) or CPU limit (in millionths of a core) that is set on the
+ * cgroup @dir itself, ignoring its parents. */
 static uint64_t group_bound(const struct controller *controller, const char *dir)
 {
     char path[PATH_BYTES_MAX];

@@ -204,7 +204,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
     };
 }
 
-/* Return the shard count for a new data directory. */
+/* Return the number of shards (threads that each own some of the logs) for a new data directory. */
 static uint32_t shards_wanted(const struct server *server)
 {
     int64_t configured = server->options.config->node.shards;
@@ -248,7 +248,7 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
     return err;
 }
 
-/* Log the memory plan, and fail if it does not fit. */
+/* Log the node's worst-case memory use, and fail if the host has too little memory for it. */
 static enum pyr_err start_plan(const struct server *server, struct pyr_error *reterr)
 {
     struct memory_plan plan = memory_plan(server->options.config, server->dir.shards);

@@ -107,12 +107,12 @@ static void publish_stats(struct worker *worker, uint64_t now_ns)
     stats_publish(slot);
 }
 
-/* Choose whether events on the sockets end a wait. */
+/* Set whether socket activity wakes this worker's event loop. */
 static void watch_sockets(struct worker *worker, bool is_watched)
 {
     int error =
         io_loop_watch(worker->loop, is_watched ? processor_fd(worker->options.processor) : -1);
-    ASSERT(error == 0); /* Only the first call, in worker_open, can fail. */
+    ASSERT(error == 0); /* io_loop_watch fails only on its first call, which worker_open made. */
 }
 
 /* Report the fatal @error, then discard all incoming messages. Never returns. */
@@ -252,7 +252,8 @@ static void drain(struct worker *worker)
 static void work(struct worker *worker)
 {
     struct pyr_error error;
-    /* The shard must take over the reads from peers before the first one connects. */
+    /* receive_begin() can make this thread, instead of the transport, read the sockets of other
+     * nodes. That must be set up before any node connects. */
     int result = processor_start(worker->options.processor, worker->broker,
                                  worker->options.receive_begin(worker->options.ctx));
     if (result != 0) {

@@ -6,12 +6,12 @@
  * The server moves all threads through these states in lockstep, so that no message is posted to a
  * mailbox that is gone:
  *
- *      OPEN      recovery has finished; nothing has been promised yet
+ *      OPEN      recovery has finished; the shard does not vote or serve requests yet
  *      RUNNING   the shard is serving
  *      QUIET     leaderships are transferred and responses are sent
  *      DRAINED   the replicas and the client connections are closed
  *      HALTED    the shard no longer runs or posts messages
- *      ENDED     the shard is closed and its mail is released
+ *      ENDED     the shard is closed and the messages left in its mailboxes are released
  *
  * On a single-shard node with the socket backend, this thread also reads the peers' sockets.
  *

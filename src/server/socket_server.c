@@ -21,17 +21,18 @@ enum { EVENTS_MAX = 256, ACCEPTS_MAX = 64 };
  * call and each request counts as some bytes too. */
 enum { WORK_BYTES_MAX = 4 << 20, WORK_BYTES_PER_READ = 16 << 10, WORK_BYTES_PER_REQUEST = 1 << 10 };
 
-/* How often a channel that waits for memory tries again. Other shards do not announce free
- * memory. */
+/* How often a client connection that is waiting for memory tries again. It must poll, because other
+ * shards do not wake this one when they free memory. */
 #define RETRY_NS (5 * NS_PER_MS)
 
-/* Unsent bytes that a shard may hold before it reserves memory for them. */
+/* Bytes of unsent responses that a shard may hold without charging them to the node's memory budget
+ * for clients. */
 #define UNRESERVED_BYTES_MAX ((uint64_t)(256 * KIB))
 
 /* -- Accepting -- */
 
-/* Return the processor that has the fewest sockets, or NULL if so many are open that new clients
- * must wait even for a refusal. */
+/* Return the processor (one per shard) that has the fewest sockets. Return NULL if so many sockets
+ * are open that a new client cannot be accepted, not even to send it an error. */
 static struct processor *least_loaded(const struct socket_server *server)
 {
     struct processor *least = server->processors[0];
@@ -212,7 +213,8 @@ static bool poll_events(struct processor *processor)
     return is_other_readable;
 }
 
-/* Read the channels in turn, once each, until none is readable or the budget is used up. */
+/* Read each readable client connection once. Stop early after WORK_BYTES_MAX of work, or if
+ * @processor is overloaded. */
 static void read_channels(struct processor *processor)
 {
     uint64_t work = 0;
@@ -244,7 +246,8 @@ static void tick(struct processor *processor, uint64_t now_ns)
     struct memory_share *responses = &server->memory.responses;
     uint64_t until_ns = now_ns + 2 * (uint64_t)CHANNEL_PROGRESS_MS * NS_PER_MS;
     bool is_stalled = false;
-    (void)processor_is_overloaded(processor); /* Count the unsent bytes even if nothing is read. */
+    /* Called only to reserve memory for unsent responses. */
+    (void)processor_is_overloaded(processor);
     if (processor->lacked_request_memory) {
         server->memory.requests.short_until_ns = until_ns;
     }
@@ -293,7 +296,8 @@ bool processor_receive(struct processor *processor, uint64_t now_ns)
 void processor_flush(struct processor *processor)
 {
     struct client_memory *memory = &processor->server->memory;
-    /* A channel that still has work queues itself again, for the next iteration. */
+    /* channel_flush may put a client connection back on this list. Stop at the current last
+     * element, so that such a connection waits for the next event loop iteration. */
     const struct list_node *last = list_last(&processor->unflushed);
     for (bool is_done = !last; !is_done;) {
         struct list_node *node = list_pop_front(&processor->unflushed);

@@ -89,8 +89,8 @@ int processor_fd(const struct processor *processor);
 /** Return the time by which @processor must run even without events. */
 uint64_t processor_deadline_ns(struct processor *processor);
 
-/** Accept connections, read a bounded amount of requests, and apply timeouts. Return whether the
- * `other_fd` of processor_start is readable. */
+/** Accept connections, read a bounded number of requests, and apply timeouts. Return whether the
+ * extra descriptor that the caller passed to processor_start is readable. */
 bool processor_receive(struct processor *processor, uint64_t now_ns);
 
 /** Write the queued responses, and close the connections that have ended. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Renders /status as one JSON object. Counters are cumulative since startup. Epochs are formatted
- * as round.node, as in the logs.
+ * as in log messages: "7.3" is the leader epoch of node 3 in election round 7.
  */
 #include <inttypes.h>
 

@@ -240,7 +240,7 @@ void stats_publish(struct stats_slot *slot)
     slot->due_ns = view->time_ns + shares * STATS_INTERVAL_MS * NS_PER_MS;
     uint32_t old = atomic_exchange(&slot->ready, slot->draft | VIEW_IS_NEW);
     slot->draft = old & VIEW_NUMBER;
-    /* BRD-1: the reader is not using the buffer that is written next. */
+    /* BRD-1: `draft`, the buffer to fill next, is not in use by the caller of stats_read(). */
     ASSERT(slot->draft < VIEW_COUNT); /* BRD-1 */
 }
 

@@ -3,9 +3,9 @@
  * Lock-free publication of per-shard statistics.
  *
  * A shard's state has no locks, so other threads must not read it. Instead the shard updates
- * private counters and, every STATS_INTERVAL_MS, copies them into its slot along with one row per
- * partition and peer. A slot is a triple buffer: neither side ever waits, and the reader always
- * sees a consistent snapshot.
+ * private counters and, every STATS_INTERVAL_MS, copies them, along with the statistics of each
+ * partition and peer, into its own struct stats_slot. That struct is a triple buffer: neither the
+ * shard nor the reader ever waits, and the reader always sees a consistent snapshot.
  *
  * A shard publishes like this:
  *
@@ -84,7 +84,7 @@ struct stats_counters {
     uint64_t elections_started;
     uint64_t elections_won;
     uint64_t repairs;     /* Corrupt ranges repaired from other replicas. */
-    uint64_t quarantined; /* Files in the data directory's quarantine; shard 0 only. */
+    uint64_t quarantined; /* Unexpected files moved to quarantine/; set only on shard 0. */
     uint64_t cache_bytes; /* Current size of the write cache. */
     uint64_t cache_bytes_max;
     uint64_t compaction_backlog_bytes;
@@ -116,8 +116,8 @@ struct stats_partition {
     int64_t end;          /* Log end offset. */
     uint64_t bytes;       /* Size on disk. */
     uint64_t quarantined; /* Number of quarantined files. */
-    /* Offset up to which `digest` is computed. Unlike record offsets, it also counts internal
-     * entries, because the hash covers them. */
+    /* Offset up to which the hash `digest` is computed. Unlike the offsets that clients see, it
+     * also counts the entries that Pyralog writes to the log for its own use. */
     int64_t digest_offset;
     uint64_t digest; /* Hash of all batches before digest_offset; equal on every replica. */
     uint32_t follower_count;
@@ -152,8 +152,8 @@ struct stats_response {
     uint64_t latency_ns;
 };
 
-/** Create @slot_count slots, one per publishing thread. The caller must free them with
- * stats_destroy. */
+/** Create @slot_count statistics buffers, one for each thread that publishes statistics. The caller
+ * must free them with stats_destroy. */
 MUST_CHECK enum pyr_err stats_create(struct io *io,
                                      size_t slot_count,
                                      struct stats **ret_stats,
@@ -165,10 +165,11 @@ void stats_destroy(struct stats *stats);
 /** Return the number of slots. */
 size_t stats_slot_count(const struct stats *stats);
 
-/** Return slot @index. It lives as long as @stats. */
+/** Return the buffer in which shard @index publishes its statistics. It lives as long as @stats. */
 struct stats_slot *stats_slot(struct stats *stats, size_t index);
 
-/** Return the live counters of @slot, which are included in each snapshot. */
+/** Return the request counters of the thread that owns the statistics buffer @slot. They are
+ * updated continuously and included in each snapshot that the thread publishes. */
 struct stats_counters *stats_counters(struct stats_slot *slot);
 
 /** Record a completed request of @kind. */
@@ -183,11 +184,11 @@ bool stats_is_due(const struct stats_slot *slot, uint64_t now_ns);
 /** Start a new, empty snapshot. */
 void stats_begin(struct stats_slot *slot, uint64_t now_ns);
 
-/** Add a zeroed partition row, valid until the next call. If out of memory, return NULL and
- * increment partitions_hidden (BRD-2). */
+/** Add zeroed statistics for one more partition to the snapshot. The pointer is valid until the
+ * next call. If out of memory, return NULL and count the partition in partitions_hidden (BRD-2). */
 struct stats_partition *stats_add_partition(struct stats_slot *slot);
 
-/** Add a zeroed peer row, or return NULL if out of memory. */
+/** Add zeroed statistics for one more peer node to the snapshot. Return NULL if out of memory. */
 struct stats_peer *stats_add_peer(struct stats_slot *slot);
 
 /** Mark the node as not ready. @reason is copied. */
@@ -196,8 +197,8 @@ void stats_set_unready(struct stats_slot *slot, const char *reason);
 /** Publish the snapshot. Never blocks. */
 void stats_publish(struct stats_slot *slot);
 
-/** Return the latest snapshot of slot @index, valid until the next call for that slot. One reader
- * at a time. */
+/** Return the latest statistics that shard @index has published. They stay valid until the next
+ * call with the same @index. Only one thread at a time may call this. */
 const struct stats_snapshot *stats_read(struct stats *stats, size_t index);
 
 /** Return the name of @role, such as "leader". */

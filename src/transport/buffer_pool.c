@@ -5,7 +5,8 @@
 #include "base/limits.h"
 #include "io/io.h"
 
-/* Payload size of the smallest class, and the header space that every class adds. */
+/* Pooled buffers come in size classes whose payload size doubles from one to the next. These are
+ * the smallest payload size, and the extra space that every buffer has for a header. */
 #define CLASS_BYTES_FIRST  256
 #define CLASS_BYTES_HEADER 256
 
@@ -19,7 +20,8 @@ static uint32_t class_capacity(uint32_t class)
     return ((uint32_t)CLASS_BYTES_FIRST << class) + CLASS_BYTES_HEADER;
 }
 
-/* Return the smallest class that fits @count bytes, or POOL_CLASSES. */
+/* Return the index of the smallest pooled buffer size that holds @count bytes, or POOL_CLASSES if
+ * none does. */
 static uint32_t class_of(size_t count)
 {
     uint32_t class = 0;
@@ -29,7 +31,7 @@ static uint32_t class_of(size_t count)
     return class;
 }
 
-/* Return the memory that a buffer of @count bytes in @class takes. */
+/* Return the memory used by a buffer of @count bytes in size class @class, including its header. */
 static uint32_t buffer_bytes(uint32_t class, size_t count)
 {
     uint32_t capacity = class < POOL_CLASSES ? class_capacity(class) : (uint32_t)count;

@@ -76,7 +76,8 @@ void pool_deinit(struct pool *pool);
  * with pool_release. */
 struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool_share_kind share);
 
-/** Add @bytes to the total, freeing cached buffers if needed. Return false if they do not fit. */
+/** Count @bytes against the memory limit of @pool, freeing cached buffers if needed. Return false
+ * if that would exceed the limit. */
 MUST_CHECK bool pool_reserve(struct pool *pool, uint64_t bytes);
 
 /** Return the pool_buffer that contains @buffer. */

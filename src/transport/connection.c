@@ -209,8 +209,8 @@ static bool connection_prepare(struct connection *connection, bool may_call)
     return true;
 }
 
-/* Write while the socket accepts data, then let the backend continue asynchronously. The caller
- * must be the thread that set is_writing. */
+/* Write queued frames while the socket accepts data without blocking, then start an asynchronous
+ * write for the rest. The caller must be the thread that set is_writing. */
 static void connection_write(struct connection *connection, bool may_call)
 {
     struct batch *batch = &connection->batch;
@@ -294,8 +294,8 @@ void connection_flush(struct connection *connection)
     bool must_write = connection->state == CONNECTION_OPEN && !connection->is_writing &&
                       connection->send_queue.count > 0;
     if (must_write) {
-        /* Do not store to is_writing if it is already set: the writing thread reads it without the
-         * lock. */
+        /* Set is_writing only when it is false. While it is true, the writing thread reads it
+         * without the lock, so even storing the same value would be a data race. */
         connection->is_writing = true;
     }
     connection_unlock(connection);

@@ -100,7 +100,8 @@ struct connection {
     uint64_t read_ns;
     uint64_t written_ns;
     uint64_t write_progress_ns; /* Last time that writing made progress or was not needed. */
-    /* Last time that a read completed or the connection was not waiting for memory. */
+    /* Used to measure how long the connection has waited for memory. Reset to the current time
+     * whenever a read has completed or the connection is not waiting. */
     uint64_t fed_ns;
     uint64_t ending_ns; /* Approximate time at which the connection entered CONNECTION_ENDING. */
 };
@@ -121,15 +122,16 @@ void connection_init(struct connection *connection, struct transport *transport,
 /** Free the resources of the unused @connection. Blocks; must not be called on a backend thread. */
 void connection_deinit(struct connection *connection);
 
-/** Open the free @connection, whose stream is already attached, as @id: send the handshake, call
- * on_open unless a handshake is expected, and start reading. */
+/** Open the unused @connection, whose stream is already attached, and give it @id. Send the
+ * handshake in @options, if any, and start reading. on_open is called now, unless the remote side
+ * must first send its own handshake. */
 void connection_open(struct connection *connection,
                      uint64_t id,
                      const struct connection_options *options);
 
-/** Send @frame, unless @connection has been reused and its ID is no longer @id. If @may_defer,
- * leave the write to connection_flush unless enough is queued for a full write. Errors are those of
- * transport_send_on. */
+/** Send @frame. If @may_defer is true, the write waits for connection_flush or until enough data is
+ * queued for a full-size write. Returns PYR_ERR_CLOSED if @connection has been reused and its ID is
+ * no longer @id. Other errors are as for transport_send_on. */
 MUST_CHECK enum pyr_err connection_send(struct connection *connection,
                                         uint64_t id,
                                         enum transport_priority priority,
@@ -139,8 +141,9 @@ MUST_CHECK enum pyr_err connection_send(struct connection *connection,
 /** Write any deferred frames of @connection. */
 void connection_flush(struct connection *connection);
 
-/** Close @connection for @reason if it still has @id: immediately if @is_immediate, or else after
- * draining its send queue. */
+/** Close @connection for @reason: at once if @is_immediate, or else after draining its send queue.
+ * Do nothing if the struct has been reused for another connection, so that its ID is no longer
+ * @id. */
 void connection_close(struct connection *connection,
                       uint64_t id,
                       const char *reason,

@@ -2,12 +2,12 @@
 /*
  * State and functions shared by the transport's files.
  *
- * The housekeeper thread does the work that must not run on a backend thread: it connects to peers
- * and retries, finalizes closed connections, sends heartbeats and applies timeouts. Backend threads
- * receive frames and finish writes that would have blocked. Callers' threads do all other writes.
+ * Backend threads (our epoll thread, or the nng library's threads) receive frames and finish writes
+ * that would have blocked. Callers' threads do all other writes. The housekeeper thread connects to
+ * peers and retries, finalizes closed connections, sends heartbeats and applies timeouts.
  *
- * Lock order: a connection's lock, then the pool's. The transport's `lock` is taken with neither
- * held. The only lock taken under it is that of a connection being freed.
+ * Lock order: the transport's `lock`, then a connection's lock, then the buffer pool's. A thread
+ * that holds the transport's `lock` takes only one other: that of a connection being freed.
  *
  * Invariants:
  *   KEEP-1  only the transport's background (housekeeper) thread starts and ends attempts to
@@ -46,7 +46,8 @@ struct link {
     _Atomic uint64_t connection; /* ID of the open connection; 0: none. */
     _Atomic bool is_refused;     /* The last connection attempt was refused. */
     _Atomic bool
-        /* The peer has connected to this node since the outgoing connection to it was last open. */
+        /* Set when the peer connects to this node. The peer is then known to be up, so a failed
+         * outgoing connection to it is retried at once. */
         has_peer_connected;
 
     /* A connection to this peer should be kept open. Written under the transport's lock. */
@@ -56,8 +57,9 @@ struct link {
     struct address address_wanted;
     struct transport_buffer *handshake;
 
-    /* The fields from here on are the peer connection's actual state, not the requested one. Only
-     * the housekeeper thread uses them. */
+    /* The fields above hold the connection settings that the caller asked for. The fields from here
+     * on hold the settings in use and the connection's state; only the transport's background
+     * (housekeeper) thread uses them. */
     uint32_t generation_used;
     struct address address;
     struct transport_buffer *handshake_used;
@@ -93,7 +95,8 @@ struct listener {
 /* An entry in the connection table. */
 struct slot {
     _Atomic(struct connection *) connection; /* NULL until first used. */
-    /* The kind of the slot's latest connection. Guarded by the transport's lock. */
+    /* The kind of the connection that last used this table entry. Guarded by the transport's
+     * lock. */
     enum transport_kind kind;
 };
 
@@ -115,7 +118,7 @@ struct transport {
     struct prng prng;
 
     pthread_mutex_t lock;
-    pthread_cond_t wakeup; /* Wakes the housekeeper, transport_connect and transport_stop. */
+    pthread_cond_t wakeup; /* Wakes the background thread, transport_connect and transport_stop. */
     bool has_work;         /* The background housekeeper thread has work to do. */
     _Atomic bool is_stopping;
     _Atomic bool
@@ -147,15 +150,17 @@ struct transport {
 /** Wake the housekeeper. */
 void transport_wake(struct transport *transport);
 
-/** Return the connection in the slot of @id, or NULL. The slot may have been reused. */
+/** Return the connection at the table index encoded in @id, or NULL. Indexes are reused, so the
+ * result may be a newer connection with a different ID. */
 struct connection *transport_find(const struct transport *transport, uint64_t id);
 
 /** Open a connection, taking ownership of the socket in @options, and return its ID. Return 0 at
  * the connection limit, if out of memory, or while stopping. May run callbacks. */
 uint64_t transport_open(struct transport *transport, const struct connection_options *options);
 
-/** Stop counting @connection against its limit. Called before on_closed, so that the callback sees
- * the freed capacity. */
+/** Decrement the count of open connections of the same kind as @connection. Called before
+ * on_closed, so that the closed connection no longer counts toward the connection limit during that
+ * callback. */
 void transport_uncount(struct transport *transport, const struct connection *connection);
 
 /** Add @connection to the list for the next transport_flush. */
@@ -178,13 +183,14 @@ struct stream_socket dial_end(struct dial *dial);
  * again. Only the transport's background thread may call this. */
 uint64_t links_step(struct transport *transport, uint64_t now_ns);
 
-/** Record that @node has connected to us, so that its link retries immediately. Thread-safe. */
+/** Record that @node has connected to us. It is evidently up, so our own connection attempt to it
+ * is retried immediately. Thread-safe. */
 void link_on_peer_connected(struct transport *transport, struct node_id node);
 
 /** Abandon all connection attempts. The transport's background thread must have exited. */
 void links_stop(struct transport *transport);
 
-/** Free the links. Their connections must be closed. */
+/** Free the outgoing connection state of every peer. The connections must already be closed. */
 void links_free(struct transport *transport);
 
 /** Run the housekeeper thread. */

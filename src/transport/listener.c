@@ -3,8 +3,8 @@
  * Accepts connections from peers.
  *
  * One accept is pending at a time, and the next starts before the new connection is set up. After a
- * failure, such as running out of file descriptors, the housekeeper restarts it later; an immediate
- * retry would spin.
+ * failure, such as running out of file descriptors, the transport's background thread retries the
+ * accept later; an immediate retry would spin.
  */
 #include "base/assert.h"
 #include "transport/internal.h"
@@ -26,7 +26,7 @@ static void listener_on_accept(void *ctx, int error, struct stream_socket socket
     (void)transport_open(transport, &options);
 }
 
-/* Listen on the first of the address's URLs that works. */
+/* The configured address may expand to several URLs. Listen on the first one that works. */
 static enum pyr_err listener_start(struct listener *listener, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_ERR_IO;

@@ -6,12 +6,12 @@
  *
  *   concurrent writes interleave              one write and one read at a time
  *   reads and writes may be partial           the caller continues from there
- *   at most eight I/O vectors                 STREAM_SPANS_MAX
+ *   at most eight I/O vectors                 a write has at most STREAM_SPANS_MAX buffers
  *   Nagle's algorithm is on                   disabled on each listener and dialer
  *   a timeout can hit the next operation      no timeouts; close the stream instead
- *   a write on a closed stream hangs          stream_cancel until the callback runs
- *   loopback addresses may not resolve        url_for_nng
- *   freeing waits for nng's own threads       only streams are freed on those threads
+ *   a write on a closed stream hangs          call stream_cancel until the write's callback runs
+ *   loopback addresses may not resolve        url_for_nng rewrites the URL
+ *   freeing waits for nng's own threads       those threads free nothing but streams
  *
  * nng runs completion callbacks on a task thread even if the operation finished immediately, which
  * costs a needless thread switch per write. stream_write_now therefore uses an operation without a
@@ -126,9 +126,9 @@ static int write_now(struct stream *stream,
     spans_set(aio, spans, span_count);
     nng_stream_send(stream->stream_socket.nng, aio);
     if (nng_aio_count(aio) == 0 && nng_aio_result(aio) == 0) {
-        /* The write is still pending, so nothing was written: even a partial write would have
-         * completed. If it completes concurrently, canceling may change its result but not its byte
-         * count. */
+        /* The socket took no bytes, or NNG would have completed the write, so cancel it. The write
+         * may still complete just before the cancellation. The byte count is correct either way, so
+         * it takes precedence over the result code below. */
         nng_aio_cancel(aio);
     }
     nng_aio_wait(aio);
@@ -190,10 +190,10 @@ static bool family_is_configured(int family)
     return true;
 }
 
-/* Return @url, or an equivalent written to @buffer that nng can resolve. nng passes AI_ADDRCONFIG
- * to getaddrinfo, which then rejects IPv4 or IPv6 if the machine's only such address is loopback.
- * If it rejects both, a plain tcp:// URL works. If it rejects only IPv4, an IPv4-mapped IPv6
- * address works. */
+/* Return @url, or an equivalent written to @buffer that nng can resolve. nng calls getaddrinfo with
+ * AI_ADDRCONFIG, which disables an address family (IPv4 or IPv6) if the machine has only loopback
+ * addresses in it. If both families are disabled, a plain tcp:// URL still resolves. If only IPv4
+ * is disabled, an IPv4-mapped IPv6 address does. */
 static const char *url_for_nng(const char *url, char buffer[URL_BYTES])
 {
     bool is_four = strncmp(url, "tcp4://", SCHEME_BYTES) == 0;

@@ -13,8 +13,8 @@
  * maximum backoff, so a rejected handshake does not reset it. If the peer connects to us, we retry
  * immediately, because our responses travel on our own connection.
  *
- * transport_peer_add and transport_peer_remove only set the desired state; the housekeeper applies
- * it.
+ * transport_peer_add and transport_peer_remove only set the desired state; the transport's
+ * background thread then opens or closes the connection.
  */
 #include "base/assert.h"
 #include "base/time_units.h"
@@ -171,8 +171,8 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
     }
 }
 
-/* Switch @link to the most recently configured address and handshake. No connection attempt may be
- * in progress. */
+/* Copy the most recently configured peer address and handshake frame into @link, for its next
+ * connection attempt. No attempt may be in progress. */
 static void link_refresh(struct transport *transport, struct link *link)
 {
     struct transport_buffer *before = link->handshake_used;

@@ -2,8 +2,8 @@
 /*
  * An edge-triggered epoll thread for the socket backend.
  *
- * Each socket is registered once, so the only system calls are epoll_wait and the I/O itself. One
- * atomic word per watch holds its state:
+ * Each socket is registered once, so the only system calls are epoll_wait and the I/O itself. A
+ * registration is called a watch. It has a `ready` callback, and one atomic word holds its state:
  *
  *      ready bits (in, out)    an edge arrived, or the last I/O transferred all it asked for
  *      wanted bits (in, out)   an operation is waiting
@@ -78,7 +78,8 @@ bool poller_poll_once(struct poller *poller);
  * poller_poll_once, so it must not be called from a `ready` callback. */
 void poller_return(struct poller *poller);
 
-/** Register @fd with @watch, whose poller and ready must be set. Return 0 or an errno value. */
+/** Start watching the socket @fd. The caller must first set watch->poller and watch->ready. Return
+ * 0 or an errno value. */
 MUST_CHECK int watch_open(struct watch *watch, int fd);
 
 /** Unregister the descriptor of @watch without closing it. No operation may be waiting. */
@@ -95,9 +96,9 @@ void watch_want(struct watch *watch, enum watch_direction direction);
  * during the call is not lost. Return the old flags, to be passed to watch_tried. */
 uint32_t watch_try(struct watch *watch, enum watch_direction direction);
 
-/** Call after a read or write that did not block. @previous_state is the result of watch_try. Mark
- * the socket ready again if the whole buffer was transferred (@is_all), or if @previous_state shows
- * a hangup after a read. */
+/** Call after a read or write that did not block, with the flags that watch_try returned before it
+ * as @previous_state. watch_try cleared the socket's ready flag. Set that flag again if the whole
+ * buffer was transferred (@is_all), or if this was a read and the peer had hung up. */
 void watch_tried(struct watch *watch,
                  enum watch_direction direction,
                  uint32_t previous_state,

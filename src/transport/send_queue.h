@@ -7,8 +7,8 @@
  * vectors. The vectors point at the frames themselves; only runs of small frames are copied into
  * one buffer.
  *
- * Bulk frames may fill the whole limit, and each higher priority may exceed it slightly, so appends
- * never block a heartbeat.
+ * The queues share a limit on their total bytes. Frames of the lowest priority may use all of it,
+ * and each higher priority may exceed it slightly, so queued appends never block a heartbeat.
  *
  * Invariants:
  *   OUT-1  frames of one priority are sent whole and in the order in which they were queued
@@ -59,7 +59,7 @@ struct batch {
     uint32_t span_next;
 };
 
-/** Free the rings of the empty or zeroed @send_queue. */
+/** Free the memory of @send_queue, which must be empty or zeroed. */
 void send_queue_deinit(struct send_queue *send_queue, struct io *io);
 
 /**

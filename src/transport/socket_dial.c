@@ -18,7 +18,7 @@
 #include "transport/address.h"
 #include "transport/socket_address.h"
 
-/* How often an attempt checks whether it was abandoned. */
+/* How often a thread that is connecting a socket checks whether the attempt was canceled. */
 #define CANCEL_CHECK_MS 50
 
 struct socket_attempt {

@@ -2,9 +2,10 @@
 /*
  * The stream backend built on plain sockets and epoll.
  *
- * The poller's thread reads and delivers frames directly to their shards, which takes one thread
- * switch where nng takes two. Senders write from their own thread, and the poller finishes writes
- * that would block. Only connection attempts use other threads (socket_dial.h).
+ * The epoll thread reads frames and delivers them directly to their shards. That takes one thread
+ * switch, whereas the other backend, built on the nng messaging library, takes two. Senders write
+ * from their own thread, and the epoll thread finishes writes that would block. Only connection
+ * attempts use other threads (socket_dial.h).
  */
 #include <errno.h>
 #include <netinet/in.h>

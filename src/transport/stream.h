@@ -3,13 +3,13 @@
  * The byte stream interface, implemented by two backends.
  *
  *   nng_stream.c      nng's threads do the I/O and run the callbacks
- *   socket_stream.c   plain sockets; the poller does the I/O and runs the callbacks
+ *   socket_stream.c   plain sockets; an epoll thread does the I/O and runs the callbacks
  *
  * Both produce the same bytes on the network, so the two ends may use different backends.
  *
  * The owner must allow only one read and one write at a time. Either may be partial.
  * stream_write_now writes on the calling thread without blocking; stream_write completes on a
- * backend thread. The memory that spans point to must stay untouched until the callback.
+ * backend thread. Buffers passed to a read or write must stay untouched until its callback runs.
  */
 #ifndef TRANSPORT_STREAM_H
 #define TRANSPORT_STREAM_H
@@ -115,8 +115,8 @@ struct stream_ops {
 extern const struct stream_ops nng_stream_ops;
 extern const struct stream_ops socket_stream_ops;
 
-/** Initialize @stream, which calls @on_read and @on_write with @ctx. @poller serves the socket
- * backend. */
+/** Initialize @stream, which calls @on_read and @on_write with @ctx. @poller is used only if the
+ * stream runs on a plain socket rather than on the nng library. */
 void stream_init(struct stream *stream,
                  struct poller *poller,
                  stream_done *on_read,
@@ -188,8 +188,8 @@ MUST_CHECK enum pyr_err stream_dial(struct stream_dialer *dialer, const char *ur
 /** Abort the connection attempt, if any; the on_dialed callback reports the result. */
 void stream_dialer_abort(struct stream_dialer *dialer);
 
-/** Free the attempt's resources and wait for its callback. Must not be called on a backend
- * thread. */
+/** Wait for the on_dialed callback of @dialer and free the resources of its connection attempt.
+ * Must not be called on an I/O thread that runs stream callbacks. */
 void stream_dialer_close(struct stream_dialer *dialer);
 
 #endif /* TRANSPORT_STREAM_H */

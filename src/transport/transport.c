@@ -402,7 +402,8 @@ void transport_stop(struct transport *transport)
     }
 
     if (transport->poller) {
-        /* Take polling back from the caller's thread, so that shutdown does not depend on it. */
+        /* An application thread may have taken over polling the sockets. Make the poller's own
+         * thread poll again, so that shutdown does not depend on the application. */
         poller_return(transport->poller);
     }
     int error = pthread_join(transport->housekeeper, NULL);

@@ -13,13 +13,14 @@
  * connection, but every connection is bidirectional (transport_send_on).
  *
  * Frames are reference-counted buffers, so one encoded frame can go to several followers and a
- * received frame needs no copy. This also provides backpressure: a received frame counts against
- * its connection's window until it is released, and reading pauses while the window is full. Hold a
- * request's frame until you have responded.
+ * received frame needs no copy. This also provides backpressure: a connection stops reading while
+ * its received frames that are not yet released reach a size limit (the receive window). So release
+ * a request's frame only after you have responded.
  *
- * Delivery is at most once, and ordered per connection and priority. A frame accepted for sending
- * can be lost with its connection. A full send queue returns PYR_ERR_BUSY. If there is no memory
- * for an incoming frame, the connection waits.
+ * Delivery is at most once. The sender gives each frame a priority, and frames of equal priority on
+ * one connection arrive in order. A frame accepted for sending can be lost with its connection. A
+ * full send queue returns PYR_ERR_BUSY. If there is no memory for an incoming frame, the connection
+ * waits.
  *
  * An idle end sends heartbeats: empty frames of four zero bytes, which are not delivered. A
  * connection is closed if reading or writing makes no progress for `idle_ms`, which detects
@@ -145,7 +146,7 @@ struct transport_callbacks {
 
 /* Zero selects the default from base/limits.h. */
 struct transport_limits {
-    uint64_t buffer_bytes_max; /* Limit for all buffers; buffer_pool.h explains its shares. */
+    uint64_t buffer_bytes_max; /* Limit on the total size of all send and receive buffers. */
     /* Limit per connection on received bytes that are not yet released. A single frame may exceed
      * it. */
     uint64_t window_bytes;
@@ -159,7 +160,8 @@ struct transport_limits {
     uint32_t retry_ms_max;    /* Maximum reconnect backoff. */
 };
 
-/* The stream backend. The two ends of a connection may use different ones. */
+/* The implementation of the network connections. The two ends of a connection need not use the same
+ * one. */
 enum transport_backend {
     TRANSPORT_BACKEND_SOCKET, /* Plain sockets with our own epoll thread. */
     TRANSPORT_BACKEND_NNG,    /* nng's byte streams. */
@@ -248,7 +250,7 @@ MUST_CHECK enum pyr_err transport_connect(struct transport *transport,
                                           struct pyr_error *reterr);
 
 /**
- * Send @frame on @connection, of any kind, like transport_send.
+ * Like transport_send, but send @frame on @connection, which may be incoming or outgoing.
  *
  * PYR_ERR_CLOSED: the connection is gone.
  */
@@ -273,8 +275,8 @@ MUST_CHECK enum pyr_err transport_send_deferred(struct transport *transport,
                                                 enum transport_priority priority,
                                                 struct transport_buffer *frame);
 
-/** Write the frames deferred by any thread. Call it before waiting for anything. Does not block,
- * and is cheap if nothing was deferred. */
+/** Write the frames that any thread has queued with transport_send_deferred. Call this before
+ * waiting for anything. It does not block, and is cheap if no such frames are queued. */
 void transport_flush(struct transport *transport);
 
 /** Return whether the peer @node is disconnected and refuses new connections, which usually means
@@ -283,10 +285,10 @@ bool transport_peer_is_gone(struct transport *transport, struct node_id node);
 
 /* -- Inline polling -- */
 
-/** Make the caller's thread read the socket backend's connections and run their callbacks, which
- * saves a thread switch per frame. Return a descriptor; the caller must call transport_poll
- * whenever it is readable. Return -1 if the socket backend is not used or the transport is
- * stopping. */
+/** Move socket reads and their callbacks from the transport's epoll thread to the calling thread,
+ * which saves a thread switch per frame. Return a file descriptor; the caller must call
+ * transport_poll whenever it is readable. Return -1 if the transport does not use
+ * TRANSPORT_BACKEND_SOCKET or is stopping. */
 int transport_enable_inline_poll(struct transport *transport);
 
 /** Read and deliver available frames. Return false once the transport is stopping and no more calls

@@ -2,10 +2,11 @@
 /*
  * Appends that are in the page cache when wal_append() returns (WAL_NEED_WRITTEN_NOW).
  *
- * A flush per entry would cost a WAL block and a device write. Instead an extent is reserved as an
- * "open flush", and each entry is added by a small buffered write through a second descriptor. The
- * header cannot hold the entry count, so each entry is validated by its own checksum, and the next
- * flush's header records where the entries ended.
+ * The WAL is normally written in flushes: block-aligned writes of a header and a group of entries.
+ * A flush per entry would cost a block and a device write. Instead, an extent of the file is
+ * reserved as an "open flush", and each entry is added to it by a small buffered write. Its header
+ * is written before the entry count is known, so each entry is validated by its own checksum, and
+ * the next flush's header records where the entries ended.
  *
  *   +--------+-------+-------+----+- - - - - - - - - -+--------------------------
  *   | header | entry | entry | e  |  not yet written   | next flush: records how
@@ -16,8 +17,8 @@
  * The first write to a page covers all of it. Otherwise the kernel would first read the page from
  * the device, which takes as long as a hundred writes.
  *
- * Positions report P + used, never P + extent: replay would treat a durable_upto that covers the
- * unused part as data loss.
+ * The WAL reports its end as P + used, never P + extent. If the unused part were recorded as
+ * durable, replay would find no entries there and report data loss.
  *
  * The extent is closed when an entry does not fit or needs another policy, and before a sync, since
  * a block with durable bytes is never rewritten (WAL-2). Extents start small and double, so that
@@ -106,8 +107,8 @@ void wal_buffered_close(struct wal *wal)
     };
     wal->tail_end = flush->header.position + flush->used;
     wal->is_last_empty = false;
-    /* Buffered appends never include truncate, promise or restart entries, so the next flush has
-     * none to repeat. */
+    /* A WAL write repeats, for redundancy, the previous write's truncations, epoch changes and log
+     * resets. This write held only appends, so the next one has nothing to repeat. */
     wal->repeat_count = 0;
     wal->repeat_list = 1 - wal->repeat_list;
     flush->state = WAL_FLUSH_STATE_WRITTEN;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * States of a checkpoint:
+ * States of a checkpoint. A background job writes the `checkpoint` file. Then a mark, an entry that
+ * holds the checkpoint's number, is appended to the WAL:
  *
  *               begin            job done         mark appended         mark durable
  *   NONE -----------> WRITING ------------> MARKING ----------> MARKED ------------> NONE
@@ -188,8 +189,9 @@ void wal_resume_point_add(struct wal *wal, const struct wal_link *link)
             return;
         }
     }
-    /* The table of replay start points fills up only if files_max was lowered. Omitting a point
-     * just makes replay start a little earlier. */
+    /* This array of positions from which WAL replay can start is full only if the limit on WAL
+     * files (files_max) was lowered. Omitting a position is safe: replay starts at an earlier
+     * one. */
     if (wal->resume_point_count < wal->resume_points_max) {
         wal->resume_points[wal->resume_point_count++] = *link;
     }
@@ -359,8 +361,8 @@ static void files_free(struct wal *wal)
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         if (file->state == WAL_FILE_USED && file->generation < generation) {
-            /* WAL-5: this file has been synced, because the checkpoint's WAL entry comes after it
-             * and is durable. */
+            /* WAL-5: the WAL entry that records the checkpoint is durable and lies in a later file,
+             * so this file must have been synced too. */
             ASSERT(!file->is_unsynced); /* WAL-5 */
             file->state = WAL_FILE_FREE;
         }

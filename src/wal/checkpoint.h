@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The WAL's two metadata files: `checkpoint` (where replay starts) and `run` (the number of
- * starts).
+ * The WAL's two metadata files: `checkpoint` (where replay starts) and `run` (how many times
+ * the WAL has been opened). Below, a flush is one group-commit write to the WAL.
  *
  *   Body of `checkpoint`:   0 u64 number        32 u64 run of the previous flush
  *                           8 u64 file bytes    40 u64 its sequence number
@@ -19,8 +19,9 @@
  * If an older `checkpoint` file is ever restored, replay finds a mark with a higher number and
  * fails, instead of reading files that have been recycled.
  *
- * Replay can start only at a flush whose predecessor is known. About 64 such resume points per file
- * are kept in memory, and a checkpoint uses the last one at or below its caller's position.
+ * Replay verifies each flush against the previous one, so a checkpoint must describe the flush just
+ * before its starting point. The WAL remembers this for about 64 points per file, and a checkpoint
+ * uses the last such point at or below the position that its caller asks for.
  *
  * Invariants:
  *   CHK-1  The caller that writes a checkpoint says from which WAL position replay is needed.
@@ -49,8 +50,8 @@ struct wal_checkpoint {
 
 struct wal_run {
     uint64_t run;
-    /* A random number chosen at each start. It exposes a rolled-back disk even if the start count
-     * (`run`) reaches the same value again. */
+    /* A random number chosen at each start. If the disk is restored from a backup, the start count
+     * (`run`) can repeat an earlier value; this number still tells the two starts apart. */
     uint64_t random;
     uint64_t files; /* Number of WAL files. Finding fewer at startup means that some are missing. */
 };

@@ -57,7 +57,8 @@ struct wal_dual_file {
     uint32_t copies_bad;          /* 0 or 1. */
 };
 
-/** Return the size of one copy (an image) with a body of @body_bytes. */
+/** The file stores its header and body twice. Return the size of one copy, including padding, for a
+ * body of @body_bytes. */
 uint64_t wal_dual_file_image_bytes(uint64_t body_bytes);
 
 /** Write the header of @image and zero its padding. The body must already be at offset
@@ -67,7 +68,8 @@ void wal_dual_file_seal(struct bytes_mut image,
                         const struct wal_identity *identity,
                         uint64_t body_bytes);
 
-/** Replace the file @name with two copies of the sealed @image (TWIN-1). Blocks. */
+/** Replace the file @name with two copies of @image, which wal_dual_file_seal() must have prepared
+ * (TWIN-1). Blocks. */
 MUST_CHECK enum pyr_err wal_dual_file_write(struct io *io,
                                             const struct wal_dual_file_name *name,
                                             struct bytes image,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The file table is small and is not searched per append, so all lookups are linear.
+ * The array of WAL files is small, and appends do not search it, so all lookups are linear scans.
  */
 #include "wal/files.h"
 
@@ -19,7 +19,7 @@ void wal_files_path(const struct wal_files *files, uint32_t slot, char path[PATH
     (void)snprintf(path, PATH_BYTES_MAX, "%s/%08u.wal", files->dir, slot);
 }
 
-/* Return whether @name is a slot number followed by @suffix, and parse the number. */
+/* Return whether @name is a WAL file number followed by @suffix, and parse the number. */
 static bool name_has_slot(const char *name, const char *suffix, uint32_t *ret_slot)
 {
     uint32_t slot = 0;
@@ -79,7 +79,8 @@ static enum pyr_err identity_check(const struct wal_files *files,
     return PYR_OK;
 }
 
-/* If @files has no WAL identity or file size yet, copy them from @identity. */
+/* Copy from @identity whatever @files does not know yet about its WAL: the storage id, the shard
+ * number and the file size. */
 static void identity_adopt(struct wal_files *files, const struct wal_identity *identity)
 {
     if (files->identity.file_bytes == 0) {
@@ -91,7 +92,8 @@ static void identity_adopt(struct wal_files *files, const struct wal_identity *i
     }
 }
 
-/* Fill @file, including its recorded length, from the two header copies at @blocks. */
+/* A WAL file starts with two copies of its header, given in @blocks. Validate them, and store their
+ * fields in @file, including the file length that they state. */
 static enum pyr_err validate_headers(struct wal_files *files,
                                      struct wal_file *file,
                                      const uint8_t *blocks,
@@ -129,7 +131,8 @@ static enum pyr_err validate_headers(struct wal_files *files,
     }
     if (file->headers_bad == WAL_FILE_HEADER_COPIES) {
         file->state = WAL_FILE_DAMAGED;
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s': both headers fail their checksum", path);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s': both copies of the WAL file header fail their checksum", path);
     }
     ASSERT(file->generation >= 1);
     file->has_stale_header = generation_min != file->generation || bytes_min != bytes_max;
@@ -411,7 +414,8 @@ static void prepare_path(const struct wal_prepare *prepare,
     (void)snprintf(path, PATH_BYTES_MAX, "%s/%08u%s", prepare->dir, prepare->header.slot, suffix);
 }
 
-/* Write the headers of the filled file at @path_new, sync it and rename it. */
+/* Finish the new, zero-filled WAL file at @path_new: write its headers, sync it and give it its
+ * final name. */
 static int file_finish(struct wal_prepare *prepare, const char *path_new)
 {
     ASSERT(prepare->file);
@@ -604,8 +608,8 @@ void wal_prepare_grow(struct wal_prepare *prepare)
     prepare->err = err_set_errno(&prepare->reason, error, "cannot grow '%s' to %llu bytes", path,
                                  (unsigned long long)prepare->header.bytes);
     if (is_extended) {
-        /* The file's header may already record the new length, so return an error that is not
-         * retried: a retry could truncate the file. */
+        /* The file was extended, and its header may already record the larger size. Return an error
+         * that is not retried, because a failed retry would truncate the file to its old size. */
         prepare->err = prepare->reason.code = PYR_ERR_IO;
     }
 }

@@ -2,8 +2,9 @@
 /*
  * The table of WAL files, and the creation, growth and recycling of a file.
  *
- * A file is named after its slot number and is never renamed or shortened. The generation in its
- * header increases each time the file is reused, and orders the files in the WAL.
+ * A file is named after its slot, its index in the table, and is never renamed or shortened. The
+ * generation in its header increases each time the file is reused, and orders the files in the WAL.
+ * Below, "job" means work on a pool thread, and the "mark" is the WAL entry that ends a checkpoint.
  *
  *       created (job)                       first flush              checkpoint mark is durable
  *   -----------------> READY (generation) ------------------> USED ---------------------------+
@@ -86,9 +87,9 @@ struct wal_files_options {
     bool without_direct;
 };
 
-/** Open and sync all files in the directory, and read their headers. Call wal_files_close() even
- * after a failure. A file with two bad headers or a wrong length causes PYR_ERR_CORRUPT, or in
- * read-only mode is marked as damaged. Blocks. */
+/** Open and sync all WAL files, and read their headers. Call wal_files_close() even after a
+ * failure. If a file has a wrong length, or both copies of its header are bad, return
+ * PYR_ERR_CORRUPT; in read-only mode, mark the file as damaged instead. Blocks. */
 MUST_CHECK enum pyr_err wal_files_open(struct wal_files *files,
                                        const struct wal_files_options *options,
                                        struct pyr_error *reterr);
@@ -105,10 +106,11 @@ struct wal_file *wal_files_after(const struct wal_files *files, uint64_t generat
 /** Return how many files are in @state. */
 uint32_t wal_files_count(const struct wal_files *files, enum wal_file_state state);
 
-/** Write the path of the file in @slot to @path. */
+/** Write the path of the WAL file numbered @slot (`<slot>.wal`) to @path. */
 void wal_files_path(const struct wal_files *files, uint32_t slot, char path[PATH_BYTES_MAX]);
 
-/** Durably rewrite both headers of @file, after one was found bad or stale. Blocks. */
+/** Durably rewrite the two copies of the header of @file, after one copy was found corrupt or
+ * stale. Blocks. */
 MUST_CHECK enum pyr_err wal_files_repair_headers(struct wal_files *files,
                                                  struct wal_file *file,
                                                  struct pyr_error *reterr);
@@ -150,7 +152,8 @@ struct wal_prepare {
     struct pyr_error reason; /* Result. */
 };
 
-/** Return whether @prepare has a partly filled new file that needs another job. */
+/** Return whether @prepare has created a WAL file that is only partly filled with zeros, so that
+ * another background job must continue filling it. */
 static inline bool wal_prepare_is_partial(const struct wal_prepare *prepare)
 {
     ASSERT(prepare->zeros_done <= prepare->zeros_end);
@@ -162,12 +165,13 @@ static inline bool wal_prepare_is_partial(const struct wal_prepare *prepare)
 /** Close and remove the partly created file of @prepare. Blocks. */
 void wal_prepare_abort(struct wal_prepare *prepare);
 
-/** Choose a FREE WAL file to recycle, or else an unused file slot, for the job @prepare, and give
- * it the next generation number. Return false if there is neither. A new file gets the length
- * @new_bytes; a recycled one keeps its length. */
+/** Set up @prepare to recycle a FREE WAL file or, if there is none, to create a file of @new_bytes
+ * bytes. The file gets the next generation (sequence) number; a recycled one keeps its length.
+ * Return false if no file is free and none may be created. */
 bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_prepare *prepare);
 
-/** Create or recycle the file. Touches nothing but @prepare. Blocks; any thread. */
+/** Create or recycle the WAL file that @prepare describes. Modifies no memory outside @prepare.
+ * Blocks; may be called from any thread. */
 void wal_prepare_run(struct wal_prepare *prepare);
 
 /** Finish creating or recycling a WAL file: mark it READY in @files, unless the job @prepare

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Gathers entries into flushes, submits them, and advances the written and durable positions.
+ * Gathers entries into flushes (group-commit writes to the WAL), submits them, and tracks how far
+ * the WAL is written and how far it is durable.
  *
  * A flush's position is fixed when its first entry arrives: directly after the previous flush if it
- * fits, otherwise at the start of the next ready file. Entry checksums, which cover the position,
- * can therefore be computed while copying, and wal_append() can return a final position.
+ * fits, otherwise at the start of the next preallocated file. Entry checksums, which cover the
+ * position, can therefore be computed while copying, and wal_append() can return a final position.
  *
- * Writes complete in any order (IO-3), but flushes are retired strictly in WAL order. A durable
- * write covers only its own bytes, so after a non-durable flush the durable position waits for a
- * sync (sync.c).
+ * Writes complete in any order (IO-3), but their completions are processed in WAL order. A
+ * synchronous write makes only its own bytes durable, so the durable position cannot pass an
+ * earlier unsynced write until the file is synced (sync.c).
  *
  * Any write or sync error fails the WAL.
  */
@@ -89,8 +90,8 @@ static bool class_is_allowed(const struct wal *wal, enum wal_class class, bool i
     return false;
 }
 
-/* Return how many bytes of @file, from the WAL @position on, are available to entries of @class
- * (data, state or checkpoint mark). */
+/* Return how many bytes of @file, from the WAL @position on, an entry of priority @class may use.
+ * While the file is still growing, data entries must leave some space free for other entries. */
 static uint64_t space_left(const struct wal *wal,
                            const struct wal_file *file,
                            uint64_t position,
@@ -103,8 +104,8 @@ static uint64_t space_left(const struct wal *wal,
     return left > WAL_GROWTH_HEADROOM_BYTES ? left - WAL_GROWTH_HEADROOM_BYTES : 0;
 }
 
-/* Switch writing to the preallocated WAL file @next. The caller must have checked
- * class_is_allowed(). */
+/* Switch writing to the preallocated WAL file @next. The caller must have checked, with
+ * class_is_allowed(), that @next is not reserved for entries of a higher priority. */
 static void file_roll(struct wal *wal, struct wal_file *next)
 {
     uint32_t ready = wal_files_count(&wal->files, WAL_FILE_READY);
@@ -181,8 +182,8 @@ static struct wal_repeat *repeats_of(struct wal *wal, uint32_t list)
     return wal->repeats + (size_t)list * WAL_STATE_ENTRIES_MAX;
 }
 
-/* Return the size of the next WAL write before any new entries: its header plus the entries
- * repeated from the previous write. */
+/* Return the size of the next WAL write before any new entries are added: its header, plus the
+ * entries (such as truncations) that it copies from the previous write for redundancy. */
 static uint64_t repeats_bytes(struct wal *wal)
 {
     ASSERT(wal->repeat_count <= WAL_STATE_ENTRIES_MAX);
@@ -196,8 +197,9 @@ static uint64_t repeats_bytes(struct wal *wal)
     return bytes;
 }
 
-/* Place the new WAL write @flush at the end of the WAL. For redundancy, copy into it the previous
- * write's truncation, promised-epoch and log reset entries. */
+/* Place the new WAL write @flush at the end of the WAL. For redundancy, copy into it those entries
+ * of the previous write that record a truncation, a log reset, or a promise to reject older leader
+ * epochs. */
 static void flush_place(struct wal *wal, struct wal_flush *flush)
 {
     ASSERT(!wal->gathering);
@@ -442,8 +444,8 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
     }
     wal->written_position = end;
     if (!flush->needs_durable) {
-        /* This write did not ask for durability, so a separate sync provides it. For buffered
-         * appends, that sync may already have happened. */
+        /* This write did not sync its data, so it does not advance durable_position. A separate
+         * sync does that. */
     } else if (wal->unsynced_end == 0) {
         wal->durable_position = end; /* WAL-1 */
     } else {

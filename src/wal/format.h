@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The on-disk format of a WAL file: its header, flushes and entries.
+ * The on-disk format of a WAL file: its header, flushes (group-commit writes) and entries.
  *
  * All integers are little-endian. A file holds two copies of its header, one block each, followed
  * by flushes of whole blocks:
@@ -34,8 +34,9 @@
  * length, in units of WAL_GROWTH_UNIT_BYTES. durable_upto is the WAL's durable position when the
  * flush was closed.
  *
- * The payload of an indirect append starts with i64 segment base, i64 position, u32 count, u32 crc
- * and u64 zero. The payload of a checkpoint mark is u64 number and u64 resume position.
+ * An indirect append is an entry that refers to a batch stored in a segment. Its payload starts
+ * with i64 segment base, i64 position, u32 count, u32 crc and u64 zero. The payload of an entry
+ * that marks a checkpoint is u64 number and u64 resume position.
  *
  * Checksums are 64-bit hashes with a seed that clients cannot know, so a record cannot be crafted
  * to look like a flush. The seed includes the storage ID, shard and generation, and for entries
@@ -76,8 +77,9 @@
 #define WAL_GROWTH_UNIT_BYTES  (64 * KIB)
 
 enum wal_flush_flag {
-    /* This WAL write has no new entries. It only records the durable position and repeats the
-     * previous write's truncate, promised-epoch and reset entries. */
+    /* This WAL write has no new entries. It records the durable position, and repeats any entries
+     * of the previous write that truncate a log, empty it, or raise the lowest leader epoch that
+     * its replica accepts. */
     WAL_FLUSH_EMPTY = 1 << 0,
     WAL_FLUSH_CLEAN = 1 << 1, /* The last WAL write of a clean shutdown. */
     /* This group of WAL entries is written one entry at a time, through the page cache. Its header
@@ -87,8 +89,8 @@ enum wal_flush_flag {
 };
 
 enum wal_entry_flag {
-    /* A redundant copy of a truncation, promised-epoch or log reset entry from the previous WAL
-     * write. */
+    /* This entry is a redundant copy of one in the previous WAL write. Entries are repeated if they
+     * truncate a log, reset it, or raise the lowest leader epoch that the replica accepts. */
     WAL_ENTRY_REPEAT = 1 << 0,
 };
 
@@ -103,7 +105,7 @@ struct wal_file_header {
     struct wal_identity identity;
     uint32_t slot;
     uint64_t generation; /* At least 1. */
-    uint64_t bytes;      /* Minimum file length; grows up to identity.file_bytes. */
+    uint64_t bytes;      /* The file is at least this long. At most identity.file_bytes. */
 };
 
 struct wal_flush_header {
@@ -157,8 +159,8 @@ static inline int64_t wal_file_position_of(const struct wal_identity *identity, 
     return (int64_t)(position % identity->file_bytes);
 }
 
-/** Return the space for flushes in a full-size file. The last block stays unused, so that a flush's
- * end position never belongs to the next file. */
+/** Return the bytes usable for WAL writes in a full-size file. The last block stays unused, so that
+ * the end position of a write never belongs to the next file. */
 static inline uint64_t wal_file_capacity(const struct wal_identity *identity)
 {
     ASSERT(identity->file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN);
@@ -213,11 +215,11 @@ uint64_t wal_entry_seed(const struct wal_identity *identity,
  * segment instead of the WAL. */
 uint64_t wal_entry_payload_bytes(const struct wal_entry *entry);
 
-/** Return the bytes that @entry takes in a flush, or UINT64_MAX if it can never fit. */
+/** Return the encoded size of @entry in the WAL, or UINT64_MAX if it is too large to store. */
 uint64_t wal_entry_bytes(const struct wal_entry *entry);
 
-/** Encode @entry at @flush + @at, which must have space for wal_entry_bytes(). @seed is the flush's
- * wal_entry_seed(). */
+/** Encode @entry at offset @at of @flush, the buffer of one WAL write, which must have space there
+ * for wal_entry_bytes(). @seed is the checksum seed for that write, from wal_entry_seed(). */
 void wal_entry_encode(const struct wal_entry *entry,
                       uint8_t flags,
                       uint64_t seed,

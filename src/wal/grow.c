@@ -2,17 +2,17 @@
 /*
  * Grows the first files of a new WAL, so that a lightly used store takes little disk space.
  *
- * Files that are created while the WAL is still in its first file start short. A background job
- * extends them with zeros ahead of the write position, so a flush still never changes a file's
- * length. The job stays as far ahead as the WAL has been written in total, up to half a file:
+ * Until the WAL has filled its first file, new files are created short. A background job extends
+ * them with zeros ahead of the write position, so that WAL writes never change a file's length.
+ * The zeroed space is as large as all data written to the WAL so far, up to half a file:
  *
  *      active file   |########00000000..............|    # written   0 preallocated
  *      next file     |00............................|    . not allocated yet
  *
- * A step makes the new length durable and records it in both file headers before any flush may use
- * the new space. WAL positions do not depend on how far a file has grown.
+ * The job makes the new length durable and records it in both copies of the file's header before
+ * any write may use the new space. WAL positions do not depend on how far a file has grown.
  *
- * A step that fails for lack of space or memory is retried; any other error fails the WAL.
+ * A job that fails for lack of space or memory is retried; any other error fails the WAL.
  * Reference: docs/internals/decisions/0019-wal-files-start-small.md.
  */
 #include "base/assert.h"
@@ -111,8 +111,9 @@ void wal_growth_start(struct wal *wal)
         .block = wal->zeros + wal_zero_bytes(&wal->identity),
         .zeros_done = (int64_t)file->bytes,
     };
-    /* Growing and recycling WAL files share one background job, so a file cannot be recycled while
-     * growing rewrites its headers. */
+    /* Growing a WAL file and recycling one use the same job, prepare_job, so they never run at
+     * once. No file can therefore be recycled while its headers are being updated with its new
+     * size. */
     wal->is_preparing = true;
     wal->prepare_job = (struct io_job){.run = step_run, .done = step_done, .ctx = wal};
     io_job_start(wal->loop, &wal->prepare_job);

@@ -164,8 +164,8 @@ static void record_run(struct wal_inspect *inspect, const struct wal_flush_heade
     inspect->run_highest = header->run > inspect->run_highest ? header->run : inspect->run_highest;
 }
 
-/* Return whether startup would fail for a reason other than a corrupt WAL write, and describe it in
- * @reason. */
+/* Return whether opening this WAL at startup would fail for a reason other than corrupt entries,
+ * such as missing files. If so, describe the failure in @reason. */
 static bool is_refused(const struct wal_inspect *inspect,
                        const struct wal_file *last,
                        char reason[PYR_ERROR_MESSAGE_MAX])
@@ -187,8 +187,10 @@ static bool is_refused(const struct wal_inspect *inspect,
         }
     }
     if (!inspect->is_run_readable || inspect->run.run < inspect->replay.link.run) {
-        (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX, "'%s/run' is missing, damaged or out of date",
-                       inspect->dir);
+        (void)snprintf(
+            reason, PYR_ERROR_MESSAGE_MAX,
+            "'%s/run' is missing, damaged or out of date (this file counts WAL restarts)",
+            inspect->dir);
         return true;
     }
     return false;
@@ -215,8 +217,8 @@ static void record_end(struct wal_inspect *inspect, enum pyr_err err, const stru
         err == PYR_ERR_CORRUPT ? error->message : inspect->replay.report.truncate_reason;
     (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", reason);
     char refusal[PYR_ERROR_MESSAGE_MAX];
-    /* True if replay reported no error in a particular file. Only then is the reason replaced with
-     * the more general text from is_refused(). */
+    /* True unless replay reported an error in a specific file. Such an error is more precise than
+     * the text from is_refused(), so it is kept in `end.reason`. */
     bool is_silent = err == PYR_OK || !file;
     if (is_refused(inspect, file, refusal)) {
         inspect->end.is_corrupt = true;
@@ -384,8 +386,8 @@ static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_err
     return wal_checkpoint_write(inspect->io, inspect->dir, identity, checkpoint, reterr);
 }
 
-/* Write an empty flush that becomes the end of the repaired WAL. Its higher run number (count of
- * WAL starts) makes replay ignore all later flushes. */
+/* Mark the end of the repaired WAL by writing a header with no entries. The header carries a higher
+ * run number (count of WAL starts) than the old data after it, so replay ignores that data. */
 static enum pyr_err write_repair_flush(struct wal_inspect *inspect,
                                        uint64_t run,
                                        struct pyr_error *reterr)
@@ -423,9 +425,8 @@ static enum pyr_err write_repair_flush(struct wal_inspect *inspect,
         io_close(inspect->io, file);
     }
     io_free(inspect->io, block);
-    return error == 0
-               ? PYR_OK
-               : err_set_errno(reterr, error, "cannot write the repair marker to '%s'", path);
+    return error == 0 ? PYR_OK
+                      : err_set_errno(reterr, error, "cannot mark the WAL's new end in '%s'", path);
 }
 
 enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *reterr)

@@ -3,23 +3,23 @@
  * Offline inspection and repair of a WAL, for `pyralog log dump|verify|stat|repair`.
  *
  * Inspection opens all files read-only and needs no event loop. The caller must lock the data
- * directory. It follows the chain of flushes as startup would:
+ * directory. It reads the WAL's flushes (group-commit writes) in order, as startup would:
  *
  *   wal_inspect_open -> wal_inspect_flush, wal_inspect_entry ... -> end, or PYR_ERR_CORRUPT
  *                         then, past the end:  wal_inspect_next_lost, wal_inspect_entry ...
  *
  * Intact flushes past the damage can still be read. Their entry numbers show exactly which entries
- * are missing, and their repeated state entries recover the promised epochs and truncations of an
- * unreadable flush. A tool reports what would be lost, and only then calls wal_inspect_repair(),
- * which:
+ * are missing. Epoch changes and truncations are written again in a later flush, so they can be
+ * recovered even if the original flush is unreadable. A tool reports what would be lost, and only
+ * then calls wal_inspect_repair(), which:
  *
- *   1. durably raises the run number above every run seen;
- *   2. lowers the checkpoint's durable position if it is past the end of the chain;
- *   3. renames damaged files to <slot>.damaged;
- *   4. durably writes an empty flush of the new run at the end of the chain.
+ *   1. durably raises the run number, which counts WAL startups and is stored in every flush;
+ *   2. lowers the checkpoint's durable position if it is past the last flush that is kept;
+ *   3. renames damaged files to <file number>.damaged;
+ *   4. durably writes an empty flush with the new run number after the last flush that is kept.
  *
- * After step 4 the later flushes belong to older runs and are ignored. A crash before it leaves the
- * WAL no more damaged than it was.
+ * After step 4, all later flushes have lower run numbers and are ignored. A crash before step 4
+ * leaves the WAL no more damaged than it was.
  *
  * Invariants:
  *   INSP-1  Only wal_inspect_repair() writes.
@@ -36,7 +36,8 @@
 struct io;
 struct wal_inspect;
 
-/* The contents of the checkpoint and run files. */
+/* The contents of the WAL's two metadata files: `checkpoint` (where replay starts) and `run` (how
+ * many times the WAL has been started). */
 struct wal_inspect_info {
     uint8_t storage_id[WAL_STORAGE_ID_BYTES];
     uint32_t shard;
@@ -74,9 +75,9 @@ struct wal_inspect_end {
     char reason[PYR_ERROR_MESSAGE_MAX];
 };
 
-/** Open the WAL in @dir read-only. If @verify is NULL, payloads with their own checksum are not
- * verified. Return PYR_ERR_CORRUPT if the checkpoint is unreadable. The caller must call
- * wal_inspect_close(). Blocks. */
+/** Open the WAL in @dir read-only. The callback @verify checks the payloads that carry their own
+ * checksum; pass NULL to skip that check. Return PYR_ERR_CORRUPT if the WAL's checkpoint is
+ * unreadable. The caller must call wal_inspect_close(). Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_open(struct io *io,
                                          const char *dir,
                                          wal_verify_fn verify,

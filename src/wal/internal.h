@@ -2,7 +2,7 @@
 /*
  * struct wal and the functions that the files in src/wal share. Private to this module.
  *
- * Unfinished flushes form a list in WAL order:
+ * A flush is one disk write of a group of WAL entries. Unfinished flushes form a list in WAL order:
  *
  *   order_first                                                        order_last
  *     IN_FLIGHT -> WRITTEN -> IN_FLIGHT -> QUEUED -> QUEUED -> GATHERING
@@ -10,7 +10,7 @@
  *         +- retired from the front, in       +- queue_first
  *            order, once it is WRITTEN
  *
- * Threads: the WAL's owner.
+ * Threads: used only by the thread that owns the WAL.
  */
 #ifndef WAL_INTERNAL_H
 #define WAL_INTERNAL_H
@@ -44,11 +44,12 @@ struct wal_flush {
     struct wal_file *file;
     struct wal_flush_header header;
     uint64_t seed; /* Checksum seed for the entries of this WAL write. */
-    /* Bytes used: the header, entries repeated from the previous WAL write, and new entries. */
+    /* Bytes used by the header and the entries, including any entries that are copied from the
+     * previous WAL write for redundancy. */
     uint32_t used;
     uint32_t entry_count; /* Repeats included. */
-    /* Number of truncation, promised-epoch and log reset entries, which the next WAL write repeats
-     * for redundancy. */
+    /* Number of entries that record a truncation, a log reset or the epoch (Raft's currentTerm).
+     * The next WAL write repeats these entries for redundancy. */
     uint32_t state_count;
     uint32_t written;     /* For buffered appends: bytes already in the page cache. */
     bool needs_durable;   /* An entry in this WAL write must reach stable storage. */
@@ -58,8 +59,8 @@ struct wal_flush {
     struct io_transfer transfer;
 };
 
-/* A copy of a truncation, promised-epoch or log reset entry. The next WAL write repeats it, so that
- * a repair can recover it if the original is damaged. */
+/* A copy of a WAL entry that records a truncation, a promised epoch or a log reset. The copy goes
+ * into the next WAL write, so that a repair can recover the entry if the original is damaged. */
 struct wal_repeat {
     struct wal_entry entry;
     uint8_t payload[WAL_STATE_PAYLOAD_BYTES_MAX];
@@ -118,8 +119,8 @@ struct wal {
     struct wal_files files;
     struct wal_file *active; /* The WAL file that receives the next write, if that write fits. */
     uint64_t run;
-    /* The spare WAL file reserved for non-data entries is in use; data appends wait until there is
-     * a new spare. */
+    /* The WAL has started to use the spare files that it reserves for metadata, such as truncations
+     * and checkpoints. Appends of records wait until that reserve is refilled. */
     bool is_reserve_taken;
     bool is_prepare_due; /* Another spare WAL file may need to be created or recycled. */
     bool is_disk_full;   /* The last file creation failed for lack of space. */
@@ -155,7 +156,8 @@ struct wal {
     struct wal_flush *order_last;
     struct wal_flush *queue_first;
     struct wal_flush *gathering;
-    /* The flush (group of WAL entries) being filled by appends through the page cache, or NULL. */
+    /* The group of WAL entries that appends are currently adding to, by writing one entry at a time
+     * through the page cache. NULL if there is none. */
     struct wal_flush *open;
     /* Size of the WAL range reserved for appends that go through the page cache; doubles with each
      * new range. */
@@ -163,13 +165,15 @@ struct wal {
     /* The WAL position just past the last write that is closed to new entries. */
     uint64_t tail_end;
     uint32_t in_flight;
-    /* The most recent WAL flush (one group-commit write) to be closed was empty. */
+    /* The last WAL flush (one group-commit write) that stopped accepting entries had none. */
     bool is_last_empty;
-    /* Copies of non-append entries, which the next WAL write repeats for redundancy. Holds two
-     * lists of WAL_STATE_ENTRIES_MAX entries, used alternately. */
+    /* Copies of the entries that change a log's state, such as truncations. The next WAL write
+     * repeats them for redundancy. Holds two lists of WAL_STATE_ENTRIES_MAX entries, used
+     * alternately. */
     struct wal_repeat *repeats;
-    /* Which of the two lists in `repeats` collects copies of the current WAL write's non-append
-     * entries. */
+    /* Entries such as truncations are written again in the next WAL write, for redundancy. This is
+     * the index (0 or 1) of the list in `repeats` that is collecting them from the current
+     * write. */
     uint32_t repeat_list;
     /* Number of non-append entries in the previous WAL write. The next write repeats them for
      * redundancy. */
@@ -247,8 +251,8 @@ MUST_CHECK enum pyr_err wal_flush_begin(struct wal *wal,
  * written and durable positions. */
 void wal_flush_retire(struct wal *wal);
 
-/** Submit the queued flushes, and the one still collecting entries if it is due, up to `depth` in
- * flight. */
+/** Submit the queued WAL writes to the disk, keeping at most `depth` in flight. Also submit the
+ * write that is still collecting entries, if it is due. */
 void wal_flush_submit(struct wal *wal);
 
 /** Fail the WAL because the operation @what on @file returned the errno value @error. */
@@ -261,14 +265,15 @@ void wal_flush_sync(struct wal *wal);
 
 /* -- buffered_append.c -- */
 
-/** Write @entry to the page cache, adding it to the current WAL flush (group of entries) or
- * starting a new one. Errors as for wal_append(); a write error fails the WAL. May block. */
+/** Write @entry to the page cache. WAL entries are written in groups; @entry joins the open group
+ * or starts a new one. Errors as for wal_append(); a write error fails the WAL. May block. */
 MUST_CHECK enum pyr_err wal_buffered_append(struct wal *wal,
                                             const struct wal_entry *entry,
                                             uint64_t *ret_position,
                                             struct pyr_error *reterr);
 
-/** Finish the WAL flush (group of entries) that is being filled through the page cache. */
+/** Close the group of WAL entries that wal_buffered_append has been writing to the page cache, so
+ * that the next entry starts a new group. */
 void wal_buffered_close(struct wal *wal);
 
 /** Advance the WAL's written position past the entries appended through the page cache so far, if
@@ -287,7 +292,8 @@ void wal_checkpoint_advance(struct wal *wal);
 
 /* -- prealloc.c -- */
 
-/** Continue preallocating the current file, or start another if too few are ready. */
+/** Continue preallocating the spare WAL file that is in progress, or start a new one if too few
+ * spare files are ready. */
 void wal_prealloc_start(struct wal *wal);
 
 /** Resume preallocation after a pause or a full disk. This is the callback of retry_timer. */
@@ -295,8 +301,9 @@ void wal_prealloc_on_timer(struct io_timer *timer);
 
 /* -- grow.c -- */
 
-/* Space that data appends must leave free in a WAL file that is still growing. It is kept for
- * control entries, such as truncations and checkpoints, and for writes without entries. */
+/* Space that data appends must leave free in a WAL file that is still growing. It is reserved for
+ * control entries, such as truncations and checkpoints, and for WAL writes that have only a
+ * header. */
 #define WAL_GROWTH_HEADROOM_BYTES (32 * KIB)
 
 /** Return the length for a file that is created now. */

@@ -10,7 +10,7 @@
  * that it makes is to remove partly created files.
  *
  * Starting repairs bad or stale file headers, marks the files past the end of the valid data as
- * ready, and increments the count in `run` (WAL-7).
+ * available for new writes, and increments the count in `run` (WAL-7).
  */
 #include <errno.h>
 #include <stdio.h>
@@ -29,7 +29,7 @@ enum { RESUME_POINTS_PER_FILE_MAX = 66 };
     (WAL_FLUSH_HEADER_BYTES + WAL_ENTRY_HEADER_BYTES + WAL_SEGMENT_REF_BYTES + BLOCK_BYTES + \
      INT64_C(1) * WAL_STATE_ENTRIES_MAX * (WAL_ENTRY_HEADER_BYTES + WAL_STATE_PAYLOAD_BYTES_MAX))
 
-/* Extra space in a WAL write buffer, for the entry that takes it past its target size. */
+/* Extra space in a WAL write buffer, so that its last entry can run past the target write size. */
 #define FLUSH_SLACK_BYTES (64 * KIB)
 
 ASSERT_STATIC(WAL_FILE_BYTES_MIN - WAL_FILE_DATA_POSITION - BLOCK_BYTES >
@@ -57,8 +57,9 @@ static enum pyr_err options_check(const struct wal_options *options, struct pyr_
                        options->files_max, WAL_FILES_MIN, WAL_FILES_MAX);
     }
     if (options->depth > WAL_DEPTH_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "invalid WAL flush depth %u: must be 1 to %d",
-                       options->depth, WAL_DEPTH_MAX);
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid limit of %u concurrent WAL writes: must be 1 to %d", options->depth,
+                       WAL_DEPTH_MAX);
     }
     if (options->gather_count < 2 || options->gather_count > WAL_GATHER_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "invalid WAL buffer count %u: must be 2 to %d",
@@ -67,7 +68,8 @@ static enum pyr_err options_check(const struct wal_options *options, struct pyr_
     return PYR_OK;
 }
 
-/* Fill in the defaults that do not depend on the length of a file. */
+/* Return @given with defaults for its unset options, except those that depend on the size of a WAL
+ * file. */
 static struct wal_options options_default(const struct wal_options *given)
 {
     struct wal_options options = *given;
@@ -118,9 +120,9 @@ static uint8_t *alloc_io_buffer(struct wal *wal, size_t bytes)
                         bytes >= IO_LARGE_PAGE_BYTES ? IO_LARGE_PAGE_BYTES : BLOCK_BYTES);
 }
 
-/* Allocate the flush buffers: one for the largest entry, and the rest contiguously. Huge pages
- * matter because a virtual disk's queue holds only a few hundred memory segments. In small pages,
- * one 1 MiB write fills the queue and blocks the next flush. */
+/* Allocate the WAL write buffers: one that fits the largest entry, and the others in one block. Use
+ * huge pages: each page is one scatter-gather segment, and a virtual disk's queue holds only a few
+ * hundred. With 4 KiB pages, one 1 MiB write would fill the queue and block the next write. */
 static bool flushes_alloc(struct wal *wal)
 {
     ASSERT(wal->flush_count >= 3);
@@ -203,7 +205,9 @@ static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
         if (error != 0) {
             err = err_set_errno(reterr, error, "cannot read a WAL file in '%s'", wal->dir);
         } else if (wal_flush_header_decode(&wal->identity, place, block, &header)) {
-            err = err_set(reterr, PYR_ERR_CORRUPT, "'%s/run' is missing, but the WAL contains data",
+            err = err_set(reterr, PYR_ERR_CORRUPT,
+                          "'%s/run' is missing (this file counts WAL restarts), but the WAL "
+                          "contains data",
                           wal->dir);
         }
     }
@@ -368,8 +372,8 @@ static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
     err = wal_checkpoint_read(wal->io, wal->dir, &wal->identity, &checkpoint, &wal->checkpoint_file,
                               reterr);
     if (err != PYR_OK) {
-        /* The `run` file exists, and a new WAL creates it after the checkpoint file, so a missing
-         * checkpoint file is corruption. */
+        /* A new WAL creates its checkpoint file first and then the file named `run`. We have just
+         * read `run`, so a missing checkpoint file means corruption. */
         return err == PYR_ERR_NOT_FOUND
                    ? err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", wal->dir)
                    : err;
@@ -467,9 +471,9 @@ enum pyr_err wal_replay_next(struct wal *wal,
     if (err != PYR_OK || !*ret_entry) {
         return err;
     }
-    /* Record this write as a point where replay can begin. Each write carries a run number, which
-     * grows whenever the WAL is opened. To check their order, replay needs an upper bound for the
-     * preceding write's number, and this write's own number is one. */
+    /* Record this write as a point where replay can begin. Replay checks that run numbers (the
+     * count of WAL opens, stored in each write) never decrease, so it needs the preceding write's
+     * run number or an upper bound for it. This write's own run number serves as that bound. */
     const struct wal_flush_header *header = &wal->replay.header;
     wal_resume_point_add(wal, &(struct wal_link){
                                   .position = header->position,
@@ -508,8 +512,8 @@ static enum pyr_err activate_files(struct wal *wal, struct pyr_error *reterr)
     uint64_t generation = wal_generation_of(&wal->identity, wal->link.position);
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
-        /* Also repair the headers of files past the end of the WAL, since the next replay may
-         * search those files for entries. */
+        /* Repair damaged or outdated file headers. Include files past the end of the WAL: the next
+         * replay may read them too, while it looks for that end. */
         bool needs_repair =
             file->state == WAL_FILE_USED && (file->headers_bad > 0 || file->has_stale_header);
         enum pyr_err err =
@@ -538,7 +542,8 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
     if (wal->link.run > wal->run) {
         return err_set(
             reterr, PYR_ERR_CORRUPT,
-            "'%s/run' is out of date: it has run number %llu, but the WAL was written by run %llu",
+            "'%s/run' is out of date: it counts %llu process starts, but the WAL was written "
+            "after start number %llu",
             wal->dir, (unsigned long long)wal->run, (unsigned long long)wal->link.run);
     }
     enum pyr_err err = activate_files(wal, reterr);

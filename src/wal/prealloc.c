@@ -9,13 +9,14 @@
  *      active   |#########.....................|      written
  *      spare    |0000000000000.................|      zero-filled
  *
- * When the spare is ahead of that target, filling slows to one chunk every PREPARE_PAUSE_NS. Files
- * reserved for state entries (WAL-8), and a file that an append is waiting for, are filled at once.
+ * When the spare is ahead of that target, filling slows to one chunk every PREPARE_PAUSE_NS. A file
+ * is filled at full speed if an append is waiting for it, or if it is reserved for truncations,
+ * epoch changes and checkpoint markers (WAL-8).
  *
  * Lack of space or memory is retried; any other error fails the WAL.
  *
- * Threads: the WAL's owner; the job owns wal->prepare while is_preparing is set. Reference:
- * docs/internals/decisions/0013-wal-preallocation-is-paced.md.
+ * Threads: the WAL's owner; a background job owns wal->prepare while is_preparing is set.
+ * Reference: docs/internals/decisions/0013-wal-preallocation-is-paced.md.
  */
 #include "base/assert.h"
 #include "base/time_units.h"

@@ -156,8 +156,8 @@ static enum pyr_err validate_flush(struct wal_replay *replay,
     return PYR_OK;
 }
 
-/* Like validate_flush(), but reread an invalid or unfinished flush from the device if it came from
- * the page cache. */
+/* Validate the WAL flush (one group-commit write) at @position. If it was read from the page cache
+ * and is invalid or unfinished, read it again from the device and validate that copy. */
 static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
                                              const struct wal_file *file,
                                              int64_t position,
@@ -187,15 +187,17 @@ static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
 /* Results of scanning the WAL past the point where replay ended. */
 struct scan {
     uint64_t bad_position; /* Where the next WAL write should have been. */
-    /* End of the last valid WAL write. Anything durable past it has been lost. */
+    /* End of the last valid WAL write. If the WAL is known to have been durable beyond this
+     * position, it is corrupt. */
     uint64_t good_end;
     /* Highest WAL position known to have been durable, from the checkpoint or a scanned header; 0:
      * none. */
     uint64_t proof_upto;
-    /* WAL position of the header that reported `proof_upto` as durable; 0 if the checkpoint did. */
+    /* Position of the WAL write whose header says that the WAL was durable up to `proof_upto`; 0 if
+     * that value came from the checkpoint. */
     uint64_t proof_where;
-    /* Total size of the discarded WAL writes, not counting stale ones from before an earlier
-     * restart. */
+    /* Total size of the WAL writes found past the point where replay stopped, which are discarded.
+     * Writes already discarded at an earlier restart are not counted. */
     uint64_t cut_bytes;
     /* Number of stale WAL writes found, left over from before the WAL was last restarted. */
     uint64_t leftovers;
@@ -407,7 +409,8 @@ static void flush_accept(struct wal_replay *replay)
 {
     const struct wal_flush_header *header = &replay->header;
     ASSERT(header->bytes % BLOCK_BYTES == 0);
-    /* Computed outside ASSERT, which would embed this test-only fault's name in release builds. */
+    /* Not inside ASSERT, whose text would put the name of the injected test bug in release
+     * builds. */
     bool may_follow = header->run >= replay->link.run || MUTANT(recycled_flush_accepted);
     ASSERT(may_follow);
 
@@ -510,9 +513,9 @@ static enum pyr_err flush_entry_next(struct wal_replay *replay,
         if (err != PYR_OK) {
             return err;
         }
-        /* Skip the backup copies of non-append entries (such as truncations), which exist only for
-         * repair. The original was in the previous WAL write, which was replayed or is covered by
-         * the checkpoint. */
+        /* Each WAL write repeats the previous write's non-append entries (such as truncations), in
+         * case that write is damaged. Skip these copies: the originals were already replayed, or
+         * their effect is included in the checkpoint. */
         bool is_repeat = (view.flags & WAL_ENTRY_REPEAT) != 0;
         *ret_entry = is_mark || is_repeat ? NULL : &replay->entry;
     }

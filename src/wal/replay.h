@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * WAL replay: follows the chain of flushes, and distinguishes a torn tail from corruption.
+ * WAL replay: follows the chain of flushes (group-commit writes), and distinguishes a torn tail
+ * from corruption. Each flush carries a run number, which counts the starts of the WAL.
  *
  * Replay starts at the checkpoint's resume point. The next flush is either directly after the last
  * one or at the start of the next file. It continues the chain if its header is valid at that
@@ -62,11 +63,11 @@ struct wal_replay {
     /* The end and identity of the last valid WAL write, which the next write must name as its
      * predecessor. */
     struct wal_link link;
-    /* End of the last valid flush (one WAL write), or of its valid entries if it was still being
-     * appended to. */
+    /* End of the last valid flush (a group of WAL entries). If entries were still being added to
+     * that flush when the WAL stopped, this is the end of its last valid entry. */
     uint64_t good_end;
     bool is_ended;
-    /* The last valid WAL write has no new entries, at most copies from the write before it. */
+    /* The last valid WAL write has no new entries. It may repeat entries of the previous write. */
     bool is_last_empty;
     struct wal_window window;
     /* Header of the WAL write being replayed, whose bytes are in the read buffer `window`. */
@@ -111,15 +112,15 @@ MUST_CHECK enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
 /** Start scanning the WAL past its last valid write. Normal replay must have reached its end. */
 void wal_replay_scan_start(struct wal_replay *replay);
 
-/** Return the header of the next WAL flush (one group-commit write) past the point where replay
- * ended, or NULL after the last file. Such a flush either follows damage or predates an earlier
- * restart. Blocks. */
+/** Return the header of the next WAL write found past the point where replay ended, or NULL after
+ * the last file. Replay did not reach that write either because corrupt data precedes it, or
+ * because it is stale data from before the WAL was last restarted. Blocks. */
 MUST_CHECK enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
                                              const struct wal_flush_header **ret_header,
                                              struct pyr_error *reterr);
 
-/** Load the flush that wal_replay_scan_next() returned. wal_replay_entry() then returns its entries
- * up to the first bad one. Blocks. */
+/** Load the WAL write whose header wal_replay_scan_next() returned. wal_replay_entry() then returns
+ * that write's entries, up to the first corrupt one. Blocks. */
 MUST_CHECK enum pyr_err wal_replay_scan_entries(struct wal_replay *replay,
                                                 struct pyr_error *reterr);
 

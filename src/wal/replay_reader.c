@@ -80,7 +80,8 @@ static bool piece_is_resident(const struct wal_piece *piece)
     return resident > samples / 2;
 }
 
-/* Read @piece, from the page cache if it is there. Touches only @piece and its buffer. */
+/* Read the range of a WAL file that @piece describes, from the page cache if it is there. Touches
+ * only @piece and its buffer. */
 static void piece_read(struct wal_piece *piece)
 {
     ASSERT(piece->position % BLOCK_BYTES == 0);
@@ -203,8 +204,8 @@ static void ahead_start(struct wal_window *window)
     io_job_start(window->loop, &piece->job);
 }
 
-/* Return how many bytes of @file from @position on are buffered, or -1 if @position is outside the
- * window. */
+/* Return how many bytes of @file from @position on are in the read buffer @window, or -1 if
+ * @position is outside the buffered range. */
 static int64_t window_kept(const struct wal_window *window,
                            const struct wal_file *file,
                            int64_t position)

@@ -2,6 +2,7 @@
 /*
  * A buffered reader with read-ahead, for WAL replay.
  *
+ * The WAL files are a sequence of flushes; a flush is a header and the entries written with it.
  * A window of a few MiB moves forward over the files. While the caller parses one buffer, a job
  * reads the next piece into the other. The unconsumed end of the previous piece is copied into
  * headroom in front of the new one. The buffers use huge pages, which the device fills twice as
@@ -32,7 +33,7 @@
 
 #include "wal/files.h"
 
-/* The file is read in pieces of this size, or of an eighth of a smaller file. */
+/* Size of one read during WAL replay, or an eighth of the WAL file size if that is less. */
 #define WAL_WINDOW_BYTES (4 << 20)
 
 /* One read of a WAL file. */
@@ -76,8 +77,8 @@ struct wal_window {
     const uint8_t *map;   /* Used only for mincore, never read. */
 };
 
-/** Initialize an empty window over @files. It reads ahead with jobs on @loop, unless that is
- * NULL. */
+/** Initialize @window, an empty read buffer for the WAL files @files. If @loop is not NULL,
+ * background jobs on that event loop read ahead. */
 void wal_window_init(struct wal_window *window,
                      const struct wal_files *files,
                      struct io_loop *loop);

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Syncs flushes that were written without the durable flag (RWF_DSYNC).
+ * Runs fsync for plain WAL writes, that is, those made without RWF_DSYNC.
  *
- * A durable write does not cover earlier writes. After a non-durable flush, the durable position
- * therefore advances only with a sync:
+ * A durable (RWF_DSYNC) write does not make earlier writes durable. After a plain write, the
+ * durable position therefore advances only with an fsync. For three writes F1 to F3:
  *
  *   WAL order    F1 plain     F2 durable     F3 durable            unsynced_end = end of F1
  *                written      written        written               written_position = end of F3
  *                                                                  durable_position = start of F1
  *   after syncing every file with plain writes                     durable_position = end of F3
  *
- * If another plain flush completes during the sync round, only the data below the round's `upto` is
- * known to be durable.
+ * If another plain write completes while the files are being synced, the durable position advances
+ * only to the value that unsynced_end had when the syncing began.
  *
  * A sync error fails the WAL and is never retried (WAL-4).
  */

@@ -101,14 +101,14 @@ static void idle_fire(struct io_timer *timer)
         io_timer_start(wal->loop, &wal->idle_timer, deadline_ns);
         return;
     }
-    /* Best effort: skip this empty write, which marks earlier writes as durable, if the WAL has no
-     * space. */
+    /* The header of this empty write tells recovery that the earlier writes were durable. The write
+     * is optional, so ignore a failure for lack of WAL space. */
     (void)wal_flush_empty(wal, 0);
     wal_poll(wal);
 }
 
-/* Once the WAL is idle, schedule an empty write, which proves to recovery that the previous write
- * was durable (WAL-6). */
+/* Once the WAL is idle, schedule one write without entries (WAL-6). Its header records the durable
+ * position, which tells recovery that the previous write was durable. */
 static void idle_watch(struct wal *wal)
 {
     ASSERT(wal->state == WAL_STATE_OPEN);
@@ -125,7 +125,8 @@ static void idle_watch(struct wal *wal)
     }
 }
 
-/* Advance the shutdown: make everything durable, write the final empty flush, then close. */
+/* Advance the shutdown: make all entries durable, end the WAL with a write that has no entries and
+ * marks a clean shutdown, then close. */
 static void stop_advance(struct wal *wal)
 {
     ASSERT(wal->state == WAL_STATE_STOPPING);

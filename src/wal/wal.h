@@ -12,8 +12,9 @@
  *   wal_append -> gathering --close--> queued --submit--> in flight --complete--> written
  *                                                         and, in WAL order, durable
  *
- * A WAL position is the file's generation times the file size, plus the offset in the file.
- * Positions only increase. The run number counts the starts of the WAL.
+ * A WAL position is the file's sequence number (generation) times the file size, plus the offset in
+ * the file. Positions only increase. The run number counts the starts of the WAL. A checkpoint
+ * durably saves the caller's state (its "body"), so that older entries are no longer needed.
  *
  * Usage:
  *   1. wal_open(); it creates a missing WAL but otherwise only reads.
@@ -95,12 +96,14 @@ enum wal_entry_kind {
     WAL_ENTRY_CHECKPOINT = 5,
     WAL_ENTRY_COMMIT = 6,  /* A replicated log is committed below `offset`. */
     WAL_ENTRY_RESTART = 7, /* Resets a replicated log: it is empty and continues at `offset`. */
-    /* Sets an unreplicated log's retention clock to `offset` milliseconds. */
+    /* Records that the time is now `offset` milliseconds, for an unreplicated log. Retention
+     * measures age by these recorded times, not by the wall clock. */
     WAL_ENTRY_CLOCK = 8,
 };
 
-/** Return whether @kind is a truncation, promised-epoch or log reset entry. These are rare and
- * small, synced at once, and repeated in the next WAL write so that a repair can recover them. */
+/** Return whether an entry of @kind truncates a log, resets it, or raises the lowest leader epoch
+ * that the replica accepts. Such entries are rare and small. They are synced at once and repeated
+ * in the next WAL write, so that they can be recovered if the first copy is damaged. */
 static inline bool wal_kind_is_state(enum wal_entry_kind kind)
 {
     return kind == WAL_ENTRY_TRUNCATE || kind == WAL_ENTRY_PROMISE || kind == WAL_ENTRY_RESTART;
@@ -155,8 +158,9 @@ enum wal_need_kind {
     WAL_NEED_DURABLE_NOW, /* Sync policy `always`. */
     WAL_NEED_DURABLE_BY,  /* Sync policy `batch`: the durable write starts by the deadline. */
     WAL_NEED_WRITTEN_BY,  /* Sync policy `os`: a non-durable write starts by the deadline. */
-    /* Sync policy `os`, written at once: the entry is in the page cache when the call returns. It
-     * survives a process crash once wal_written_position() reaches it. */
+    /* Sync policy `os`, written at once: the entry is in the page cache when the call returns. To
+     * survive a process crash, it also needs all earlier WAL writes to have completed, which
+     * wal_written_position() reports. */
     WAL_NEED_WRITTEN_NOW,
 };
 
@@ -238,7 +242,8 @@ struct wal_usage {
     uint64_t position_end;    /* Position of the next WAL write. */
     uint64_t file_bytes;
     uint32_t files_used; /* Files that a replay would read. */
-    /* Preallocated files, including the two that appends may not use (WAL_FILES_RESERVED). */
+    /* Empty preallocated files. The count includes the two that are kept from appends so that a
+     * full WAL can still be checkpointed (WAL_FILES_RESERVED). */
     uint32_t files_ready;
     uint32_t files_max; /* As opened. */
 };
@@ -280,11 +285,11 @@ struct bytes wal_checkpoint_body(const struct wal *wal);
 /**
  * Return the next entry in WAL order, or NULL at the end. Blocks.
  *
- * The entry is valid until the next call, and its whole flush has been verified. The caller decides
- * which entries supersede others (truncations, epochs).
+ * The entry is valid until the next call. The whole group-commit write that contains it has been
+ * verified. The caller decides which entries supersede others, for example after a truncation.
  *
- * Return PYR_ERR_CORRUPT if a flush that is known to have been durable is damaged. The caller can
- * then only destroy the WAL and repair it offline.
+ * Return PYR_ERR_CORRUPT if a write that is known to have been durable is damaged. The caller must
+ * then free @wal, and the files need an offline repair.
  */
 MUST_CHECK enum pyr_err wal_replay_next(struct wal *wal,
                                         const struct wal_replay_entry **ret_entry,
@@ -375,14 +380,15 @@ bool wal_checkpoint_is_running(const struct wal *wal);
 enum pyr_err wal_checkpoint_result(const struct wal *wal, struct pyr_error *reterr);
 
 /** Start a clean shutdown: reject new appends, make the existing ones durable, and write a final
- * empty flush. Dispatch until wal_is_stopped(). */
+ * marker that records the clean shutdown. The caller must then run the event loop until
+ * wal_is_stopped() returns true. */
 void wal_stop(struct wal *wal);
 
 /** Return whether the WAL is closed, or has failed and has no operations in flight. */
 bool wal_is_stopped(const struct wal *wal);
 
-/** Close the files and free @wal, which may be NULL. It must be replaying or wal_is_stopped().
- * Blocks. */
+/** Close the files and free @wal, which may be NULL. Either wal_start() has not been called yet, or
+ * wal_is_stopped() must be true. Blocks. */
 void wal_destroy(struct wal *wal);
 
 #endif /* WAL_WAL_H */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The decoder treats every frame as untrusted. Each count is checked against the remaining bytes,
- * using the minimum row size, so a forged count cannot use more memory than the frame's size
- * justifies.
+ * The decoder treats every frame as untrusted. It accepts an array length only if that many
+ * elements of the minimum size fit in the rest of the frame, so a forged length cannot use more
+ * memory than the frame's size justifies.
  */
 #include <string.h>
 
@@ -42,7 +42,8 @@ static bool value_get(const struct wire_field *field, const uint8_t *data, void 
     }
 }
 
-/* Return zeroed memory for @count rows of @body, or NULL if @arena is too small. */
+/* Return zeroed memory for an array of @count structs of the type that @body describes, or NULL if
+ * @arena is too small. */
 static void *rows_make(struct wire_arena *arena, const struct wire_body *body, uint32_t count)
 {
     ASSERT((uintptr_t)arena->data % ARENA_ALIGNMENT == 0);
@@ -56,7 +57,7 @@ static void *rows_make(struct wire_arena *arena, const struct wire_body *body, u
     return memset(arena->data + first, 0, bytes);
 }
 
-/* Read a string of @count bytes, or allocate @count rows, for @field. */
+/* Read a string of @count bytes, or allocate an array of @count elements, for @field. */
 static enum pyr_err variable_get(struct cursor *cursor,
                                  struct wire_walk *walk,
                                  const struct wire_field *field,

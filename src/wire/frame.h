@@ -3,19 +3,19 @@
  * The frame format shared by all messages. All numbers are little-endian.
  *
  *      0  u32  number of bytes after this field
- *      4  u8   protocol version of the fields
- *      5  u8   flags: 1 if a sender precedes the fields
+ *      4  u8   protocol version of the message fields
+ *      5  u8   flags: 1 if the sender's identity (at byte 28) is present
  *      6  u16  message kind
  *      8  u32  CRC32C of everything except itself and the payload
  *     12  u32  destination shard
  *     16  u64  correlation id, echoed in the response
- *     24  u32  size of the fields
- *     28  [52] sender, between nodes only:
+ *     24  u32  size of the message fields
+ *     28  [52] sender's identity, between nodes only:
  *                  [16] cluster id  [16] storage id  u32 node  u64 incarnation  u64 boot id
- *      .  fields, see messages.def
+ *      .  message fields, which depend on the kind; see messages.def
  *      .  payload: whole record batches, which have their own checksums
  *
- * The payload is neither checked nor copied here, so its size does not affect the cost of opening a
+ * The payload is neither checked nor copied here, so its size does not affect the cost of parsing a
  * frame. A reader calls frame_peek after the first 28 bytes and rejects an oversized frame before
  * allocating memory. Four zero bytes are a transport keepalive, not a frame.
  *

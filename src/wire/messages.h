@@ -39,7 +39,7 @@ enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
  * with this text. */
 #define WIRE_NOT_FORMED "cluster not formed yet"
 
-/* Upper bound on the memory of decoded rows, as a multiple of their encoded size. */
+/* Decoding a message's arrays needs at most this many bytes of memory per encoded byte. */
 #define WIRE_ARENA_FACTOR 4
 
 /* The C type of each field type. */

@@ -65,7 +65,7 @@ static void unsigned_put(const struct wire_field *field, const char *value, stru
     }
 }
 
-/* Write the value of @field and, for an array, descend into its rows. */
+/* Write the value of @field to @text. For an array, make @walk visit its elements next. */
 static void value_put(struct wire_walk *walk,
                       const struct wire_field *field,
                       const char *value,

@@ -4,8 +4,8 @@
  *
  * The encoder, decoder, printer and test generator are each one loop over a walk. A walk skips
  * fields that are newer than its protocol version. It returns an array field before the array's
- * rows, so that a decoder can allocate them; the rows are visited only if the caller then calls
- * wire_walk_enter.
+ * elements, so that a decoder can allocate them; the elements are visited only if the caller then
+ * calls wire_walk_enter.
  *
  * Invariants:
  *   WIR-2  Lists in a message nest at most WIRE_DEPTH_MAX deep, so traversing one needs fixed
@@ -47,11 +47,11 @@ struct wire_field {
     const char *help;
     /* For an embedded struct (PART) or an array (ROWS): the element's schema. */
     const struct wire_body *body;
-    uint32_t limit;    /* Maximum bytes of a TEXT field, or maximum rows of a ROWS field. */
+    uint32_t limit;    /* Maximum bytes of a string (TEXT) or elements of an array (ROWS). */
     uint16_t at;       /* Offset in the struct. */
     uint16_t count_at; /* For an array field: struct offset of its element count. */
     uint8_t type;
-    uint8_t bytes; /* Size of the value, or of the count for TEXT and ROWS. */
+    uint8_t bytes; /* Size of the value or, for a string or an array, of its length prefix. */
     uint8_t since; /* Protocol version that introduced the field. */
 };
 
@@ -83,7 +83,8 @@ struct wire_kind_row {
 /** Return the definition of message @kind, or NULL. */
 const struct wire_kind_row *wire_kind_row(uint32_t kind);
 
-/** Return the @index-th message body or row type, in definition order, or NULL past the end. */
+/** Return the @index-th struct of the wire schema (a message body, or a struct nested in one), in
+ * definition order. Returns NULL past the end. */
 const struct wire_entry *wire_entry_at(size_t index);
 
 /* -- Walking -- */
@@ -131,7 +132,8 @@ static inline const struct wire_field *wire_walk_next(struct wire_walk *walk,
     return field;
 }
 
-/** Descend into the @count @rows of @field, which must be the field returned last. */
+/** Make @walk visit the elements of the array @field next: the @count structs at @rows. @field must
+ * be the field that @walk returned last. */
 void wire_walk_enter(struct wire_walk *walk,
                      const struct wire_field *field,
                      const void *rows,
@@ -145,7 +147,8 @@ struct wire_variable {
     size_t count; /* Length of `text` or `rows`; 0 for fixed-size fields. */
 };
 
-/** Return the contents of a TEXT or ROWS @field, or zeros for other types. */
+/** Return the contents of @field if it is a string (TEXT) or an array (ROWS). For other types,
+ * return a zeroed struct. */
 struct wire_variable wire_variable_get(const struct wire_field *field, const char *value);
 
 /** Set the array field @field, stored at address @value, to the @count elements at @rows. */

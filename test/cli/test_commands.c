@@ -177,7 +177,8 @@ TEST(topic, create_alter_delete_restore)
                          "--dirty-percent=20", "--min-compaction-lag=1s", "--max-compaction-lag=2h",
                          "--tombstone-retention=3d", "orders", server),
                  "retention     compacted (latest record per key)\n"
-                 "  compaction    when 20% of a partition is new or after 2 h, but not before 1 s\n"
+                 "  compaction    when 20% of a partition is uncompacted or after 2 h, "
+                 "but not before 1 s\n"
                  "  tombstones    kept for 3 d\n");
     check_failed(PROGRAM("pyralog", "topic", "alter", "--retention=1h", "orders", server), 2,
                  "pyralog: topic alter: topic 'orders': cleanup policy 'compact' allows no "
@@ -287,7 +288,7 @@ TEST(records, are_deleted_by_trim)
                  "pyralog: topic trim: --before: a numeric offset requires a single partition, "
                  "such as orders-0\n");
     check_failed(PROGRAM("pyralog", "topic", "trim", "--before=9", "orders-1", server), 1,
-                 "pyralog: topic trim: log 'orders-1': offset 9 is past the committed end 3\n");
+                 "pyralog: topic trim: log 'orders-1': offset 9 is past the high watermark 3\n");
     check_out(PROGRAM("pyralog", "topic", "trim", "--before=2", "orders-1", server),
               "orders-1: now starts at offset 2\n");
     check_out(PROGRAM("pyralog", "topic", "trim", "--before=24h", "--json", "orders", server),

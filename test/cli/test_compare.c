@@ -123,7 +123,7 @@ TEST(log_compare, finds_a_key_that_only_one_replica_has)
 
     CHECK_INT(truncate("two/log-0/00000000000000000000.log", 0), 0);
 
-    check_compared(3, "only the first has the record at raw offset 0, which is the newest");
+    check_compared(3, "only the first replica has the record at raw offset 0, which is the newest");
 }
 
 /* The first offset at which the logs diverge is reported. */
@@ -134,7 +134,8 @@ TEST(log_compare, finds_the_divergence_point)
     log_fill("one", "these", false);
     log_fill("two", "those", false);
 
-    check_compared(3, "DIFFERENT  log-0: at offset 400 the first has offsets 400 to ");
+    check_compared(3,
+                   "DIFFERENT  log-0: at offset 400 one replica has a batch with offsets 400 to ");
 }
 
 TEST(log_compare, locates_a_flipped_bit)

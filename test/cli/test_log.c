@@ -374,8 +374,8 @@ TEST(log_verify, detects_swapped_logs)
     CHECK_INT(rename("store/load-0", "store/x"), 0);
     CHECK_INT(rename("store/load-1", "store/load-0"), 0);
     CHECK_INT(rename("store/x", "store/load-1"), 0);
-    check_refused("'store/load-0' holds the log that the checkpoint of 'store/wal/1.0' calls "
-                  "'load-1'",
+    check_refused("'store/load-0' has the wrong name: the checkpoint in 'store/wal/1.0' lists "
+                  "its log as 'load-1'",
                   1, "belongs to another log");
 }
 

@@ -139,4 +139,4 @@ class Loss(unittest.TestCase):
                 reader.kill()
 
         self.assertEqual((reader.returncode, read), (1, ""), said)
-        self.assertIn("were lost with their disks", said)
+        self.assertIn("were lost in disk failures", said)

@@ -36,7 +36,8 @@ DURABILITY = """{
               "cache_config": {"enabled": false}},
   "replication": {"quorum": {"replication_factor": 5, "write_quorum": 5, "read_quorum": 3}}}"""
 
-OVERLAP = "quorum reads could miss acknowledged records and are refused; elections stay safe, and need 3 of the 3"
+OVERLAP = ("quorum reads could miss acknowledged records and are refused; "
+           "an election loses no records, but needs 3 of the 3")
 MAPPED = {"storage.segment_config.use_mmap": True, "storage.segment_config.max_size": 16384,
           "storage.cache_config.enabled": False, "storage.shards": 1}
 LINES = "".join(f"{number:04}{'x' * 995}\n" for number in range(10))

@@ -146,7 +146,9 @@ TEST(config, rejects_invalid_changes)
     wanted.rules.write_quorum = 3;
     CHECK_INT(replica_reconfigure(other, &wanted, -1, &error), PYR_ERR_NOT_LEADER);
     CHECK_INT(replica_reconfigure(replica, &wanted, 7, &error), PYR_ERR_CONDITION);
-    CHECK_TEXT(error.message, "log 'replica-0': its configuration ends at offset 0, not at 7");
+    CHECK_TEXT(error.message,
+               "log 'replica-0': the latest membership record ends at offset 0, not at the "
+               "expected 7");
     wanted.rules.write_quorum = 4;
     CHECK_INT(replica_reconfigure(replica, &wanted, 0, &error), PYR_ERR_INVALID);
     CHECK_INT(config_of(leader).offset_end, 0);

@@ -3,8 +3,9 @@
  * `pyralog cluster check`: reports whether a node can be stopped safely.
  *
  * For each partition on the node, the other replicas that are up and in sync must be enough to
- * elect a leader and to acknowledge appends. During a membership change the old configuration also
- * needs a quorum, and it may include a lost disk, so no node is considered safe to stop then.
+ * elect a leader and to acknowledge appends. While a partition's membership is changing, none of
+ * its nodes is considered safe to stop: the old set of voters also needs a quorum, and one of those
+ * voters may already have lost its disk.
  */
 #include <inttypes.h>
 
@@ -51,8 +52,9 @@ static bool is_safe_to_stop(const struct stop_check *stop_check)
 
 /* -- Text -- */
 
-/* Print the partitions on which stopping the node would have the impact @parting, followed by
- * @what, on one line. Prints nothing if there are none. */
+/* Print one line about the partitions that stopping the node would affect in the way given by
+ * @parting: the first one's name, how many more there are, and the text @what. Prints nothing if
+ * there are none. */
 static void reason_print(const struct stop_check *stop_check,
                          enum stop_impact parting,
                          const char *what)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Partition findings: no leader, too few replicas, failed replicas and stalled appends. Partitions
- * with the same problem and the same unavailable nodes share one finding.
+ * Diagnoses partition problems: no leader, too few replicas, failed replicas and stalled appends.
+ * Partitions with the same problem and the same unavailable nodes are reported together.
  */
 #include "cli/cluster/diagnosis.h"
 
@@ -140,9 +140,10 @@ struct group {
     uint32_t failed_elections;
 };
 
-/* Return whether @replica is missing or is no longer a voter (its disk was replaced), and the
- * partition has no leader to restore it. Always false during a reassignment, when the outgoing
- * replicas are the voters. */
+/* Return whether @replica has lost its data and the partition has no leader to restore it. Such a
+ * replica is missing from its node, or is rejoining as a non-voter after a disk replacement. Always
+ * false during a reassignment, because new replicas are then expected to be missing or
+ * non-voters. */
 static bool has_lost_replica(const struct view_replica *replica)
 {
     const struct view_partition *partition = replica->partition;
@@ -452,8 +453,8 @@ static void report_failed_replicas(const struct view_partition *partition,
     }
 }
 
-/* Report @partition if its high watermark has not advanced since the earlier snapshot despite
- * pending records. */
+/* Report @partition if it had uncommitted records at the previous status poll and its high
+ * watermark has not advanced since. */
 static void report_stalled_appends(const struct diagnosis *diagnosis,
                                    const struct view_partition *partition,
                                    struct findings *findings)
@@ -475,8 +476,8 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
                    "The write quorum is %s; the followers are up but are not acknowledging.",
                    plural(partition->topic->settings.write_quorum, "replica").text);
     (void)snprintf(finding->next, sizeof finding->next,
-                   "Check the other findings and the disks of the nodes listed by pyralog topic "
-                   "describe %.*s.",
+                   "Fix any other problems reported here, and check the replicas' disks. To list "
+                   "the replicas, run pyralog topic describe %.*s.",
                    (int)partition->topic->name.count, (const char *)partition->topic->name.data);
 }
 

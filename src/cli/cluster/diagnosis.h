@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Diagnoses a cluster. Compares two snapshots taken a second apart and produces findings, each with
- * a problem, its cause and a suggested action.
+ * Diagnoses a cluster. Compares two polls of every node's status, taken a second apart, and
+ * produces findings, each with a problem, its cause and a suggested action.
  *
  * Partitions with the same problem share one finding. Causes are listed before consequences: first
  * nodes, disks and network links (diagnosis_nodes.c), then partitions (diagnosis.c).
@@ -30,7 +30,8 @@ struct findings {
     uint32_t omitted; /* Findings that did not fit in @rows. */
 };
 
-/* Two snapshots of one cluster, and the range of partitions to diagnose. */
+/* The input for diagnosing a cluster: two snapshots of its state, taken a second apart to show what
+ * is changing, and the range of partitions to examine. */
 struct diagnosis {
     struct view *before;
     struct view *now;
@@ -38,8 +39,8 @@ struct diagnosis {
     uint32_t count;
 };
 
-/** Take two snapshots of the cluster a second apart and select all partitions. Fails like
- * view_open. The caller must call diagnosis_close. */
+/** Read the cluster's status twice, a second apart, and set up @ret_diagnosis to examine all
+ * partitions. Returns the errors of view_open. The caller must call diagnosis_close. */
 MUST_CHECK enum pyr_err diagnosis_open(struct cli_session *reach,
                                        struct diagnosis *ret_diagnosis,
                                        struct pyr_error *reterr);
@@ -74,7 +75,8 @@ uint32_t partition_election_quorum(const struct view_partition *partition);
 /** Return whether @replica appears able to vote and accept records. */
 bool replica_serves(const struct view *view, const struct view_replica *replica);
 
-/** Return whether @replica has reached its leader's log end offset from the earlier snapshot. */
+/** Return whether @replica has reached the log end offset that its leader had in the first of the
+ * two cluster snapshots that @diagnosis compares. */
 bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica);
 
 /** Return whether any other node receives heartbeats from @node. */

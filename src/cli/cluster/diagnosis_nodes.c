@@ -70,7 +70,8 @@ static void report_node_down(const struct view *view,
                        "and dmesg shows disk errors. It is safe to kill -9 and restart the node.";
     if (is_refused) {
         why = "The connection was refused: its process is not running.";
-        next = "Start it with systemctl start pyralog. The end of its log shows why it exited.";
+        next = "Start the node with systemctl start pyralog. Its last log messages show why it "
+               "exited.";
     } else if (is_heard) {
         why = "The other nodes can reach it, so the problem is the network path from this client.";
         next = "Check the firewall for that port, and the node's network.advertised_address.";
@@ -165,7 +166,8 @@ static void report_slow_links(const struct view *view,
                        "This can delay appends. The network is slow, or one of the two machines is "
                        "overloaded.");
         (void)snprintf(finding->next, sizeof finding->next,
-                       "Compare with ping, and check the load on both (uptime, vmstat 1).");
+                       "Measure the round-trip time with ping, and check the load on both machines "
+                       "(uptime, vmstat 1).");
     }
 }
 
@@ -341,8 +343,8 @@ static void report_lag(const struct diagnosis *diagnosis,
     }
     struct finding *finding = finding_add(findings, "replica_lagging");
     (void)snprintf(finding->what, sizeof finding->what,
-                   "Node %" PRId32 " lags by %s in %s, most in %s.", node->row->node.value,
-                   plural(total_lag.records, "record").text,
+                   "Node %" PRId32 " lags by %s across %s; the largest lag is in %s.",
+                   node->row->node.value, plural(total_lag.records, "record").text,
                    plural(total_lag.partitions, "partition").text, total_lag.worst->name);
     uint64_t nearer =
         total_lag.before > total_lag.records ? total_lag.before - total_lag.records : 0;
@@ -356,14 +358,15 @@ static void report_lag(const struct diagnosis *diagnosis,
     }
     (void)snprintf(finding->why, sizeof finding->why, "It is not catching up.");
     (void)snprintf(finding->next, sizeof finding->next,
-                   "Retry in a few seconds. If the lag persists, its disk or network cannot keep "
-                   "up: check iostat -x 1 on that node, and pyralog top.");
+                   "Retry in a few seconds. If the lag persists, the lagging node's disk or "
+                   "network is too slow: check iostat -x 1 on that node, and pyralog top.");
 }
 
 /* -- Missing and unconfirmed replicas -- */
 
-/* Return whether the node of @replica responded in both snapshots without listing it. Replicas that
- * are being reassigned do not count as missing. */
+/* Return whether the node that should host @replica responded to both status queries, the earlier
+ * and the current one, without listing that replica. Replicas that are being reassigned do not
+ * count as missing. */
 static bool is_missing(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     const struct view_partition *then = view_partition(diagnosis->before, replica->partition->name);
@@ -378,7 +381,7 @@ static bool is_unconfirmed(const struct diagnosis *diagnosis, const struct view_
     return replica->is_unconfirmed;
 }
 
-/* A problem that replicas can have, and the text of its finding. */
+/* A problem that replicas can have, and the text that reports it to the user. */
 struct problem {
     const char *kind;
     bool (*has_it)(const struct diagnosis *diagnosis, const struct view_replica *replica);
@@ -435,8 +438,8 @@ static void report_replica_problems(const struct diagnosis *diagnosis,
         .has_it = is_unconfirmed,
         .before = "is not serving the only replica of",
         .after = ".",
-        .why = "Since startup, the cluster metadata has not confirmed that the replica still "
-               "belongs to this node; its data directory could be stale."};
+        .why = "Since it started, the node has not confirmed from the cluster metadata that it is "
+               "still assigned this replica, so the local copy could be stale."};
     struct finding *finding = report_replicas(diagnosis, node, &missing, findings);
     if (finding) {
         (void)snprintf(finding->next, sizeof finding->next,

@@ -4,9 +4,9 @@
  * are permanently lost (unsafe recovery).
  *
  * The request goes to each surviving replica. A replica checks that there is no leader, that no
- * quorum is reachable, and that none of the named nodes still responds with the disk that made it
- * a voter (replication/force_reconfigure.c). The replica cannot verify that the nodes are really
- * lost, so this command also checks the nodes that it can reach, and requires --accept-loss.
+ * quorum is reachable, and that no node declared lost is still responding, unless that node's disk
+ * has been replaced (replication/force_reconfigure.c). The replica cannot verify that the nodes are
+ * really lost, so this command also checks the nodes that it can reach, and requires --accept-loss.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -37,10 +37,10 @@ static const char warning[] =
 
 static const char metadata_leaderless_hint[] =
     "The metadata log has no leader, so no replicas can be replaced yet:\n"
-    "run this command again without a topic.\n";
+    "to elect a metadata leader, run this command again without a topic.\n";
 static const char recent_topics_hint[] =
-    "Recently created topics become visible only after the metadata log has a leader:\n"
-    "run pyralog why then, and repeat this command if a partition still has no leader.\n";
+    "Recently created topics become visible only after the metadata log has a leader.\n"
+    "Once it has one, run 'pyralog why' and repeat this command if a partition has no leader.\n";
 
 /* Parse a list of node IDs such as "2,3". */
 static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error *reterr)
@@ -123,10 +123,11 @@ static bool is_heard_by_all(const struct elect_options *options,
     return is_heard;
 }
 
-/* Fail if a node declared lost still reports a voting replica of @partition. Replicas that cannot
- * reach that node would accept the forced election, allowing two leaders. Exception: during a
- * membership change, the reported replica may be the lost one's replacement. That is safe if all
- * surviving nodes can reach it and tell the two apart. */
+/* Fail if a node that the operator declared lost still responds and has a voting replica of
+ * @partition. Replicas that cannot reach that node would accept the forced election, allowing two
+ * leaders. Exception: during a membership change, the node may hold a new replica that replaces its
+ * lost one. That is safe if all surviving nodes can reach the node, because they then see that the
+ * replica is new. */
 static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
                                          const struct view *view,
                                          const struct view_partition *partition,
@@ -136,14 +137,16 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
         const struct view_replica *replica = &partition->replicas[index];
         bool votes =
             replica->has_response && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
-        /* In a large cluster, learners of the metadata log do not report is_joining. Treat an empty
-         * replica of that log as a non-voter. */
+        /* In a large cluster, some replicas of the metadata log are permanent learners, and they do
+         * not set is_joining. So that they are not taken for voters, count a replica of that log
+         * only if it has data. */
         votes = votes && (partition != view->meta || replica->is_written);
         if (votes && is_named(options, replica->node) &&
             !(replica->is_changing && is_heard_by_all(options, view, replica->node))) {
             return err_set(reterr, PYR_ERR_CONDITION,
                            "node %" PRId32
-                           " is not lost: it responds and has its replica of %s. Nothing was done",
+                           " is not lost: it is up and still has its replica of %s, so no election "
+                           "was forced",
                            replica->node.value, partition->name);
         }
     }
@@ -250,7 +253,8 @@ static const struct args_option elect_table[] = {
     {.name = "accept-loss",
      .kind = ARGS_FLAG,
      FIELD(accepts_loss),
-     .help = "confirm possible data loss; without it, only a warning is printed"},
+     .help =
+         "accept that records may be lost; without this flag, the command only prints a warning"},
     CONNECT_ROWS(offsetof(struct elect_options, reach),
                  "print one JSON object per replica contacted"),
 };
@@ -258,17 +262,17 @@ static const struct args_option elect_table[] = {
 static const char *const elect_usage[] = {
     "pyralog cluster elect --without=NODES [--accept-loss] [TOPIC[-PARTITION]]", NULL};
 static const char *const elect_about[] = {
-    "Forces leaderless partitions to elect a leader without permanently lost nodes.",
-    "Records stored only on those nodes are lost. Without a topic, applies to every",
-    "leaderless partition and the metadata log. The override lasts until a node restarts,",
-    "so replace the lost replicas right away with pyralog cluster remove.", NULL};
+    "Forces leaderless partitions to elect a leader by excluding permanently lost nodes",
+    "from the vote. Records stored only on those nodes are lost. Without a topic, applies to",
+    "every leaderless partition and the metadata log. A node forgets the exclusion when it",
+    "restarts, so replace the lost replicas right away with pyralog cluster remove.", NULL};
 static const char *const elect_examples[] = {"pyralog cluster elect --without=2,3",
                                              "pyralog cluster elect --without=2,3 --accept-loss",
                                              NULL};
 
 const struct args_command cluster_elect_command = {
     .words = "pyralog cluster elect",
-    .summary = "force an election without lost nodes (unsafe)",
+    .summary = "force an election, excluding lost nodes (unsafe)",
     .usage = elect_usage,
     .about = elect_about,
     .options = elect_table,

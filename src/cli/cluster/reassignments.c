@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Prints reassignments in progress and quarantined files.
+ * Prints reassignments in progress, and files that nodes have set aside in quarantine/ directories.
  *
  *   orders-3: from node 2 to node 4, which has 51,000 of 60,000 records
  *
- * The metadata lists the outgoing replicas. Incoming replicas are those that their nodes do not yet
- * report as voters.
+ * The cluster metadata says which replicas are being removed. A replica is shown as being added
+ * until its node reports that it is a voter.
  */
 #include <inttypes.h>
 

@@ -31,7 +31,8 @@ struct rebalance_options {
 
 /* -- Reassignment -- */
 
-/* Return the partition of @row in @response, or NULL if its topic was deleted. */
+/* Look up in @response the partition that the rebalance plan entry @row refers to. Return NULL if
+ * its topic was deleted. */
 static const struct wire_partition *row_find(const struct wire_metadata_response *response,
                                              const struct plan_row *row)
 {
@@ -45,7 +46,8 @@ static const struct wire_partition *row_find(const struct wire_metadata_response
     return topic < end && number < topic->partition_count ? &topic->partitions[number] : NULL;
 }
 
-/* Ask the controller to reassign @partition as planned in @row. */
+/* Ask the controller to reassign @partition to the nodes in @row, its entry in the rebalance
+ * plan. */
 static void request_reassignment(struct cli_session *reach,
                                  struct plan_row *row,
                                  const struct wire_partition *partition)
@@ -103,7 +105,7 @@ static void progress_show(const struct plan *plan, uint32_t over)
     }
 }
 
-/* Poll each row of @plan and start new reassignments. Return the number of finished rows. */
+/* Poll the planned reassignments in @plan and start new ones. Return how many have finished. */
 static uint32_t plan_step(struct cli_session *reach,
                           struct plan *plan,
                           const struct wire_metadata_response *response,

@@ -32,8 +32,8 @@ struct plan {
     uint32_t copies; /* Number of rows with @has_new_replica set. */
 };
 
-/** Compute a plan for @view. Nodes that are down or being decommissioned receive nothing. The
- * caller must call plan_free. */
+/** Compute a rebalance plan from @view, a snapshot of the cluster's state. Nodes that are down or
+ * being decommissioned receive nothing. The caller must call plan_free. */
 void plan_make(const struct view *view, struct plan *ret_plan);
 
 /** Free the rows of @plan. */

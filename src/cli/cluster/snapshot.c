@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Fetches the status of every node, in rounds of parallel requests. The first round asks shard 0 of
- * each node, which reports the shard count. Later rounds fetch the other shards and pages.
+ * each node, which reports the node's shard count. Later rounds ask the other shards, and fetch the
+ * remaining pages of any status that did not fit in one response.
  */
 #include "cli/cluster/snapshot.h"
 
@@ -169,7 +170,7 @@ static void parse_replicas(const cJSON *shard,
         copy_string(row, "log", name, sizeof name);
         const struct view_partition *partition = view_partition(view, name);
         struct view_replica *replica = partition ? view_replica(partition, node->row->node) : NULL;
-        if (replica) { /* Skip topics that are new or were not requested. */
+        if (replica) { /* Skip partitions that are not in @view. */
             parse_replica(row, replica);
         }
     }
@@ -234,7 +235,8 @@ static enum pyr_err request_metadata(struct cli_session *reach,
     return err;
 }
 
-/* Append the partition @row of @topic and its replicas to @view. */
+/* Add the partition of @topic that @row describes, with its replicas, to the cluster snapshot
+ * @view. */
 static struct view_partition *add_partition(struct view *view,
                                             uint32_t number,
                                             const struct wire_topic *topic,

@@ -7,7 +7,7 @@
  * appear to lag slightly under load. Counters are cumulative since node start; rates need two
  * snapshots.
  *
- * The metadata log (__meta-0) is stored after the last partition.
+ * The snapshot's array of partitions has one extra element at the end: the metadata log (__meta-0).
  *
  * Threads: blocks the calling thread. Memory: heap.
  */
@@ -44,7 +44,7 @@ struct view_node {
     uint32_t shards;              /* Total number of shards. */
     uint32_t shards_unresponsive; /* Shards that did not respond. */
     uint32_t leads;               /* Partitions in this snapshot that the node leads. */
-    uint32_t replicas;            /* Partitions in this snapshot that the node hosts. */
+    uint32_t replicas;            /* Partitions listed in this status report that the node hosts. */
     uint64_t wall_ms;             /* Its wall clock; 0 if not reported. */
     uint64_t flushing_ms;         /* Age of the oldest pending WAL write. */
     uint64_t full_ms;             /* How long its disk has been full; 0 if not full. */
@@ -98,7 +98,8 @@ struct view_partition {
     char name[LOG_NAME_BYTES_MAX]; /* "orders-0" */
     struct node_id leader;         /* The partition's leader, or node 0 if it has none. */
     int32_t epoch;
-    /* The row->replica_count assigned replicas, then the outgoing ones. */
+    /* First the row->replica_count replicas that the partition is assigned to, then any that a
+     * reassignment is removing. */
     struct view_replica *replicas;
     uint32_t
         all_replica_count; /* Includes outgoing replicas, one of which may still be the leader. */
@@ -118,7 +119,7 @@ struct view {
     uint32_t replica_count; /* Total over all partitions. */
     uint32_t *by_name; /* Indexes into @partitions, sorted by name; includes the metadata log. */
 
-    /* Synthesized entries for the metadata log, which the response omits. */
+    /* Entries for the metadata log, built locally because METADATA responses do not list it. */
     struct wire_topic meta_topic;
     struct wire_partition meta_row;
     struct wire_replica_node meta_nodes[CONFIG_NODES_MAX];
@@ -127,8 +128,8 @@ struct view {
 /** Return whether @node receives heartbeats from @other. */
 bool node_sees_peer(const struct view_node *node, struct node_id other);
 
-/** Take a snapshot of the topic @name, or of all topics if it is NULL. Fails like
- * connect_get_metadata. The caller must call view_close. */
+/** Query the cluster for the current state of the topic @name, or of all topics if it is NULL.
+ * Fails like connect_get_metadata. The caller must free *@ret_view with view_close. */
 MUST_CHECK enum pyr_err view_open(struct cli_session *reach,
                                   const char *name,
                                   struct view **ret_view,
@@ -147,7 +148,8 @@ struct view_node *view_find_node(const struct view *view, struct node_id id);
 /** Return the partition called @name, "orders-0", or NULL. */
 struct view_partition *view_partition(const struct view *view, const char *name);
 
-/** Return the replica of @partition on the node @id, including an outgoing one, or NULL. */
+/** Return the replica of @partition on the node @id, even if a reassignment is removing that
+ * replica, or NULL if there is none. */
 struct view_replica *view_replica(const struct view_partition *partition, struct node_id id);
 
 /** Find the range of partitions that @name selects: a whole topic, or one partition such as
@@ -164,14 +166,15 @@ const struct view_replica *view_find_leader(const struct view_partition *partiti
 /** Return how many records @replica is behind the leader of @partition, or -1 if unknown. */
 int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica);
 
-/** Print the JSON field "partitions", omitting topics that view_lists rejects, and close the
- * enclosing object. */
+/** Print the JSON field "partitions" and close the enclosing object. Internal topics are left out
+ * if @view hides them. */
 void view_put_partitions(const struct view *view);
 
 /** Print the reassignments in progress among the @count partitions starting at @first. */
 void view_print_reassignments(const struct view *view, uint32_t first, uint32_t count);
 
-/** Print the quarantined files of all nodes and of the @count partitions starting at @first. */
+/** Print how many damaged or unexpected files have been set aside (quarantined), for each node and
+ * for each of the @count partitions starting at @first. */
 void view_print_quarantine(const struct view *view, uint32_t first, uint32_t count);
 
 /* Options of the read-only cluster commands. */
@@ -179,8 +182,9 @@ struct view_options {
     struct connect_options reach;
 };
 
-/** Run @command, whose options are a view_options. Takes a snapshot of the topic operand (or all
- * topics) and prints it with @put_text, or @put_json for --json. Returns the exit status. */
+/** Run @command, whose options are a struct view_options. Fetches the state of the topic named on
+ * the command line (or of all topics) and prints it with @put_text, or with @put_json for --json.
+ * Returns the exit status. */
 int view_run(const struct args_command *command,
              int argc,
              char **argv,

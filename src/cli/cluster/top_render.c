@@ -75,7 +75,7 @@ static struct partition_rates partition_rates_of(const struct top *top,
     return rates;
 }
 
-/* Order by throughput, then by lag, both descending, then by position. */
+/* Order by throughput, then by lag, both descending. Ties keep their original order. */
 static int compare_rates(const void *left, const void *right)
 {
     const struct partition_rates *one = left;

@@ -123,8 +123,8 @@ static void request_transfer(struct cli_session *reach, const struct view *view,
     move->requested_ns = io_now_mono_ns(reach->io);
 }
 
-/* Mark the transfers that @view shows as complete, and resend those that are due. Return whether
- * all have completed or failed. */
+/* Check the leadership transfers in @moves against the cluster state @view. Request each unfinished
+ * one again if its retry time has come. Return whether all have completed or failed. */
 static bool poll_transfers(struct cli_session *reach, const struct view *view, struct moves *moves)
 {
     bool are_done = true;

@@ -22,7 +22,8 @@ void completion_bash_options(const struct args_command *command, FILE *out);
 /** Print a case branch for each option of @command that takes a choice or a path. */
 void completion_bash_values(const struct args_command *command, FILE *out);
 
-/** Print the end of @function and register it for @program. */
+/** Print the end of the bash completion function @function, and the command that registers it for
+ * @program. */
 void completion_bash_end(const char *function, const char *program, FILE *out);
 
 /** Print the header of the zsh script for @program. */

@@ -27,8 +27,9 @@ bool connect_is_not_formed(const struct pyr_error *error)
     return strncmp(error->message, WIRE_NOT_FORMED, strlen(WIRE_NOT_FORMED)) == 0;
 }
 
-/* Wait until some node serves metadata. Each attempt is longer than the one before, because the
- * client tries the next node only after a connected node has been silent for a while. */
+/* Wait until some node serves metadata. Each attempt gets a longer timeout than the one before, so
+ * that an attempt eventually lasts long enough for the client to give up on a silent node and try
+ * the next. */
 static enum pyr_err probe_cluster(struct cli_session *reach,
                                   bool waits_for_bootstrap,
                                   struct pyr_error *reterr)

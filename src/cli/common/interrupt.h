@@ -25,8 +25,8 @@ struct force_exit {
     bool has_thread; /* The helper thread was started. */
 };
 
-/** Start waiting for a second signal on @signals. @force_exit and @message must stay valid until
- * force_exit_disarm. */
+/** Until force_exit_disarm, make another signal on @signals (such as a second Ctrl-C) print
+ * @message and end the process at once. @force_exit and @message must stay valid until then. */
 void force_exit_arm(struct force_exit *force_exit, struct signals *signals, const char *message);
 
 /** Stop waiting for a second signal. */

@@ -55,7 +55,7 @@ static void put_span(uint64_t span_ms)
 
 static void put_compaction(const struct wire_settings *settings)
 {
-    (void)printf("  compaction    when %" PRIu32 "%% of a partition is new",
+    (void)printf("  compaction    when %" PRIu32 "%% of a partition is uncompacted",
                  settings->dirty_percent);
     if (settings->max_compaction_lag_ms > 0) {
         (void)printf(" or after ");

@@ -56,7 +56,7 @@ static enum pyr_err commit_offsets(struct group_consumer *consumer, struct pyr_e
     }
     free(rows);
     consumer->commit_ns = io_now_mono_ns(consumption->reach.io) + COMMIT_NS;
-    /* The assignment changed; the next step handles it. */
+    /* PYR_ERR_CONDITION means a rebalance, which the next client_group_step() handles. */
     return err == PYR_ERR_CONDITION ? PYR_OK : err;
 }
 

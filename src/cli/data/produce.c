@@ -7,8 +7,8 @@
  * interactive line is therefore acknowledged before the next is read, while a large file is
  * pipelined.
  *
- * If an append fails permanently, reading stops. The command prints the receipts so far, and then
- * the line numbers that failed.
+ * If an append fails permanently, reading stops. The command prints where the acknowledged records
+ * were stored, and then the numbers of the lines that failed.
  */
 #include <inttypes.h>
 #include <pthread.h>
@@ -78,7 +78,7 @@ struct partition_queue {
     uint64_t records;          /* Records in the open batch. */
     uint64_t records_done;
     struct adaptive adaptive; /* Skips compression while the data compresses poorly. */
-    /* Combined receipt; replica counts are the minimum over all batches. */
+    /* The offset range of all acknowledged batches, and the lowest replica counts among them. */
     struct client_receipt receipt;
 };
 
@@ -112,7 +112,8 @@ struct produce_state {
 
 /* -- Receipts -- */
 
-/* Add the receipt of @sent to its partition's totals. */
+/* Add the result of the acknowledged batch @sent (its offsets and replica counts) to its
+ * partition's totals. */
 static void add_receipt(struct produce_state *produce_state, const struct batch_sent *sent)
 {
     const struct client_receipt *receipt = &sent->append.receipt;
@@ -567,7 +568,8 @@ static void produce_close(struct produce_state *produce_state)
     free(produce_state);
 }
 
-/* Produce all input to the topic in @operands and print the receipts. Return the exit status. */
+/* Produce all input to the topic in @operands, and print which offsets were written and how many
+ * replicas have them. Return the exit status. */
 static int produce_all(struct produce_state *produce_state,
                        const struct args_command *command,
                        const struct args_found *operands)
@@ -686,9 +688,9 @@ static const struct args_option produce_table[] = {
      FIELD(acks),
      .names = acks_names,
      .name_count = sizeof acks_names / sizeof *acks_names,
-     .help = "all or -1: wait for the write quorum, as the topic's sync policy defines it; 1: wait "
-             "until the leader has the records in memory, so a leader failure can lose them; 0: do "
-             "not wait, so rejected or lost records go unreported"},
+     .help = "all or -1: wait until a write quorum has the records (on disk if the topic has "
+             "--sync=always); 1: wait until the leader has them in memory, so a leader failure can "
+             "lose them; 0: do not wait, so rejected or lost records go unreported"},
     {.name = "compression",
      .short_name = 'z',
      .value = "CODEC",
@@ -713,9 +715,9 @@ static const struct args_option produce_table[] = {
     {.name = "receipts",
      .kind = ARGS_FLAG,
      FIELD(has_receipts),
-     .help = "print a receipt per batch instead of a summary per partition"},
+     .help = "print each batch's offsets and replica counts instead of a summary per partition"},
     CONNECT_ROWS(offsetof(struct produce_options, reach),
-                 "print receipts as JSON, one object per line"),
+                 "print the results as JSON, one object per line"),
 };
 
 static const char *const produce_usage[] = {"pyralog produce [options] TOPIC [FILE]...", NULL};

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Prints the receipts of `pyralog produce` as text or JSON.
+ * Prints the receipt for an append by `pyralog produce`, as text or JSON. A receipt says where the
+ * records were stored and how many replicas have them.
  */
 #ifndef DATA_PRODUCE_RECEIPT_H
 #define DATA_PRODUCE_RECEIPT_H

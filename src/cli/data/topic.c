@@ -357,16 +357,17 @@ static int restore_run(const struct args_command *command, int argc, char **argv
      .help = "delete (apply the retention limits), compact (keep only the latest record for "     \
              "each key), or compact,delete (both)"},                                              \
     {.name = "compact", .kind = ARGS_FLAG, FIELD(is_compacted),                                   \
-     .help = "short for --cleanup-policy=compact, or compact,delete with a retention limit"},     \
+     .help = "set --cleanup-policy to compact, or to compact,delete if retention is limited"},    \
     {.name = "min-compaction-lag", .value = "TIME", .kind = ARGS_DURATION, FIELD(min_lag_ns),     \
      .range = {0, INT64_MAX}, .help = "do not compact records younger than this"},                \
     {.name = "max-compaction-lag", .value = "TIME", .kind = ARGS_DURATION, FIELD(max_lag_ns),     \
-     .range = {0, INT64_MAX}, .help = "compact a partition once a new record is this old"},       \
+     .range = {0, INT64_MAX}, .help = "compact once an uncompacted record is this old"},          \
     {.name = "tombstone-retention", .value = "TIME", .kind = ARGS_DURATION,                       \
      FIELD(tombstone_retention_ns), .range = {NS_PER_MS, INT64_MAX},                              \
-     .help = "keep a tombstone this long after it was first compacted"},                          \
+     .help = "keep a tombstone this long after compaction first reaches it"},                     \
     {.name = "dirty-percent", .value = "N", .kind = ARGS_NUMBER, FIELD(dirty_percent),            \
-     .range = {1, 100}, .help = "compact a partition once this percentage of its bytes is new"}
+     .range = {1, 100},                                                                           \
+     .help = "compact a partition once this percentage of its bytes has not been compacted yet"}
 /* clang-format on */
 
 static const struct args_option create_table[] = {
@@ -403,22 +404,22 @@ static const struct args_option create_table[] = {
     {.name = "unclean-election",
      .kind = ARGS_FLAG,
      FIELD(is_unclean),
-     .help = "if the quorums do not overlap, let a majority elect a leader, which may lose "
-             "acknowledged records"},
+     .help = "if write quorum + read quorum <= replicas, let a majority elect a leader even if "
+             "that loses acknowledged records"},
     {.name = "sync",
      .value = "POLICY",
      .kind = ARGS_CHOICE,
      FIELD(sync),
      .names = topic_sync_names,
      .name_count = TOPIC_SYNC_COUNT,
-     .help = "when a replica acknowledges: always (after fsync), or batch or os (from memory, with "
-             "fsync within --sync-interval)"},
+     .help = "with 'always', a replica fsyncs before it acknowledges; with 'batch' or 'os', it "
+             "acknowledges first and fsyncs within --sync-interval"},
     {.name = "sync-interval",
      .value = "TIME",
      .kind = ARGS_DURATION,
      FIELD(sync_interval_ns),
      .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
-     .help = "maximum delay before fsync with --sync=batch or os"},
+     .help = "maximum delay before fsync with --sync=batch or --sync=os"},
     {.name = "compression",
      .value = "CODEC",
      .kind = ARGS_CHOICE,
@@ -500,7 +501,8 @@ static const struct args_option alter_table[] = {
      .kind = ARGS_NUMBER,
      FIELD(replicas),
      .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "number of replicas; quorums that are not given become majorities"},
+     .help = "number of replicas; also resets the read and write quorums to a majority, unless "
+             "you specify them"},
     {.name = "write-quorum",
      .value = "N",
      .kind = ARGS_NUMBER,
@@ -512,21 +514,21 @@ static const struct args_option alter_table[] = {
      .kind = ARGS_NUMBER,
      FIELD(read_quorum),
      .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "replicas consulted by elections and quorum reads"},
+     .help = "number of replicas that must respond in an election or a quorum read"},
     {.name = "sync",
      .value = "POLICY",
      .kind = ARGS_CHOICE,
      FIELD(sync),
      .names = topic_sync_names,
      .name_count = TOPIC_SYNC_COUNT,
-     .help = "when a replica acknowledges: always (after fsync), or batch or os (from memory, with "
-             "fsync within --sync-interval)"},
+     .help = "with 'always', a replica fsyncs before it acknowledges; with 'batch' or 'os', it "
+             "acknowledges first and fsyncs within --sync-interval"},
     {.name = "sync-interval",
      .value = "TIME",
      .kind = ARGS_DURATION,
      FIELD(sync_interval_ns),
      .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
-     .help = "maximum delay before fsync with --sync=batch or os"},
+     .help = "maximum delay before fsync with --sync=batch or --sync=os"},
     {.name = "compression",
      .value = "CODEC",
      .kind = ARGS_CHOICE,
@@ -556,8 +558,9 @@ static const struct args_option alter_table[] = {
 
 static const char *const alter_usage[] = {"pyralog topic alter [options] TOPIC", NULL};
 static const char *const alter_about[] = {
-    "Changes the given settings of a topic. Partitions switch to new quorums one at a",
-    "time and stay available. Clients discover new partitions within 30 seconds.", NULL};
+    "Changes the given settings of a topic. A new read or write quorum is applied to one",
+    "partition at a time, without downtime. Clients discover added partitions within 30 seconds.",
+    NULL};
 static const char *const alter_examples[] = {"pyralog topic alter --segment-size=64MiB orders",
                                              "pyralog topic alter --partitions=12 orders",
                                              "pyralog topic alter --write-quorum=3 orders",

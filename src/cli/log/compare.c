@@ -6,9 +6,10 @@
  *     second          | 10..14 | 15..19 | 20..29 | 30..31 |    committed below 20
  *                      \__ identical __/ \_ may differ _/
  *
- * Batches that both replicas know to be committed must be byte-identical. Equal running digests
- * extend that guarantee to data that was already deleted. Uncommitted batches may differ, unless
- * they have the same epoch and hence the same leader.
+ * Batches that both replicas know to be committed must be byte-identical. Each log also keeps a
+ * running hash (digest) of all its batches so far, so equal hashes show that the batches already
+ * deleted were identical too. Uncommitted batches may differ, unless they have the same epoch and
+ * hence the same leader.
  *
  * Each replica compacts its own segments. In compacted segments, the records that survive in both
  * replicas are compared by offset. The replicas are then also compared by key (compare_keys.c).
@@ -163,9 +164,9 @@ static bool report_difference(struct comparison *comparison)
         at++;
     }
     FINDING(&comparison->result,
-            "at offset %" PRId64 " the first has offsets %" PRId64 " to %" PRId64
-            " of epoch %" PRId32 " ('%s'), the second %" PRId64 " to %" PRId64 " of epoch %" PRId32
-            " ('%s'); the first difference is at byte %zu",
+            "at offset %" PRId64 " one replica has a batch with offsets %" PRId64 " to %" PRId64
+            " of epoch %" PRId32 " ('%s'), the other has %" PRId64 " to %" PRId64
+            " of epoch %" PRId32 " ('%s'); the two batches first differ at byte %zu",
             offset, one->offset, one->end - 1, one->epoch, one->path, two->offset, two->end - 1,
             two->epoch, two->path, at);
     return is_same_place;
@@ -187,7 +188,8 @@ static bool compare_batches(struct comparison *comparison)
         bool is_first = result->same == 0 && result->finding_count == 0;
         if (is_first && has_digests && one->cursor.digest != two->cursor.digest) {
             FINDING(result,
-                    "the data before offset %" PRId64 " was different: the digests do not match",
+                    "the replicas had different data before offset %" PRId64
+                    ": their running checksums do not match",
                     one->batch.offset);
         }
         result->same++;
@@ -233,7 +235,8 @@ static void pairs_compare(struct comparison *comparison)
     }
 }
 
-/* If either replica is compacted and they agree so far, compare them by key. */
+/* Compare the two replicas key by key, but only if at least one of them is compacted and the
+ * earlier checks found no difference. */
 static enum pyr_err keys_compare(struct comparison *comparison, struct pyr_error *reterr)
 {
     struct cursor *cursors[SIDES] = {&comparison->sides[0].cursor, &comparison->sides[1].cursor};
@@ -305,7 +308,7 @@ static void print_result(const struct comparison *comparison, const char *name)
     (void)printf("%-24s %-18s %-18s %12s", name, ranges[0], ranges[1],
                  format_count(result->same).text);
     if (result->undecided >= 0) {
-        (void)printf("  uncommitted data differs from offset %" PRId64,
+        (void)printf("  uncommitted data differs, starting at offset %" PRId64,
                      offline_record_offset(comparison->sides[0].cursor.log, result->undecided));
     }
     (void)printf("%s\n", result->finding_count > 0 ? "  DIFFERENT" : "");

@@ -89,8 +89,9 @@ static bool may_lack(const struct replica_keys *replica,
         newest.offset_end <= other->log->offset_start) {
         return true;
     }
-    /* @other may have purged the key together with its tombstone. That tombstone is either @newest,
-     * or one that @replica has not received yet. */
+    /* If @other has no record of the key, compaction may have removed the key's records and then
+     * its tombstone. This is possible if @newest is a tombstone, or if @other has compacted past
+     * the commit offset of @replica. */
     return had.offset_end == 0 && (newest.is_tombstone || other->removed_end > replica->committed);
 }
 
@@ -127,8 +128,9 @@ enum pyr_err log_compare_keys(struct cursor *const *cursors,
             continue;
         }
         (void)snprintf(ret_finding, finding_bytes,
-                       "only the %s has the %s at raw offset %" PRId64
-                       ", which is the newest of its key; the other has %s record of that key",
+                       "only the %s replica has the %s at raw offset %" PRId64
+                       ", which is the newest for its key; the other replica has %s record with "
+                       "that key",
                        side == 0 ? "first" : "second",
                        both[side].is_tombstone ? "tombstone" : "record", both[side].offset_end - 1,
                        both[1 - side].offset_end > 0 ? "an older" : "no");

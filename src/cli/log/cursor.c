@@ -86,7 +86,8 @@ static bool batch_decode(const struct cursor *cursor,
 
 /* -- Segments -- */
 
-/* Check the running digest against the one that the segment at @base starts with. */
+/* Check the running hash of the batches read so far against the hash stored for the start of the
+ * segment with base offset @base. */
 static void digest_load(struct cursor *cursor, int64_t base)
 {
     const struct segment_identity identity = {cursor->log->id, base};
@@ -100,11 +101,12 @@ static void digest_load(struct cursor *cursor, int64_t base)
                     segment_digest_header_get(file.data.data, &identity, &header) == PYR_OK &&
                     digest_entry_get(file.data.data + first_at, &identity, 0, &first);
     if (is_valid && cursor->has_digest && cursor->digest != first.digest) {
-        FAULT(cursor, "'%s': the digest does not match the preceding segments", file.path);
+        FAULT(cursor, "'%s': its running hash of the log does not match the preceding segments",
+              file.path);
     } else if (exists && !is_valid && base < cursor->segments_end) {
         FAULT(cursor, "'%s': the header is damaged", file.path);
     }
-    /* A missing .digest file is not an error, because recovery rebuilds it. */
+    /* A missing checksum index (.digest file) is not an error, because recovery rebuilds it. */
     cursor->is_cleaned = is_valid && header.is_cleaned;
     cursor->was_cleaned = cursor->was_cleaned || cursor->is_cleaned;
     cursor->has_digest = is_valid && !header.is_cleaned;
@@ -135,8 +137,8 @@ static bool segment_advance(struct cursor *cursor)
     if (segment_map(cursor, base, SEGMENT_KIND_LOG, &cursor->file, &error) != PYR_OK) {
         FAULT(cursor, "%s", error.message);
     } else if (cursor->offset >= 0 && base != cursor->offset && !allows_gap) {
-        FAULT(cursor, "'%s': the previous segment ends at offset %" PRId64, cursor->file.path,
-              cursor->offset);
+        FAULT(cursor, "'%s' does not start where the previous segment ends, at offset %" PRId64,
+              cursor->file.path, cursor->offset);
     }
     cursor->base_next++;
     cursor->position = 0;
@@ -169,7 +171,8 @@ static bool segment_next(struct cursor *cursor, struct cursor_batch *ret_batch)
     return false;
 }
 
-/* After the last segment, check the end offset and digest against the checkpoint. */
+/* After the last segment, check the log's end offset and the running hash of its batches against
+ * the values in the checkpoint. */
 static void recovery_point_check(struct cursor *cursor)
 {
     const struct offline_log *log = cursor->log;
@@ -183,7 +186,7 @@ static void recovery_point_check(struct cursor *cursor)
               cursor->offset, cursor->segments_end);
     } else if (has_digest && cursor->offset == log->offset_segments) {
         if (cursor->has_digest && cursor->digest != log->digest) {
-            FAULT(cursor, "the digest of the segments does not match the checkpoint");
+            FAULT(cursor, "the hash of the segments' batches differs from the checkpoint's hash");
         }
         cursor->digest = log->digest;
         cursor->has_digest = true;
@@ -256,7 +259,8 @@ enum pyr_err cursor_open(const struct offline *offline,
     struct io_entries entries;
     ASSERT(offline->keeps_batches);
 
-    /* An unreplicated log may have been truncated below its recovery point. */
+    /* Segments normally hold the log up to offset_segments. But if an unreplicated log was
+     * truncated below that offset, its batches in the WAL start earlier and take precedence. */
     int64_t wal_start = log->batch_count > 0 ? log->batches[0].offset : log->offset_end;
     *cursor = (struct cursor){
         .offline = offline,
@@ -296,7 +300,8 @@ bool cursor_next(struct cursor *cursor, struct cursor_batch *ret_batch)
         is_read = segment_next(cursor, ret_batch);
         if (is_read && cursor->is_cleaned && !ret_batch->is_damaged &&
             batch_internal_count(ret_batch->data.data) > 0) {
-            /* Skip the placeholders for removed internal entries, which differ between replicas. */
+            /* Compaction leaves placeholders for the control entries (such as leader changes) that
+             * it removes. Skip the placeholders, because they differ between replicas. */
             cursor->offset = ret_batch->end;
             is_read = false;
         } else if (!is_read && !segment_advance(cursor) && cursor->fault[0] == '\0') {

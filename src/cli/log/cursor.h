@@ -8,8 +8,9 @@
  *
  * Segment data past the recovery point is also in the WAL, and the WAL's copy is the one returned.
  *
- * The cursor recomputes the running digest and checks it against each segment and the checkpoint.
- * This detects a changed offset or epoch, which the batch checksum does not cover.
+ * The cursor computes a running hash of the batches (the digest) and compares it with the hashes
+ * stored with each segment and in the checkpoint. This detects a changed offset or epoch, which the
+ * batch checksum does not cover.
  */
 #ifndef LOG_CURSOR_H
 #define LOG_CURSOR_H
@@ -50,7 +51,7 @@ struct cursor {
     bool is_cleaned;  /* Compaction has rewritten the current segment. */
     bool was_cleaned; /* Compaction has rewritten one of the segments so far. */
     bool has_digest;
-    uint64_t digest;                  /* Running digest of all batches before `offset`. */
+    uint64_t digest;                  /* Running hash of all batches before `offset`. */
     int64_t offset;                   /* Offset of the next batch; -1 until it is known. */
     char fault[PATH_BYTES_MAX + 256]; /* Why iteration stopped early; empty if it did not. */
 };

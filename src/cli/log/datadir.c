@@ -85,8 +85,8 @@ static enum pyr_err log_count_segments(struct offline *offline,
     return PYR_OK;
 }
 
-/* Load the state file in the log directory @path. A deleted log has one, and so does a restored log
- * until the next checkpoint. */
+/* Load deleted.state, the file that saves a log's state when the log is deleted, from the log
+ * directory @path. A log that was restored keeps this file until the next checkpoint. */
 static enum pyr_err load_state_file(struct offline *offline,
                                     struct offline_log *log,
                                     const char *path,
@@ -331,7 +331,8 @@ static enum pyr_err offline_read(struct offline *offline, struct pyr_error *rete
     return err;
 }
 
-/* Open the data directory at @path. @offline has its options set, and is closed on failure. */
+/* Open the data directory at @path into @offline, whose option fields the caller must have set. On
+ * failure, close @offline. */
 static enum pyr_err open_directory(struct offline *offline,
                                    const char *path,
                                    struct pyr_error *reterr)

@@ -2,9 +2,9 @@
 /*
  * Read-only access to a data directory that no node has open, for the `pyralog log` commands.
  *
- * Opening takes the directory lock, as a node would. The extent of each log is computed from its
- * checkpoint row, which gives the end of its segments, plus the WAL entries after that. A replica's
- * log may end in uncommitted batches that a later WAL entry truncates (replay.c).
+ * Opening takes the directory lock, as a node would. The last checkpoint says where each log's
+ * segments end, and the WAL supplies the batches after that. In a replicated log, those may include
+ * uncommitted batches that a later WAL entry truncates (replay.c).
  *
  * Invariants:
  *   OFF-1  Inspecting a data directory offline changes nothing in it, except the process ID in its
@@ -20,7 +20,8 @@
 #include "record/batch.h"
 #include "wal/inspect.h"
 
-/* The location of a batch that recovery would take from the checkpoint or the WAL. */
+/* Where to find a batch that recovery would replay: in the WAL, or among the uncommitted batches
+ * that are saved in the checkpoint file. */
 struct offline_batch {
     int64_t offset;
     int64_t offset_end;
@@ -56,8 +57,9 @@ struct offline_log {
     uint64_t entry_checkpointed;
     bool has_gap; /* Some of the log's WAL entries are missing. */
     bool is_replicated;
-    /* For a replicated log, one element per batch since the checkpoint that starts a leader epoch
-     * or is an internal entry. Here, internal_count includes that batch itself. */
+    /* For a replicated log, lists the batches after the checkpoint that either start a leader epoch
+     * or are internal (non-user) entries. Each element's internal_count is the number of internal
+     * entries up to and including its batch. */
     struct segment_epoch *epochs;
     size_t epoch_count;
     size_t epoch_capacity;
@@ -110,7 +112,8 @@ MUST_CHECK enum pyr_err offline_open(const char *path,
                                      struct offline *ret_offline,
                                      struct pyr_error *reterr);
 
-/** As offline_open, and record where the batches in checkpoints and WALs are, for a cursor. */
+/** Open like offline_open, and also record the location of each batch that is stored in a
+ * checkpoint or a WAL, so that those batches can be read later. */
 MUST_CHECK enum pyr_err offline_open_batches(const char *path,
                                              struct offline *ret_offline,
                                              struct pyr_error *reterr);
@@ -121,7 +124,7 @@ MUST_CHECK enum pyr_err offline_open_in(struct io *io,
                                         struct offline *ret_offline,
                                         struct pyr_error *reterr);
 
-/** Close @offline and release the lock. A zeroed struct is accepted. */
+/** Close @offline and unlock its data directory. A zeroed struct is accepted. */
 void offline_close(struct offline *offline);
 
 /** Reopen the WAL of shard @index to read it from the start. The caller must call
@@ -141,8 +144,9 @@ MUST_CHECK enum pyr_err offline_log_init(struct offline_log *log,
                                          const struct log_state *state,
                                          struct pyr_error *reterr);
 
-/** Convert @offset from a raw offset, which counts internal entries, to the record offset that
- * users see (partition/log/offsets.h). @offset must be at or after @log->offset_segments. */
+/** Convert @offset from a raw offset, which also counts control entries such as leader changes, to
+ * the offset that users see, which counts only records. @offset must be at or after the end of the
+ * synced segments (@log->offset_segments). */
 int64_t offline_record_offset(const struct offline_log *log, int64_t offset);
 
 /** Apply the next WAL @entry to @log. Fails only with PYR_ERR_NO_MEMORY. */

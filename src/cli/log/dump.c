@@ -2,9 +2,9 @@
 /*
  * `pyralog log dump`: prints the batches in segment files, or the entries in the WAL.
  *
- * Segments are read sequentially without their index or digest, so that a file that recovery
- * rejects can still be inspected. A bad batch is corruption if the checkpoint says that it was
- * synced. A later one may be a torn write that WAL replay repairs.
+ * Segments are read sequentially without their index files, so that a file that recovery rejects
+ * can still be inspected. A bad batch is corruption if the checkpoint says that it was synced. A
+ * bad batch past the synced data may just be a torn write, which WAL replay repairs.
  */
 #include "cli/log/dump.h"
 
@@ -103,7 +103,8 @@ static void report_bad_batch(const struct offline_log *log,
 }
 
 /* Set @dump->internal_count to the number of internal (non-user) entries before the segment at
- * @base. If the segment's .digest file is unreadable, keep the count from the previous segment. */
+ * @base. The number comes from the segment's .digest index file; if that is unreadable, leave
+ * @dump->internal_count unchanged. */
 static void internal_count_load(struct dump *dump,
                                 const struct offline_log *log,
                                 const char *dir,
@@ -283,8 +284,8 @@ static void flush_dump(const struct dump *dump, const struct wal_flush_header *h
                      header->bytes, header->entry_count);
         return;
     }
-    (void)printf("flush %" PRIu64 " at %" PRIu64 ", run %" PRIu64 ", durable up to %" PRIu64
-                 ", %" PRIu32 " bytes%s\n",
+    (void)printf("flush %" PRIu64 " at position %" PRIu64 ", written after WAL startup #%" PRIu64
+                 ", durable up to %" PRIu64 ", %" PRIu32 " bytes%s\n",
                  header->sequence, header->position, header->run, header->durable_upto,
                  header->bytes, mark);
 }

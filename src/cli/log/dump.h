@@ -22,7 +22,7 @@ struct dump {
     struct offline *offline;
     uint64_t printed;       /* Lines counted against --limit. */
     uint64_t damaged;       /* Corrupt batches found in the synced part of the segments. */
-    int64_t internal_count; /* Internal entries in the log before the current batch. */
+    int64_t internal_count; /* Offsets used by control batches before the current batch. */
     uint8_t *batch;         /* Buffer for the current batch. */
     size_t batch_bytes;     /* Its capacity. */
     uint8_t *decompressed;  /* Buffer for decompressed records. */

@@ -210,7 +210,7 @@ enum pyr_err dump_batch(struct dump *dump,
     int64_t internal_count = batch_internal_count(data.data);
     dump->internal_count += internal_count;
     header.base_offset -= dump->internal_count;
-    if (internal_count > 0) { /* Show an empty range at the offset of the next record. */
+    if (internal_count > 0) { /* No user records: show an empty range at the next offset. */
         header.base_offset++;
         header.last_offset_delta = -1;
     }

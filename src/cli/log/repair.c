@@ -139,8 +139,8 @@ static void losses_print(const struct offline *offline,
     const struct offline_wal *wal = &offline->wals[index];
 
     (void)printf("WAL %" PRIu32 " (%s) is damaged:\n  %s\n", index, wal->dir, wal->end.reason);
-    (void)printf("A repair truncates it at position %" PRIu64 " (file %" PRIu32
-                 ", position %" PRId64 ") and discards the %s after that:\n",
+    (void)printf("A repair truncates the WAL at position %" PRIu64 " (in file %" PRIu32
+                 ", at byte %" PRId64 ") and discards the %s after that:\n",
                  wal->end.position, wal->end.slot, wal->end.in_file, plural(flushes, "flush").text);
     bool has_any = false;
     for (size_t log = 0; log < offline->log_count; log++) {
@@ -222,7 +222,8 @@ static enum pyr_err report_losses(const struct repair_options *options,
     return err;
 }
 
-/* Truncate the corrupt WALs, or move the data aside. */
+/* Truncate each corrupt WAL. If outcome->moves_aside is set, move the node's data to another
+ * directory instead. */
 static enum pyr_err repair_do(const struct repair_options *options,
                               struct offline *offline,
                               struct outcome *outcome,
@@ -249,16 +250,17 @@ static void outcome_print(const struct outcome *outcome)
         (void)printf("Nothing to repair: the WAL is intact.\n");
     } else if (outcome->moves_aside && outcome->is_done) {
         (void)printf(
-            "Other nodes depend on this one, so nothing was truncated. Its data was moved to\n"
+            "This node is in a cluster, where truncating its WAL could lose committed records.\n"
+            "Instead, its data was moved to\n"
             "  %s\n"
             "Start the node: it will replicate from the others. Remove that directory once\n"
             "'pyralog cluster check' passes.\n",
             outcome->aside);
     } else if (outcome->moves_aside) {
         (void)printf(
-            "Nothing was changed. This node belongs to a cluster: with a truncated WAL, its vote\n"
-            "could lose records that another node still has. Move its data aside and let it\n"
-            "replicate from the others:\n"
+            "Nothing was changed. This node is in a cluster: if its WAL is truncated, it could\n"
+            "help elect a leader that lacks committed records. Move this node's data aside and\n"
+            "let it replicate from the others:\n"
             "  pyralog log repair --yes DIR\n"
             "Truncate only if it has data that no other node has, such as a single-replica topic:\n"
             "  pyralog log repair --yes --accept-loss DIR\n");

@@ -3,8 +3,9 @@
  * Computes the state that one log would have after recovery, from the checkpoint and the WAL.
  *
  * This mirrors partition/recovery/recovery.c without storing batch data; keep the two in step. For
- * a replicated log, the checkpoint may hold batches that are in no segment yet, and the WAL may
- * hold batches that were later truncated. WAL entries that the checkpoint covers are skipped.
+ * a replicated log, it first takes the batches that the checkpoint holds because they are in no
+ * segment yet. It then applies the appends and truncations in the WAL, skipping the entries that
+ * the checkpoint already reflects.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -24,7 +25,8 @@ int64_t offline_record_offset(const struct offline_log *log, int64_t offset)
     return offset - (count > 0 ? log->epochs[count - 1].internal_count : 0);
 }
 
-/* Record a batch of @epoch at @offset that adds @internal_count internal entries. */
+/* Add a batch of @epoch at @offset to the log's list of leader epochs. @internal_count is how many
+ * log entries it adds that clients do not see, such as control batches. */
 static enum pyr_err epoch_add(struct offline_log *log,
                               int32_t epoch,
                               int64_t offset,
@@ -170,7 +172,7 @@ enum pyr_err offline_log_init(struct offline_log *log,
     log->digest = state->digest;
     enum pyr_err err = checkpoint_batches_keep(log, state->cached, reterr);
     if (err == PYR_OK && log->is_replicated && log->offset_end > 0) {
-        /* Start log->epochs with the last checkpointed record, which no truncation can remove. */
+        /* Seed the epoch list with the last record in the segments, which is never truncated. */
         err = epoch_add(log, log->epoch, log->offset_end - 1, state->internal_count, reterr);
     }
     struct bytes batches = state->cached;

@@ -68,7 +68,7 @@ static void wal_print(const struct offline_wal *wal, uint32_t index)
     (void)printf("WAL %" PRIu32 "\n", index);
     (void)printf("  files       %" PRIu32 " of %s\n", wal->info.files,
                  format_bytes(wal->info.file_bytes).text);
-    (void)printf("  checkpoint  %s, at position %s; run %s\n",
+    (void)printf("  checkpoint  %s, at position %s; times started: %s\n",
                  format_count(wal->info.checkpoint_number).text,
                  format_count(wal->info.resume_position).text,
                  wal->info.is_run_readable ? format_count(wal->info.run).text : "unreadable");

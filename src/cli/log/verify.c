@@ -2,8 +2,9 @@
 /*
  * `pyralog log verify`: checks all data in a data directory without modifying it.
  *
- * The WAL is read as recovery would read it. segment/verify checks each log's batches, hash chains,
- * digests, indexes and file names. Each finding names a file and a position.
+ * The WAL is read as recovery would read it. segment/verify checks each log's batches, the running
+ * hash over those batches, the index files and the file names. Each problem is reported with a file
+ * and a position.
  */
 #include "segment/verify.h"
 
@@ -77,19 +78,22 @@ static void verify_placement(struct verification *verification, const struct off
     ASSERT(log->shard < offline->dir.shards);
     const char *wal = offline->wals[log->shard].dir;
     if (log->name_wanted[0] != '\0') {
-        (void)snprintf(text, sizeof text,
-                       "'%s/%s' holds the log that the checkpoint of '%s' calls '%s'",
-                       offline->dir.path, log->name, wal, log->name_wanted);
+        (void)snprintf(
+            text, sizeof text,
+            "directory '%s/%s' has the wrong name: the checkpoint in '%s' lists its log as '%s'",
+            offline->dir.path, log->name, wal, log->name_wanted);
         report_finding(verification, log->name, text);
     }
     if (log->is_misplaced) {
         (void)snprintf(text, sizeof text,
-                       "it is listed in the checkpoint of '%s', but belongs to another shard", wal);
+                       "this log is listed in the checkpoint file of the WAL in '%s', but belongs "
+                       "to another shard's WAL",
+                       wal);
         report_finding(verification, log->name, text);
     }
     if (log->has_gap) {
         (void)snprintf(text, sizeof text,
-                       "the entries in '%s' have a gap, or do not continue from the segments", wal);
+                       "some of this log's entries are missing from the WAL in '%s'", wal);
         report_finding(verification, log->name, text);
     }
 }
@@ -233,11 +237,11 @@ static const struct args_option verify_table[] = {
 static const char *const verify_usage[] = {"pyralog log verify [--json] DIR",
                                            "pyralog log verify [--json] DIR OTHER", NULL};
 static const char *const verify_about[] = {
-    "Verifies the data directory DIR: batch checksums, hash chains, digests, indexes and the",
+    "Verifies the data directory DIR: batch checksums, running checksums of logs, indexes and the",
     "WAL. Reports each problem with its file and position, and exits with status 3 if there",
     "are any. The directory must not be in use, and is not modified.",
     "With OTHER, compares the replicas in two data directories. Batches present in both must",
-    "be identical, as must the digests of earlier data. The logs may start or end at different",
+    "be identical, as must the checksums of earlier data. The logs may start or end at different",
     "offsets, and uncommitted batches may differ. Compacted replicas must agree on the records",
     "that both still have, and on the newest record of each key.",
     NULL};

@@ -364,7 +364,8 @@ struct row {
     const struct wire_group_member *member; /* NULL: unassigned. */
 };
 
-/* A group's describe, offsets and metadata responses, and the partition rows built from them. */
+/* The responses needed to describe a consumer group (members, committed offsets and cluster
+ * metadata), and the table built from them, with one row per partition. */
 struct description {
     const struct wire_group_describe_response *group;
     const struct wire_offsets_response *offsets;
@@ -398,7 +399,8 @@ static size_t rows_max(const struct description *description)
     return count;
 }
 
-/* Add a row for the partition, unless @topic is NULL or does not have that partition. */
+/* Add the partition @row to the consumer group's @description, unless @topic is NULL or has no such
+ * partition. */
 static void row_add(struct description *description, const struct wire_topic *topic, struct row row)
 {
     if (topic && row.number < topic->partition_count) {
@@ -407,7 +409,7 @@ static void row_add(struct description *description, const struct wire_topic *to
     }
 }
 
-/* Return the topic with @id, or NULL. Try @last first, because rows are grouped by topic. */
+/* Return the topic with @id, or NULL. @last, the previous result or NULL, is checked first. */
 static const struct wire_topic *topic_by_id(const struct wire_metadata_response *cluster,
                                             const struct wire_uuid *id,
                                             const struct wire_topic *last)
@@ -481,7 +483,7 @@ static int rows_compare(const void *left, const void *right)
     return order != 0 ? order : (one->number > other->number) - (one->number < other->number);
 }
 
-/* Sort the rows and merge those of the same partition. */
+/* Sort the group's partition entries in @description, and merge entries for the same partition. */
 static void rows_merge(struct description *description)
 {
     uint32_t count = 0;
@@ -576,8 +578,8 @@ struct ends {
     uint32_t topic_count;
 };
 
-/* Open the topics of @rows and look up their partitions. Return false on failure, for example if a
- * topic was deleted. */
+/* Open the topics of the @count partitions in @rows, and look up each partition. Return false on
+ * failure, for example if a topic was deleted. */
 static bool ends_open(struct client *client,
                       const struct pyr_group_partition *rows,
                       uint32_t count,

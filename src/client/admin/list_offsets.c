@@ -3,9 +3,9 @@
  * Looks up a log's start offset, end offset or the offset for a timestamp, and deletes records
  * below an offset.
  *
- * Any replica can serve FIND_OFFSET, so its high watermark may be stale. To get the current one,
- * the client fetches from INT64_MAX at leader consistency and reads the high watermark from the
- * out-of-range error.
+ * Any replica can answer a FIND_OFFSET request, so the high watermark in the response may be stale.
+ * To get the current one, the client asks the leader to fetch from offset INT64_MAX. That fails
+ * with an out-of-range error, which carries the high watermark.
  */
 #include "client/consumer/fetcher.h"
 #include "client/internal.h"

@@ -16,9 +16,10 @@ MUST_CHECK enum pyr_err client_replicas_move(struct client *client,
                                              uint32_t count,
                                              struct pyr_error *reterr);
 
-/** Ask @leader to transfer leadership of @log, with shard key @shard, to @node. The transfer
- * happens once @node has caught up; if that takes too long, the leader abandons it and the request
- * can be repeated. PYR_ERR_INVALID: @node is not a voter. */
+/** Ask @leader to transfer leadership of @log to @node. @shard is the hash from client_shard(),
+ * which selects the server thread that owns the log. The transfer happens once @node has caught up;
+ * if that takes too long, the leader abandons it and the request can be repeated. PYR_ERR_INVALID:
+ * @node is not a voter. */
 MUST_CHECK enum pyr_err client_transfer_leadership(struct client *client,
                                                    struct log_id log,
                                                    uint32_t shard,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Partition assignors for consumer groups.
+ * Partition assignors for consumer groups. In this example, members A and B subscribe to two
+ * topics, and "A 0 1" means that A gets partitions 0 and 1:
  *
  *     topics        orders: 3 partitions    bills: 2 partitions
  *     range         A 0 1, B 2              A 0, B 1

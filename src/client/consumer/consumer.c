@@ -189,7 +189,8 @@ static enum pyr_err source_seek(struct pyr_consumer *consumer,
     return err;
 }
 
-/* Assign partition @number of topic @name at @place, or seek if it is already assigned. */
+/* Assign partition @number of topic @name to @consumer, to be read from position @place. If it is
+ * already assigned, only seek to @place. */
 static enum pyr_err source_assign(struct pyr_consumer *consumer,
                                   const char *name,
                                   uint32_t number,

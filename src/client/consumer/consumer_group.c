@@ -162,7 +162,8 @@ enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
     source->offset_processed = offset;
     source->offset_to_commit = offset;
     if (atomic_load(&membership->is_committing)) {
-        /* A commit is in flight; the next one will include this partition's starting offset. */
+        /* Another commit is in flight; the next one will include this partition's starting offset.
+         * PYR_ERR_TIMEOUT tells the caller to call again later. */
         return PYR_ERR_TIMEOUT;
     }
     if (source->offset_last_commit == offset && !atomic_load(&membership->has_failed)) {
@@ -219,7 +220,8 @@ enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
     }
     if (!consumer->membership || consumer->membership->options.commit_ms > 0) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "cannot commit a specific offset: join a group with commit_ms = 0 first");
+                       "cannot commit a specific offset: first join a group with auto-commit "
+                       "off (commit_ms = 0)");
     }
     if (offset < 0) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot commit the negative offset %" PRId64,

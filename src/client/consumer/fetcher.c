@@ -15,8 +15,9 @@ struct client_reader {
     int64_t offset_next; /* End of the current response, where the next fetch starts. */
     int64_t committed;
     int64_t start;
-    /* Copied from each fetch response into the next request, so that the node can detect that this
-     * reader has missed a tombstone of a compacted log. 0: unknown. */
+    /* The offset up to which the log was compacted, as of the last fetch response; 0 if unknown.
+     * The next request sends it back, so that the node can detect whether compaction has removed a
+     * tombstone that this reader has not yet read. */
     int64_t cleaned_to;
     struct epoch_history history;
     struct log_id log; /* The log that `history` describes; changes if the topic is recreated. */
@@ -27,7 +28,8 @@ struct client_reader {
      * reader learns the log's bounds at once. */
     bool is_fresh;
     bool
-        /* The offset was past the log end at CLIENT_LEVEL_LOCAL, so ask the leader next. */
+        /* The fetch offset was past the log end of a replica that may be lagging, so ask the leader
+         * next. */
         needs_leader_check;
     bool is_resolving; /* A seek to `position` is pending: its offset has not been looked up yet. */
     enum client_position position;
@@ -223,8 +225,9 @@ static bool divergence_check(struct client_reader *reader)
 
     reader->diverged_at = -1;
     if (reader->fetch.response.kind == WIRE_FETCH_RESPONSE && response->has_diverged) {
-        /* Truncate a copy of the epoch history, so that the log divergence is reported again until
-         * the caller seeks back. */
+        /* Computing the divergence offset truncates the epoch history, so use a copy. With the
+         * reader's own history unchanged, every fetch reports the divergence until the caller seeks
+         * back. */
         struct epoch_history history = reader->history;
         reader->diverged_at = epoch_history_truncate(
             &history, reader->offset_next, response->divergence.epoch, response->divergence.end);
@@ -501,7 +504,7 @@ bool client_reader_rewind(struct client_reader *reader)
     int64_t committed = reader->committed;
     bool goes_back = reader->diverged_at < reader->offset;
     client_reader_seek(reader, reader->diverged_at);
-    if (goes_back) { /* Keep the known leader epochs: the logs may diverge even earlier. */
+    if (goes_back) { /* Keep the epoch history: the leader's log may diverge even earlier. */
         reader->history = history;
     }
     reader->committed = committed;

@@ -48,7 +48,7 @@ enum client_position {
     CLIENT_POSITION_START,     /* The log start offset. */
     CLIENT_POSITION_END,       /* The leader's high watermark. */
     CLIENT_POSITION_TIME,      /* The first record at or after a timestamp. */
-    CLIENT_POSITION_END_LOCAL, /* The high watermark known to any replica; needs no leader. */
+    CLIENT_POSITION_END_LOCAL, /* One replica's high watermark; works without a leader. */
 };
 
 /** Look up the offset of @position in @partition. @timestamp_ms is for CLIENT_POSITION_TIME.

@@ -125,7 +125,8 @@ static bool commit_acquire(struct client_group *group,
     return is_free;
 }
 
-/* Convert @rows to a newly allocated wire array. Return NULL if out of memory. */
+/* Convert the offsets to commit, @rows, to a newly allocated array in the request's format. Return
+ * NULL if out of memory. */
 static struct wire_group_offset *rows_make(struct client_group *group,
                                            const struct client_commit_offset *rows,
                                            uint32_t count)

@@ -46,10 +46,11 @@ struct client_group {
     enum group_phase phase;
     char id[MEMBER_ID_BYTES];
     bool is_new; /* True until a join with this member ID has completed. */
-    /* The member rejoins when a topic gains partitions, because it is the group leader or was
-     * assigned a partition that it does not know yet. */
+    /* Whether this member must rejoin the group when it learns that a topic has more partitions.
+     * Set for the group leader, and for a member that was assigned a partition missing from its
+     * metadata. */
     bool watches_growth;
-    /* The join request. Its response holds the member IDs that the `computed` assignments use. */
+    /* The JoinGroup call. It is kept because `computed` points to member IDs in its response. */
     struct client_call join;
     struct group_assignments computed;
     struct client_assignment *assignments; /* Sorted by topic and partition. */

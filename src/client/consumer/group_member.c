@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Opens and closes a group member, and sends its heartbeats.
+ * Opens and closes a consumer group member, and sends its heartbeats.
  *
- * Heartbeats run on the housekeeper thread. Their responses only set flags, which the application's
- * next client_group_step acts on.
+ * The client's background thread sends the heartbeats. Their responses only set flags, which are
+ * acted on when the application next calls client_group_step.
  */
 #include "client/consumer/group_member.h"
 

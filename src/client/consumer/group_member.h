@@ -13,8 +13,9 @@
  *
  * Rebalancing is eager: when membership changes, every member gives up its partitions and the group
  * leader computes a new assignment. The application calls client_group_step regularly; partitions
- * are revoked only from within that call or on close. The housekeeper thread sends heartbeats, but
- * stops if there is no step for rebalance_ms, so a stuck application loses its partitions.
+ * are revoked only from within that call or on close. A background thread sends heartbeats. It
+ * stops if client_group_step is not called for rebalance_ms, so a stuck application loses its
+ * partitions.
  *
  * A new owner starts at the committed offset, so records that were processed but not committed are
  * read again.
@@ -73,9 +74,9 @@ struct client_group_options {
     void *ctx;
 };
 
-/** Open a group member, with no partitions yet. Creates GROUPS_TOPIC if needed. Blocks. The caller
- * must close it with client_group_close. PYR_ERR_NOT_FOUND: a topic does not exist.
- * PYR_ERR_INVALID: a name or timeout is invalid. */
+/** Open a group member, with no partitions yet, and create the internal offsets topic if needed.
+ * Blocks. The caller must close the member with client_group_close. PYR_ERR_NOT_FOUND: a topic
+ * named in @options does not exist. PYR_ERR_INVALID: a name or timeout is invalid. */
 MUST_CHECK enum pyr_err client_group_open(struct client *client,
                                           const struct client_group_options *options,
                                           struct client_group **ret_group,
@@ -112,7 +113,7 @@ struct client_commit_offset {
     int32_t epoch;         /* Leader epoch of the last processed record; 0: unknown. */
 };
 
-/* An asynchronous commit. The caller's memory must stay valid until `done`. */
+/* An asynchronous offset commit. This struct must stay valid until its `done` callback runs. */
 struct client_commit {
     void (*done)(struct client_commit *commit); /* Runs on an I/O thread; must not block. */
     void *ctx;

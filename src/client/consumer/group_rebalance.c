@@ -233,9 +233,10 @@ static enum pyr_err join_step(struct client_group *group,
     ASSERT(group->join.response.kind == WIRE_GROUP_JOIN_RESPONSE);
     enum wire_verdict verdict =
         (enum wire_verdict)group->join.response.as.group_join_response.verdict;
-    /* Keep `is_new` set while the join is pending, because the coordinator stores the member ID
-     * only when the join completes. Otherwise, after a failover, the next coordinator would mistake
-     * a restarted static member for its previous process, and fence it. */
+    /* `is_new` tells the coordinator that this member ID has never joined. Keep it set while the
+     * join is pending, because the coordinator stores the ID only when the join completes. Without
+     * the flag, a coordinator that takes over would see an unknown ID, mistake a restarted static
+     * member for its previous process, and fence it. */
     group->is_new = group->is_new && verdict == WIRE_VERDICT_WAIT;
     return verdict == WIRE_VERDICT_DONE ? on_joined(group, reterr)
                                         : on_rejected(group, verdict, reterr);

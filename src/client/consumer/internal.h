@@ -103,9 +103,9 @@ MUST_CHECK enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
                                             uint64_t deadline_ns,
                                             struct pyr_error *reterr);
 
-/** Commit the offset at which the partition @source starts, before reading from it.
- * PYR_ERR_TIMEOUT: the commit is in flight; call again after the next wakeup. A permanent failure
- * is returned by the next consumer_group_step(). */
+/** Commit the offset from which the consumer will read the partition @source, before it reads
+ * anything. PYR_ERR_TIMEOUT: the commit is in flight; call again after the next wakeup. A permanent
+ * failure is returned by the next consumer_group_step(). */
 MUST_CHECK enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
                                                            struct source *source);
 

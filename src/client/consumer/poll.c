@@ -87,7 +87,8 @@ static enum pyr_err headers_reserve(struct pyr_consumer *consumer,
     return PYR_OK;
 }
 
-/* Collect @view and the following records of its batch, and return their count. */
+/* Store the record @view, and the records that follow it in its batch, in consumer->records. Return
+ * how many were stored. */
 static size_t records_collect(struct pyr_consumer *consumer,
                               struct source *source,
                               struct record_view *view)
@@ -127,7 +128,7 @@ static enum pyr_err gap_handle(struct source *source, struct pyr_batch *batch)
     int64_t next = is_deleted ? start : committed;
 
     if (!is_deleted && committed >= offset) {
-        /* The rejected offset is now within the log, so there is no gap; the caller retries. */
+        /* The log now includes the offset that was out of range, so the caller can retry it. */
         return PYR_ERR_OUT_OF_RANGE;
     }
     client_reader_seek(source->reader, next);
@@ -221,8 +222,9 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
     uint32_t first = consumer->next_source;
     ASSERT(first < consumer->source_count || first == 0);
 
-    /* If the last partition with unread records was paused or unassigned, the consumer is now at
-     * the end. Make a partition report its end again, so that the application sees is_end. */
+    /* Every active partition may already have reported its end while the application has not seen
+     * is_end. This happens when the last partition with unread records is paused or unassigned.
+     * Make one partition report its end again, so that this poll returns is_end. */
     bool is_end_pending = !consumer->is_end_reported && all_ends_reported(consumer);
     for (uint32_t step = 0; step < consumer->source_count; step++) {
         uint32_t index = (first + step) % consumer->source_count;
@@ -262,7 +264,7 @@ static enum pyr_err poll_prepare(struct pyr_consumer *consumer, struct pyr_error
     }
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         struct source *source = &consumer->sources[index];
-        ASSERT(source->offset_returned >= -1); /* This offset can move backward after truncation. */
+        ASSERT(source->offset_returned >= -1); /* -1: no record was returned yet. */
         source->offset_processed = source->offset_returned;
     }
     return consumer->records ? PYR_OK

@@ -111,7 +111,8 @@ static void batch_send(struct producer_batch *pending)
     enum pyr_err err = PYR_OK;
     ASSERT(pending->is_closed);
 
-    /* `batch` now owns the frame, because @pending may be freed before the send returns. */
+    /* Move the request buffer to the local copy `batch`, because @pending may be freed before the
+     * send returns. */
     pending->batch.frame = NULL;
     if (queue->workspace.data) {
         client_batch_compress(client, &batch, &queue->adaptive, queue->workspace);
@@ -364,8 +365,8 @@ static uint64_t linger_until_ns(const struct pyr_producer *producer, uint64_t de
     return now_ns + (linger_ns < half_ns ? linger_ns : half_ns);
 }
 
-/* Add a new batch that fits @args to the end of @queue, under the lock.
- * PYR_ERR_BUSY: the memory limit is reached. */
+/* Add a new batch with space for the records in @args to the end of @queue. The caller holds the
+ * producer's lock. Returns PYR_ERR_BUSY if the producer's memory limit is reached. */
 static enum pyr_err batch_create(struct partition_queue *queue,
                                  const struct append_args *args,
                                  struct pyr_error *reterr)

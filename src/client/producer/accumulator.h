@@ -6,16 +6,16 @@
  *
  * A batch is closed when it is full, is flushed, or its linger time expires. At most batches_max
  * batches per partition are in flight. Meanwhile the next batch keeps filling, so batches grow with
- * the load, while a lone blocking append is sent at once. Only one thread at a time sends from a
- * queue, without the lock, which preserves order and lets other threads keep appending. That is
- * whichever thread made a batch ready or completed one.
+ * the load, while a lone blocking append is sent at once. Batches are sent by whichever thread
+ * closes a batch or completes one. Only one thread at a time sends from a queue, which preserves
+ * order. It releases the lock while sending, so that other threads can keep appending.
  *
  * Invariants:
  *   PRO-1  each accepted record is reported exactly once, by its deadline, and never from within
  *          the call that submitted it
  *   PRO-2  the batches of a partition are sent in the order in which they were created
  *
- * Thread-safe. The producer's lock is taken before those of the partition producer and the client,
+ * Thread-safe. The producer's lock is taken before the locks in partition_producer.c and client.c,
  * and is never held during callbacks. Memory is bounded by options.memory_bytes_max, plus one entry
  * per callback.
  */
@@ -130,8 +130,9 @@ MUST_CHECK enum pyr_err accumulator_append(struct pyr_producer *producer,
                                            const struct append_args *append_args,
                                            struct pyr_error *reterr);
 
-/** Update the partition count and grow producer->queues to match. Return false if out of memory
- * while that array is still empty. The caller must hold the lock or have exclusive access. */
+/** Update the partition count and grow producer->queues to match. If memory runs out, the old count
+ * stays in use; return false only if there are then no queues at all. The caller must hold the lock
+ * or have exclusive access. */
 bool accumulator_grow(struct pyr_producer *producer);
 
 /** Close all open batches and send those that can be sent. The caller must hold the lock, which is

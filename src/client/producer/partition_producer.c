@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A batch is given its sequence number and started under the producer's lock, so sequence order
- * always matches the order of calls in the stream.
+ * A batch gets its sequence number and is queued for sending under a single hold of the producer's
+ * lock, so batches are always sent in sequence order.
  */
 #include "client/producer/partition_producer.h"
 
@@ -88,7 +88,8 @@ void client_batch_compress(struct client *client,
     batch->compressed = (struct bytes_mut){payload.data, BATCH_HEADER_BYTES + packed};
 }
 
-/* Finish the header of @batch with @stamp, and return the encoded batch. */
+/* Write the header of @batch, taking fields such as the producer id and sequence number from
+ * @stamp, and return the encoded batch. */
 static struct bytes payload_seal(struct client_batch *batch, const struct batch_identity *stamp)
 {
     ASSERT(batch->builder.record_count > 0);
@@ -168,7 +169,7 @@ enum pyr_err client_producer_open(struct client *client,
     producer->client = client;
     producer->options = *options;
     producer->stamp = BATCH_IDENTITY_NONE;
-    /* Without acknowledgements there are no retries. */
+    /* Disable idempotence (is_plain) if there are no acknowledgements, since nothing is retried. */
     producer->options.is_plain = options->is_plain || options->acks == CLIENT_ACKS_NONE;
     (void)pthread_mutex_init(&producer->lock, NULL);
     producer->token = options->token ? *options->token : WIRE_NONE;
@@ -235,14 +236,16 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
         return PYR_OK;
     }
     if (!is_empty) {
-        return err_set(reterr, PYR_ERR_BUSY, "batches after a failed batch are still in flight");
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "a batch failed; retry once the batches sent after it have completed");
     }
     /* Each failed batch increments the 16-bit producer epoch, which has now run out. */
     if (producer->stamp.producer_epoch == INT16_MAX) {
         return producer->owns_id
                    ? producer_id_renew(producer, reterr)
                    : err_set(reterr, PYR_ERR_FAILED,
-                             "producer epoch exhausted by failed batches: open a new producer");
+                             "each failed batch increments the producer epoch, which is now at its "
+                             "maximum; open a new producer");
     }
     producer->stamp.producer_epoch++;
     producer->stamp.base_sequence = 0;

@@ -35,8 +35,8 @@ enum client_acks {
     CLIENT_ACKS_NONE,   /* Once sent. */
 };
 
-/* A producer ID, unique in the cluster, and its epoch. Several producers may share an ID if they
- * write to different partitions. */
+/* A producer ID and its epoch. The cluster issues each ID only once, but a client may use one ID
+ * for several producers if they write to different partitions. */
 struct client_producer_id {
     int64_t producer;
     int16_t epoch;
@@ -106,9 +106,9 @@ MUST_CHECK enum pyr_err client_batch_begin(struct client *client,
                                            struct client_batch *ret_batch,
                                            struct pyr_error *reterr);
 
-/** Compress @batch with LZ4 into a new frame, if @adaptive finds it worthwhile and memory is
- * available. @workspace must have compress_encode_workspace_bytes(). No records may be added
- * afterward. */
+/** Compress @batch with LZ4 into a new buffer, if memory is available and the statistics of earlier
+ * batches in @adaptive suggest that it pays off. @workspace must hold
+ * compress_encode_workspace_bytes() bytes. No records may be added afterward. */
 void client_batch_compress(struct client *client,
                            struct client_batch *batch,
                            struct adaptive *adaptive,
@@ -121,8 +121,9 @@ void client_batch_drop(struct client_batch *batch);
  * Start appending the nonempty @batch. Takes ownership of @batch, even on error.
  *
  * PYR_ERR_BUSY: too much is in flight, or batches after a failed one are still pending; retry.
- * After 32,767 failures the epoch is exhausted: the call then blocks for a new producer ID, or
- * returns PYR_ERR_FAILED if the ID came from the options.
+ * Each permanent failure increments the producer epoch. After 32,767 failures no epoch is left, and
+ * the call blocks to get a new producer ID. If the producer's options specified the ID, the call
+ * returns PYR_ERR_FAILED instead.
  */
 MUST_CHECK enum pyr_err client_produce_start(struct client_producer *producer,
                                              struct client_batch *batch,

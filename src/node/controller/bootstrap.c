@@ -42,7 +42,8 @@ static bool cluster_equal(const struct cluster_id *left, const uint8_t *right)
     return memcmp(left->value, right, CLUSTER_ID_BYTES) == 0;
 }
 
-/* Derive the correlation id of BOOTSTRAP, so that responses to older proposals are ignored. */
+/* Derive the correlation id of a BOOTSTRAP request from the cluster id that it proposes, so that
+ * responses to earlier requests with another cluster id are ignored. */
 static uint64_t bootstrap_correlation_id(const struct cluster_id *cluster)
 {
     uint64_t number = 0;
@@ -90,7 +91,8 @@ static void send_form_response(struct broker_shard *broker,
 
 /* -- Proposer -- */
 
-/* Propose a cluster with a random id, once the storage id of every node is known. */
+/* Propose to the other nodes that they form a new cluster, with a random cluster id. Does nothing
+ * until every node's storage id (which identifies its disk) is known. */
 static void cluster_propose(struct bootstrap *bootstrap)
 {
     ASSERT(bootstrap->broker->node->seed_count <= CLUSTER_SEED_NODES_MAX);
@@ -139,8 +141,8 @@ static bool proposal_is_old(const struct bootstrap *bootstrap)
     return false;
 }
 
-/* Resend the proposal to nodes that have not accepted it; form the cluster once all have
- * (FRM-2). */
+/* Resend the proposed cluster id and voters to the nodes that have not accepted them. Form the
+ * cluster once all nodes have accepted (FRM-2). */
 static void advance_proposal(struct bootstrap *bootstrap)
 {
     ASSERT(bootstrap->broker->node->identity->state == IDENTITY_PROPOSED);
@@ -186,7 +188,7 @@ static void broadcast_form_response(struct broker_shard *broker)
 }
 
 /* For a single-node cluster that is growing: wait until all other configured nodes are reachable,
- * then persist has_peers (FRM-3). */
+ * then record on disk that this node is no longer alone (FRM-3). */
 static void await_first_peers(struct bootstrap *bootstrap)
 {
     struct broker_shard *broker = bootstrap->broker;
@@ -201,8 +203,8 @@ static void await_first_peers(struct bootstrap *bootstrap)
     identity.has_peers = true;
     if (missing > 0 && missing != bootstrap->logged_missing) {
         broker_log(broker, "bootstrap_waiting",
-                   "this data directory is from a single-node cluster, so all nodes must be up "
-                   "for this start; %" PRIu32 " of %" PRIu32 " have not connected yet",
+                   "this node last ran alone and now has peers, so all nodes must be up for this "
+                   "start; %" PRIu32 " of %" PRIu32 " have not connected yet",
                    missing, node->seed_count);
     } else if (missing == 0 && identity_save(node->dir, &identity, &error) != PYR_OK) {
         broker_log(broker, "bootstrap_failed", "%s", error.message);
@@ -290,8 +292,8 @@ static enum pyr_err form_check(const struct broker_shard *broker,
     if (identity->state == IDENTITY_PROPOSED &&
         !storage_id_equal(&identity->proposer, &message->sender.storage)) {
         return err_set(reterr, PYR_ERR_FOREIGN,
-                       "node %d already accepted a bootstrap proposal from another disk; if that "
-                       "disk is lost, empty the data directories of all nodes",
+                       "node %d is already forming a cluster that was started from another node's "
+                       "disk; if that disk is lost, empty the data directories of all nodes",
                        node->self.node.value);
     }
     bool is_same = form->founder_count == node->seed_count;

@@ -21,8 +21,8 @@
  * A node with an empty data directory, for example after a disk replacement, sends
  * BOOTSTRAP_RESPONSE to all configured nodes and joins if one replies BOOTSTRAP_DONE. It does not
  * vote until the controller has added its new storage id to the metadata log. A node with a pending
- * proposal may also join this way if the reply comes from a voter of that proposal, which proves
- * that the proposal can never succeed.
+ * proposal may also join this way if the reply comes from a voter of that proposal: that voter is
+ * already in a different cluster, so the proposal can never succeed.
  *
  * A node that has always run alone, and now finds more nodes in its configuration, also waits for
  * all of them. Either the cluster is growing, or the directory is a backup from before it grew.
@@ -46,7 +46,7 @@
 struct bootstrap {
     struct broker_shard *broker;
     uint64_t next_ns; /* Time of the next retransmission. */
-    /* Whether each initial voter has accepted the proposal. */
+    /* Whether each initial voter has accepted the proposed cluster id and list of voters. */
     bool has_accepted[CLUSTER_SEED_NODES_MAX];
     uint32_t logged_missing; /* Number of missing nodes last logged. */
 };

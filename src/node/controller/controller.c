@@ -217,8 +217,8 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
 
 /* -- Periodic tasks -- */
 
-/* Build the metadata record that registers the configured node @seed, using the details from its
- * handshake. The batch is empty if no handshake has arrived. */
+/* Build, in manager->change, the metadata record that registers the configured node @seed with the
+ * details from its handshake. Builds no record if that handshake has not arrived. */
 static enum pyr_err register_node(struct metadata_manager *manager,
                                   const struct controller_ctx *ctx,
                                   const struct seed_node *seed)
@@ -264,13 +264,15 @@ static enum pyr_err complete_reassignments(struct metadata_manager *manager,
     uint32_t count = manager->completed_move_count;
     ASSERT(count <= COMPLETED_MOVES_MAX);
 
-    /* If this change fails, the partition leaders repeat their reports. */
+    /* If this metadata change fails, partition leaders report their finished reassignments
+     * again. */
     manager->completed_move_count = 0;
     return cluster_complete_reassignments(&ctx, manager->completed_moves, count, &manager->change,
                                           reterr);
 }
 
-/* Build the record for one request for producer ids. If the change fails, the node asks again. */
+/* Build the metadata record that grants one node's request for producer ids. If that record fails
+ * to commit, the node asks again. */
 static enum pyr_err allocate_producer_ids(struct metadata_manager *manager,
                                           const struct controller_ctx *ctx,
                                           struct pyr_error *reterr)
@@ -306,7 +308,8 @@ static enum pyr_err drain_nodes(struct metadata_manager *manager, struct pyr_err
     return cluster_remove_drained_nodes(&ctx, seeds, self->seed_count, &manager->change, reterr);
 }
 
-/* Build the records of the first periodic task that has work. Return false if none has. */
+/* Run the controller's periodic tasks in order until one produces records for the metadata log.
+ * Return false if none does. */
 static bool evaluate_periodic_tasks(struct metadata_manager *manager)
 {
     struct broker_shard *broker = manager->broker;
@@ -363,8 +366,8 @@ static void complete_request(struct metadata_manager *manager, struct op *op)
     if (topic) {
         topic->topic = manager->change.topic.id;
     }
-    /* If a very old request is retried, only its topic id is known, so there is no topic to
-     * return. */
+    /* A retried request may refer to a topic that is no longer in the metadata. Then
+     * partition_count is 0, and only the topic id is returned. */
     if (topic && manager->change.topic.partition_count > 0) {
         topic_op_set_result(topic, &manager->change.topic);
     }
@@ -405,10 +408,10 @@ static void reject_not_controller(struct metadata_manager *manager)
     queue_fail_all(manager->broker, &manager->admin_requests, &error, hosted_leader(manager->log));
 }
 
-/* Return whether the in-memory metadata includes everything committed before @op arrived. A
- * successful change needs no such check, because its append is conditional (DCN-1). A rejection
- * appends nothing, so without this check a new or deposed controller could report an existing topic
- * as missing. */
+/* Return whether the in-memory metadata includes everything committed before @op arrived. Check
+ * this before rejecting @op, or a new or deposed controller could report an existing topic as
+ * missing. An accepted change needs no check: if the metadata was stale, its append to the metadata
+ * log fails (DCN-1). */
 static bool image_is_current(const struct metadata_manager *manager, const struct op *op)
 {
     struct replica *replica = manager->log->replica;
@@ -431,7 +434,7 @@ static bool process_next_request(struct metadata_manager *manager)
             as_topic_op(op)->rejected = REQUEST_PART_NONE;
         }
         err = err_set(&error, PYR_ERR_BUSY,
-                      "timed out waiting for a quorum to confirm the controller");
+                      "timed out waiting for a quorum to confirm that this node is the controller");
     } else if (err == PYR_OK && manager->change.batch.count > 0) {
         err = append_change(manager, &error);
         manager->has_pending_change = err == PYR_OK;

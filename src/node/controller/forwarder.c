@@ -5,8 +5,8 @@
 #include "node/controller/metadata_manager.h"
 
 enum {
-    /* A node forwards only this many of its oldest operations at a time. Only those are checked in
-     * every event loop step. */
+    /* The most operations that a node forwards to the controller at a time, oldest first. The limit
+     * also bounds the work in each event loop step. */
     WINDOW_OPS = 32,
     COPIES_MAX = 2 * WINDOW_OPS * CLUSTER_SEED_NODES_MAX,
 };
@@ -73,7 +73,8 @@ static void on_response(struct broker_shard *broker, const struct wire_admin_res
     broker->service.needs_step = true;
 }
 
-/* On the controller, tell the node that forwarded an operation the result of its copy @op. */
+/* Runs on the controller when @op, an admin operation that another node forwarded, has completed.
+ * Sends the result back to that node. */
 static void on_copy_done(struct op *op)
 {
     struct broker_shard *broker = op->ctx;
@@ -194,7 +195,7 @@ static enum pyr_err build_request(struct broker_shard *broker,
     if (topic->configs.count > TOPIC_CONFIG_CHANGES_MAX ||
         node_count > (uint64_t)WIRE_ASSIGNED_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "a request can change at most %d configurations and assign at most %d "
+                       "a request can change at most %d config keys and assign at most %d "
                        "replicas of a topic",
                        TOPIC_CONFIG_CHANGES_MAX, WIRE_ASSIGNED_MAX);
     }

@@ -6,15 +6,15 @@
  *     unanswered: send, and resend   --- ADMIN ------->  submit a copy of the operation
  *                                    <-- ADMIN_RESPONSE  when the copy has completed
  *     answered: wait for the change
- *     to arrive in the metadata view
+ *     to reach this node's metadata
  *
  * Each operation gets a random request id, so the controller makes its change only once, however
  * often it is sent and whichever node is the controller by then (metadata/topics.h). The controller
  * treats its own operations the same way, except that the messages are function calls.
  *
  * Invariants:
- *   FWD-1  when a forwarded operation reports the controller's answer, this node's metadata view
- *          includes everything on which that answer was based
+ *   FWD-1  when a forwarded operation reports the controller's answer, this node's copy of the
+ *          cluster metadata includes everything on which that answer was based
  *
  * Threads: shard 0's thread only.
  */
@@ -26,12 +26,14 @@
 struct forwarder {
     struct op_queue unanswered;
     struct op_queue answered;
-    uint64_t sweep_ns;      /* When all waiting operations are next checked for a timeout. */
-    struct session session; /* On the controller: submits the copies of forwarded operations. */
+    uint64_t sweep_ns; /* When all waiting operations are next checked for a timeout. */
+    /* On the controller: submits the operations that other nodes have forwarded to it. */
+    struct session session;
     uint32_t copy_count;
 };
 
-/** Start the struct topic_op @op, which is forwarded unless it is direct. */
+/** Start @op, a struct topic_op, by forwarding it to the controller. If its `is_direct` flag is
+ * set, handle it on this node instead. */
 void forwarder_start(struct broker_shard *broker, struct op *op);
 
 /** Handle an ADMIN or ADMIN_RESPONSE @message from node @from. */
@@ -39,8 +41,9 @@ void forwarder_on_message(struct broker_shard *broker,
                           struct node_id from,
                           const struct wire_message *message);
 
-/** Send, complete and expire the waiting operations. The metadata view must include the metadata
- * log below offset @view_end. Return whether any operation is still waiting. */
+/** Send, complete and expire the waiting operations. The caller guarantees that this node's
+ * published cluster metadata reflects the metadata log below offset @view_end. Return whether any
+ * operation is still waiting. */
 bool forwarder_step(struct broker_shard *broker, int64_t view_end);
 
 /** Fail all waiting operations, because the node is stopping. */

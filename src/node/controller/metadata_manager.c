@@ -66,8 +66,9 @@ static bool image_is_durable(const struct metadata_manager *manager)
     return manager->log->partition->offset_durable >= metadata_image_end(manager->meta);
 }
 
-/* Deliver @msg to the shard that owns the log. Return false if its mailbox is full or the metadata
- * is not durable yet. */
+/* Deliver @msg to the shard that owns the log named in it. Return false if that shard's mailbox is
+ * full, or if @msg deletes a reassigned replica and the metadata that ordered the deletion is not
+ * durable yet. */
 static bool deliver_msg(struct metadata_manager *manager, struct shard_msg *msg)
 {
     ASSERT(msg->kind != SHARD_MSG_LEADER_CHANGED);
@@ -107,10 +108,10 @@ static uint64_t segment_age_ms(const struct cluster_settings *settings)
                                                                        : settings->segment_age_ms;
 }
 
-/* Return the configuration that @self uses until it reads one from the log. An original replica
- * always uses the initial configuration. A replica added later starts as a non-voter with the other
- * current replicas, because the original ones may all be gone and it needs a peer for its rollback
- * check (replication/rollback_check.c). */
+/* Return the configuration that @self uses until it reads one from the log. A replica that was
+ * created with the partition uses the initial configuration. A replica added later starts as a
+ * non-voter beside the current replicas, because the initial ones may all be gone, and at startup
+ * it must ask a peer whether its own disk has lost data (replication/rollback_check.c). */
 static struct quorum_config first_config(const struct cluster_topic *topic,
                                          const struct cluster_partition *partition,
                                          const struct replica_id *self)
@@ -130,7 +131,8 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     for (int32_t index = 0; index < held && others.rules.voter_count < REPLICATION_FACTOR_MAX;
          index++) {
         int32_t left = index - partition->replica_count;
-        /* Use a replica that is being removed only if there would otherwise be no voter. */
+        /* `left` is negative for a current replica, which is always eligible as a voter. A replica
+         * that is being removed is eligible only if no voter has been found so far. */
         bool is_needed = left < 0 || others.rules.voter_count == 0;
         const struct replica_id *one =
             left < 0 ? &partition->replicas[index] : &partition->removed[left];
@@ -158,8 +160,8 @@ static void fill_start_msg(const struct metadata_manager *manager,
     uint64_t interval_ns_max = manager->broker->node->timeout_ns / 2;
     uint64_t interval_ns = (uint64_t)settings->interval_ms * 1000000;
     msg->options = (struct partition_options){
-        /* Replace sync policy `os` with `batch`: consumers see only synced records, and `os` would
-         * never sync. */
+        /* Consumers see only fsynced records, so replace the sync policy `os` (never fsync) with
+         * `batch` (fsync periodically). */
         .policy =
             settings->policy == PARTITION_POLICY_OS ? PARTITION_POLICY_BATCH : settings->policy,
         .interval_ns = interval_ns < interval_ns_max ? interval_ns : interval_ns_max,
@@ -218,8 +220,8 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
     if (msg->kind == SHARD_MSG_START_REPLICA) {
         fill_start_msg(manager, topic, partition, holder, msg);
     }
-    /* For a stop message, this assignment epoch also covers replicas left from earlier
-     * reassignments. */
+    /* The assignment epoch numbers the reassignments of the partition. A stop message for a moved
+     * partition applies to any local replica with this assignment epoch or a lower one. */
     msg->options.assignment_epoch =
         is_over   ? partition->reassignments
         : is_here ? storage_id_assignment_epoch(&holder->storage, &self->storage)
@@ -334,7 +336,8 @@ static bool process_next_change(struct metadata_manager *manager)
     return start_next_change(manager);
 }
 
-/* Notify the shards of a bounded number of metadata changes. Return whether more remain (OFC-2). */
+/* Send pending metadata changes to the shards, a limited number per call. Return whether more
+ * remain (OFC-2). */
 static bool process_changes(struct metadata_manager *manager)
 {
     if (manager->undelivered && !deliver_msg(manager, manager->undelivered)) {
@@ -405,8 +408,9 @@ static void log_open(struct metadata_manager *manager)
 
 /* -- Entry points -- */
 
-/* Return whether log @id was reassigned away from this node. If so, any local replica whose
- * assignment epoch is at most *@ret_assignment_epoch is obsolete. */
+/* Return whether log @id was reassigned away from this node. If so, set *@ret_assignment_epoch to
+ * the partition's reassignment count; a local replica created at that count or earlier is
+ * obsolete. */
 static bool has_left(const struct metadata_manager *manager,
                      const struct log_id *id,
                      uint32_t *ret_assignment_epoch)
@@ -431,8 +435,8 @@ void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *
     struct cluster_topic topic;
     int32_t number = 0;
     const struct topic_id id = cluster_log_topic(&msg->log, &number);
-    /* Treat the log as gone only if its topic is marked as purged. A topic that is missing from
-     * this node's metadata may have just been created. */
+    /* Treat the log as gone only if the metadata says that its topic was deleted and its data may
+     * be removed. A topic that is missing from this node's metadata may have just been created. */
     bool is_gone =
         metadata_image_topic(manager->meta, &id, &topic) && topic.state == CLUSTER_TOPIC_PURGED;
     uint32_t from = msg->from;

@@ -31,7 +31,8 @@
 /* Maximum number of completed reassignments recorded in one batch. */
 #define COMPLETED_MOVES_MAX 64
 
-/* Which partitions are being scanned to tell the shards which replicas to start or stop. */
+/* The metadata manager scans partitions to tell the shards which replicas to start or stop. This is
+ * the kind of scan in progress. */
 enum manager_walk {
     MANAGER_WALK_NONE,
     MANAGER_WALK_TOPIC, /* Scanning all partitions of a topic that has changed. */
@@ -62,8 +63,8 @@ struct metadata_manager {
     bool has_partial_change;
 
     /* Progress of notifying the shards (OFC-2). */
-    /* Sequence number of the next metadata change to send to the shards, after any full metadata
-     * scan in progress. */
+    /* Sequence number of the next metadata change to send to the shards. If a scan of partitions is
+     * in progress (see `walk`), that scan finishes first. */
     uint64_t seen;
     enum manager_walk walk; /* The scan in progress. */
     struct cluster_partition walked;
@@ -87,8 +88,8 @@ struct metadata_manager {
     bool is_unreachable[EPOCH_NODES];      /* Nodes that were unreachable at the last check. */
     bool is_lost[EPOCH_NODES];             /* Nodes unreachable for longer than replace_after_ns. */
     uint64_t unreachable_ns[EPOCH_NODES];  /* When each node became unreachable. */
-    /* True if `unreachable_ns` is in use; it must then be cleared when this node stops being
-     * controller. */
+    /* True if this node, as controller, is timing how long other nodes have been unreachable. The
+     * timers (`unreachable_ns`) must be cleared when it stops being controller. */
     bool has_down_timers;
     uint64_t periodic_ns; /* When periodic tasks run next. */
     bool was_periodic;    /* The last metadata change came from a periodic task, not a request. */
@@ -136,7 +137,8 @@ bool manager_is_caught_up(const struct metadata_manager *manager);
 
 /* -- node/reassignment.c -- */
 
-/** Record that @log finished reassignment @move, or forward the report to the controller. */
+/** Handle the report that @log has finished its reassignment number @move. If this node is the
+ * controller, queue the report; otherwise forward it to the controller. */
 void manager_on_reassigned(struct metadata_manager *manager,
                            const struct log_id *log,
                            uint32_t move);
@@ -149,7 +151,8 @@ void producer_id_start(struct broker_shard *broker, struct op *op);
 /** If this node is running out of producer ids, ask for a new block or start using it. */
 void producer_ids_step(struct metadata_manager *manager);
 
-/** On the controller, queue the request @nonce of @node for a block of producer ids. */
+/** On the controller, queue a request from @node for a block of producer ids. @nonce identifies the
+ * request, so that the node can recognize the block that is granted for it. */
 void producer_ids_on_request(struct metadata_manager *manager, struct node_id node, uint64_t nonce);
 
 /* -- controller.c -- */

@@ -145,8 +145,8 @@ void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_messa
     fields_to_wire(message, replica, ret_message);
 }
 
-/* Convert the fields of @message that depend on its kind into @ret_inner. Return its wire_replica
- * header, which every kind of consensus message has. */
+/* Copy the body of the wire message @message into the consensus message @ret_inner. Return the
+ * wire_replica header inside that body. */
 static const struct wire_replica *inner_from_wire(const struct wire_message *message,
                                                   struct consensus_message *ret_inner)
 {

@@ -11,8 +11,9 @@ enum { ROWS_MAX = BROKER_ROWS_BYTES / 2 / sizeof(struct wire_leadership) };
  * leader is alive. */
 enum { STEADY_TIMEOUTS = 4 };
 
-/* A heartbeat response may be delayed only if the election timeout spans SPARE_HEARTBEATS
- * heartbeats. Every RTT_SAMPLE_PERIOD-th response is immediate, to measure the round trip. */
+/* An idle node may delay a heartbeat response to send it with its own next heartbeat, but only if
+ * the election timeout is at least SPARE_HEARTBEATS heartbeat intervals. Every RTT_SAMPLE_PERIOD-th
+ * response is sent at once, to measure the round trip. */
 enum { SPARE_HEARTBEATS = 5, RTT_SAMPLE_PERIOD = 16 };
 
 /* Return whether all recent heartbeats were on time. */
@@ -81,8 +82,8 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
     peer->pairs = NULL;
 }
 
-/* Record that a heartbeat was late. This shard's followers then resume frequent checks of whether
- * their leaders are alive. */
+/* Record that a heartbeat was late. Followers check rarely whether their leaders are alive while
+ * heartbeats are on time; make those on this shard check frequently again. */
 static void on_late_heartbeat(struct broker_shard *broker)
 {
     bool was_steady = is_steady(broker);
@@ -202,8 +203,8 @@ static void lead_update(struct hosted_partition *hosted, struct peer *peer)
     }
 }
 
-/* If @hosted no longer follows @peer as leader, report that in future heartbeat
- * responses. */
+/* If the local replica @hosted no longer accepts @peer as its leader, tell @peer so in future
+ * heartbeat responses. */
 static void follow_update(struct hosted_partition *hosted, struct peer *peer)
 {
     struct heartbeats_in *in = &pair_of(hosted, peer)->in;
@@ -272,8 +273,8 @@ static void heartbeat_send(struct broker_shard *broker,
     broker_send(broker, peer->member.node, BROKER_PRIORITY_LIVE, &message);
 }
 
-/* Send the pending heartbeat response of @pair, if any. It lists the logs for which this shard does
- * not follow the peer. */
+/* Respond to the last heartbeat from a shard of @node, if a response is pending in @pair. The
+ * response lists the logs for which this shard does not accept @node as leader. */
 static void send_response(struct broker_shard *broker,
                           struct node_id node,
                           struct heartbeat_pair *pair,
@@ -362,7 +363,8 @@ static void notify_follower(struct broker_shard *broker,
                        replica_on_heartbeat(hosted->replica, &leader, led->epoch, led->committed);
     /* A heartbeat response identifies the node, not the replica. If the partition was moved away
      * and then back to this node, an old leader could mistake the new replica for the old one. So
-     * report the log as followed only once the replica's own log lists the replica as a member. */
+     * tell the leader that this replica follows it only once the membership configuration in the
+     * replica's own log includes the replica. */
     bool is_member = replica_consensus(hosted->replica)->peer != QUORUM_NO_MEMBER;
     heartbeats_in_follow(in, &led->log, led->epoch, is_followed && is_member,
                          replica_consensus(hosted->replica)->promised_epoch_durable);
@@ -382,8 +384,8 @@ static struct heartbeat_pair *sender_pair(struct broker_shard *broker,
     return is_there ? &peer->pairs[message->correlation] : NULL;
 }
 
-/* Step the local replicas of the logs that the sender of @heartbeat no longer leads, because their
- * next timer may be far off. */
+/* Run the local replica of each log that the sender of @heartbeat no longer leads. An idle replica
+ * would otherwise not notice the loss of its leader until its next timer, which may be far off. */
 static void wake_unled_replicas(struct broker_shard *broker, const struct heartbeat *heartbeat)
 {
     for (uint32_t row = 0; row < heartbeat->unled_count; row++) {
@@ -417,9 +419,8 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     if (!pair) {
         return;
     }
-    /* First wake the local followers of the logs that the sender no longer leads. They need the
-     * time of the sender's last heartbeat, which is unavailable once their logs are removed from
-     * the heartbeat list. */
+    /* First run the local followers of the logs that the sender no longer leads. They need the time
+     * of its last heartbeat for those logs, which heartbeats_in_apply() discards. */
     wake_unled_replicas(broker, &heartbeat);
     if (heartbeats_in_apply(&pair->in, &heartbeat, broker->now_ns, &is_new, &error) != PYR_OK) {
         broker_log(broker, "heartbeat_error", "node %d: %s", from.node.value, error.message);
@@ -476,7 +477,8 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
     }
 }
 
-/* Heartbeat rows are cast between the wire and list types, so their layouts must match. */
+/* Entries of heartbeat messages are cast between the wire structs and the structs of
+ * heartbeat_list.h, so their layouts must match. */
 ASSERT_STATIC(sizeof(struct wire_leadership) == sizeof(struct heartbeat_led), "layouts must match");
 ASSERT_STATIC(offsetof(struct wire_leadership, committed) ==
                   offsetof(struct heartbeat_led, committed),

@@ -4,14 +4,14 @@
  *
  * Every heartbeat_ns, each shard sends one heartbeat to each shard of every peer. It covers all
  * logs that the sender leads and the receiver replicates (node/peer/heartbeat_list.h). Replicas are
- * notified only of changes; otherwise they query replica_options.heard_ns and confirmed_ns when
- * needed.
+ * notified only of changes. They ask for the time of the last heartbeat or response when they need
+ * it (replica_options.heard_ns and confirmed_ns).
  *
- * The timeout adapts to each peer (node/peer/failure_detector.h). Replicas use a fixed minimum
- * timeout, so the extra tolerance is added to the time of the last heartbeat. This is safe, because
- * trusting a leader for longer cannot violate its lease. A leader whose port refuses connections
- * gets no extra tolerance. Its lease is still honored, since a middlebox may have refused the
- * connection.
+ * The timeout adapts to each peer (node/peer/failure_detector.h), but replicas use a fixed election
+ * timeout. To make a follower wait longer, the leader's last heartbeat is reported to it as later
+ * than it was. This is safe, because trusting a leader for longer cannot violate its lease. If the
+ * leader's port refuses connections, the true time is reported. The follower still waits out the
+ * lease, since the refusal may come from a firewall while the leader is alive.
  *
  * Two optimizations keep idle nodes cheap. While all heartbeats are on time, replicas poll rarely;
  * they are woken before their timeout when a heartbeat is late or a leader steps down. And the
@@ -19,7 +19,7 @@
  * response confirms leadership as of the heartbeat's send time, so the delay only shortens the
  * lease.
  *
- * Threads: the shard's thread only. Memory: one row per log in each direction.
+ * Threads: the shard's thread only. Memory: one list entry per log in each direction.
  */
 #ifndef PEER_HEARTBEAT_H
 #define PEER_HEARTBEAT_H
@@ -50,7 +50,7 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer);
  * changed. */
 void heartbeats_update(struct hosted_partition *hosted);
 
-/** Remove the closed @hosted from the heartbeat lists. */
+/** Stop reporting the partition @hosted, which has been closed, in heartbeats to peers. */
 void heartbeat_remove_partition(struct hosted_partition *hosted);
 
 /** Send heartbeats if they are due. */
@@ -66,8 +66,9 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
  * Implements replica_options.heard_ns. */
 uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t epoch);
 
-/** Return the send time of the latest heartbeat that @voter confirmed for the hosted partition @ctx
- * in @epoch, or 0 (replica_options.confirmed_ns). */
+/** Return when this node sent the latest heartbeat in whose response @voter accepted it as the
+ * leader of the partition @ctx in @epoch, or 0 if there is none. Implements
+ * replica_options.confirmed_ns. */
 uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch);
 
 /** Return whether heartbeat monitoring will wake the hosted partition @ctx when a node that it

@@ -1,18 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The sender links its rows in order of their last change, so a heartbeat finds the new ones by
- * walking back from the tail. A removed row stays until the peer acknowledges the removal. A row
- * that changes again before it was sent keeps its position. If the peer has no valid version, the
- * list restarts above all versions sent so far, and responses to older heartbeats are ignored.
+ * A node keeps a list with one row (log, epoch, high watermark) per log that it leads. Changes get
+ * increasing version numbers, and heartbeats carry the rows that a peer has not acknowledged. Rows
+ * are ordered by version; one that changes again before it is sent keeps its place. A removed row
+ * stays until the peer acknowledges the removal. If the peer has no valid copy, all rows are resent
+ * with new versions, and responses to older heartbeats are ignored.
  *
  * The peer's copy of a row is current once the peer acknowledges the row's version. A busy log's
  * row changes with every heartbeat, so that may never happen. The peer still knows the log's epoch
  * if it acknowledged a complete heartbeat (one with all pending changes) sent after the epoch
- * changed. An incomplete heartbeat proves nothing about rows whose version is now above the
- * heartbeat's.
+ * changed. A heartbeat with only some of the changes proves nothing about rows whose version is now
+ * higher than the last version that it carried.
  *
- * Sequence numbers and versions start from the boot id, so values from before a restart are
- * recognized.
+ * Sequence numbers and versions start from a random number chosen at startup, so values from before
+ * a restart are recognized.
  */
 #include "node/peer/heartbeat_list.h"
 
@@ -68,8 +69,8 @@ static void free_row(struct heartbeats_out *out, uint32_t number)
     out->free_first = number;
 }
 
-/* Restart the list of logs that this shard leads, so that heartbeats resend it in full and older
- * responses are ignored. */
+/* Make heartbeats resend the whole list of logs that this shard leads, instead of only its changes.
+ * Responses to earlier heartbeats are ignored from now on. */
 static void restart_list(struct heartbeats_out *out)
 {
     ASSERT(out->version_sent <= out->version);
@@ -104,8 +105,9 @@ static enum pyr_err grow(struct heartbeats_out *out, struct pyr_error *reterr)
         return PYR_OK;
     }
     if (out->row_count > SHARD_PARTITIONS_MAX && out->unled_count > 0) {
-        /* Logs no longer led here stay in the heartbeat list until the peer acknowledges their
-         * removal. The peer is not responding, so reset the list to free them. */
+        /* The list is full, partly with entries for logs that this shard no longer leads. Such
+         * entries stay until the peer acknowledges their removal, but the peer is not responding.
+         * Reset the list to free those entries. */
         restart_list(out);
         return PYR_OK;
     }
@@ -157,8 +159,9 @@ static enum pyr_err add_row(struct heartbeats_out *out,
     return PYR_OK;
 }
 
-/* Give a changed row the next list version and move it to the tail, so that a heartbeat sends it.
- * Does nothing if the row is already waiting to be sent. */
+/* Mark entry @number in the list of logs that this shard leads as changed, so that a heartbeat
+ * sends it: move it to the tail and give it the list's next version number. Does nothing if the
+ * entry is already waiting to be sent. */
 static void touch(struct heartbeats_out *out, uint32_t number)
 {
     struct heartbeats_out_row *row = &out->rows[number];
@@ -236,7 +239,8 @@ void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log)
     out->unled_count++;
 }
 
-/* Return the first row of the heartbeat list that changed after list version @version, or 0. */
+/* @out lists the logs that this shard's heartbeats to a peer cover. Return the index of the first
+ * entry that changed after version @version of that list, or 0 if none did. */
 static uint32_t first_after(const struct heartbeats_out *out, uint64_t version)
 {
     ASSERT(out->rows);
@@ -292,8 +296,9 @@ void heartbeats_out_build(struct heartbeats_out *out,
     *ret_heartbeat = heartbeat;
 }
 
-/* Free the heartbeat list's rows for logs that this shard no longer leads, once the peer has
- * acknowledged their removal. Rows up to list version @before were handled earlier. */
+/* Heartbeats send the peer a versioned list of the logs that this shard leads. Free the entries of
+ * logs that it no longer leads, once the peer has acknowledged their removal. Entries up to list
+ * version @before were handled earlier. */
 static void free_acked_removals(struct heartbeats_out *out, uint64_t before)
 {
     ASSERT(out->rows || out->unled_count == 0);
@@ -379,7 +384,8 @@ static enum pyr_err put(struct heartbeats_in *in,
     return kv_map_put(&in->rows, key_of(&row->led.log), value, 0, reterr);
 }
 
-/* Overwrite an existing row, which cannot fail. */
+/* Store the updated @row, the state of one log that the peer leads. This cannot fail, because the
+ * map already has an entry for that log. */
 static void put_back(struct heartbeats_in *in, const struct heartbeats_in_row *row)
 {
     enum pyr_err err = put(in, row, NULL);
@@ -405,7 +411,8 @@ static enum pyr_err in_grow(struct heartbeats_in *in, struct pyr_error *reterr)
     struct log_id *exceptions =
         io_alloc(in->io, capacity * sizeof *exceptions, _Alignof(struct log_id));
     if (!exceptions) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %u heartbeat exceptions",
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory to list %u logs whose leader this node has not accepted",
                        capacity);
     }
     if (in->exceptions) {
@@ -457,14 +464,16 @@ static enum pyr_err upsert_row(struct heartbeats_in *in,
     bool is_there = in_find(in, &led->log, &row);
     bool is_other = !is_there || row.led.epoch != led->epoch;
     if (!is_there && in->rows.count >= SHARD_PARTITIONS_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a peer shard cannot lead more than %d logs",
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "another node claims to lead more than the limit of %d logs per shard",
                        SHARD_PARTITIONS_MAX);
     }
     row.led = *led;
     enum pyr_err err = PYR_OK;
     if (is_other && row.is_followed) {
-        /* BEA-2: the peer now claims to lead this log. Report it as not followed until the local
-         * replica accepts the peer as its leader. */
+        /* BEA-2: the peer now claims to lead this log. Until the local replica accepts the peer as
+         * its leader, heartbeat responses must say that this node does not follow the peer for this
+         * log. */
         err = begin_exception(in, &row, reterr);
     }
     return err == PYR_OK ? put(in, &row, reterr) : err;
@@ -514,8 +523,9 @@ enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
     in->heard_ns = now_ns;
     bool fits = heartbeat->is_full || (in->version != 0 && heartbeat->list_before <= in->version);
     if (!fits || heartbeat->list_version <= in->version) {
-        /* Ignore this heartbeat's list changes: they are old, or an earlier change is missing. The
-         * response reports the list version that this node has, and the peer resends from there. */
+        /* Ignore this heartbeat's changes to the list of logs that the peer leads: they are old, or
+         * an earlier change is missing. The response tells the peer which version of the list this
+         * node has, and the peer resends from there. */
         return PYR_OK;
     }
     if (heartbeat->is_full) {
@@ -549,7 +559,8 @@ void heartbeats_in_follow(struct heartbeats_in *in,
     if (is_followed && !row.is_followed) {
         end_exception(in, &row);
     } else if (!is_followed && row.is_followed && begin_exception(in, &row, NULL) != PYR_OK) {
-        /* Out of memory: confirm none of the peer's leaderships until it resends its full list. */
+        /* Out of memory. Forget which logs the peer leads, and so stop confirming it as their
+         * leader, until it resends the whole list. */
         drop_list(in);
         return;
     }

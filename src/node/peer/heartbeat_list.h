@@ -18,13 +18,14 @@
  * order.
  *
  * A response lists the "exceptions": the logs for which the receiver does not follow the sender. A
- * new row is an exception until the receiving replica follows that leader. For every other row that
- * the acknowledged list has at its current epoch, the response confirms the leader's lease as of
- * the heartbeat's send time.
+ * newly added log is an exception until the receiving replica follows that leader. The response
+ * confirms the leader's lease on all remaining logs, as of the heartbeat's send time, provided that
+ * the acknowledged list already has the log's current epoch.
  *
- * Replicas are not notified of unchanged heartbeats. A follower calls heartbeats_in_heard at its
- * deadline and before granting a PREVOTE or VOTE; skipping that call would violate the lease. A
- * leader calls heartbeats_out_confirmed_ns at its deadline and before a lease read.
+ * Replicas are not notified of unchanged heartbeats, so they must ask. A follower calls
+ * heartbeats_in_heard when its timer expires and before granting a PREVOTE or VOTE; skipping that
+ * call would violate the lease. A leader calls heartbeats_out_confirmed_ns when its timer expires
+ * and before serving a read under its lease.
  *
  * Invariants:
  *   BEA-1  Each node keeps a versioned list of the logs that it leads, and its peers keep copies.
@@ -89,16 +90,17 @@ struct heartbeat_response {
 /* An entry in this shard's heartbeat list: one log that the shard leads. The fields are private. */
 struct heartbeats_out_row {
     struct heartbeat_led led;
-    /* Version of the list of led logs when this row last changed; rows are linked in this order. */
+    /* The shard keeps a versioned list of the logs that it leads. This is the list's version when
+     * this entry last changed. Entries are linked in order of this field. */
     uint64_t version;
-    uint64_t since; /* Heartbeat list version at this log's last leader epoch change. */
+    uint64_t since; /* The list's version number when this log's leader epoch last changed. */
     /* Sequence number of the last heartbeat response in which the peer reported not following this
      * log. */
     uint64_t excepted;
     uint32_t previous;
     uint32_t next;
-    /* True while this shard leads the log. False if the log was removed from the heartbeat list and
-     * the peer has not acknowledged the removal yet. */
+    /* True while this shard leads the log. Once it stops leading, this entry stays, with the flag
+     * false, until the peer acknowledges the heartbeat that reported the change. */
     bool is_led;
 };
 
@@ -116,9 +118,9 @@ struct heartbeats_out {
     /* Up to this version of the heartbeat list (the logs that this shard leads), the peer has
      * received every leader epoch change. */
     uint64_t covered;
-    /* Heartbeats carry changes to a versioned list of the logs that this shard leads. A backlog of
-     * changes can span several heartbeats. This is the list version at which the latest backlog was
-     * fully sent; UINT64_MAX until then. */
+    /* Each heartbeat carries changes to the versioned list of logs that this shard leads. If the
+     * changes do not fit in one heartbeat, this field is UINT64_MAX until the rest has been sent.
+     * It then holds the list version of the heartbeat that sent the last of them. */
     uint64_t whole_first;
     uint64_t responses;
     uint64_t acked_sequence;
@@ -138,9 +140,10 @@ void heartbeats_out_init(struct heartbeats_out *out, struct io *io, uint64_t boo
 /** Free the memory of @out. */
 void heartbeats_out_deinit(struct heartbeats_out *out);
 
-/** Add or update the row for a log that this shard leads. Call on becoming leader and when the high
- * watermark moves; it is cheap if nothing changed. Fails with PYR_ERR_NO_MEMORY, or
- * PYR_ERR_TOO_LARGE at SHARD_PARTITIONS_MAX rows. */
+/** Add or update @led in the list of logs that this shard leads, which heartbeats send to the peer.
+ * Call on becoming leader and when the high watermark moves; it is cheap if nothing changed. Fails
+ * with PYR_ERR_NO_MEMORY, or PYR_ERR_TOO_LARGE if the list already has SHARD_PARTITIONS_MAX
+ * logs. */
 MUST_CHECK enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
                                             const struct heartbeat_led *led,
                                             struct pyr_error *reterr);
@@ -175,11 +178,12 @@ uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
 /* A log that the peer's heartbeats say it leads. Fields are private. */
 struct heartbeats_in_row {
     struct heartbeat_led led;
-    /* If the local replica rejects the peer as leader: the epoch that the replica has promised. */
+    /* If the local replica rejects the peer as leader: that replica's current epoch (Raft's
+     * currentTerm). */
     int32_t promise;
     bool is_followed;
-    /* This log's index in `exceptions`, which lists the logs whose local replica does not accept
-     * the peer as leader. */
+    /* If the local replica rejects the peer as leader: the index of this log in the array
+     * heartbeats_in.exceptions, which lists all such logs. */
     uint32_t exception_index;
 };
 
@@ -211,9 +215,10 @@ void heartbeats_in_init(struct heartbeats_in *in, struct io *io);
 void heartbeats_in_deinit(struct heartbeats_in *in);
 
 /**
- * Apply @heartbeat, received at @now_ns. *@ret_is_new is false for a late or duplicate heartbeat,
- * which gets no response. Otherwise the caller must notify the replica of each added row and report
- * the result with heartbeats_in_follow.
+ * Apply @heartbeat, received at @now_ns, to @in, the list of logs that the peer leads. *@ret_is_new
+ * is false for a late or duplicate heartbeat, which gets no response. Otherwise, for each newly
+ * listed log, the caller must notify the local replica and then call heartbeats_in_follow to record
+ * whether that replica follows the peer.
  *
  * On PYR_ERR_NO_MEMORY or PYR_ERR_TOO_LARGE the list is dropped, and the peer resends it in full.
  */
@@ -223,23 +228,24 @@ MUST_CHECK enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
                                             bool *ret_is_new,
                                             struct pyr_error *reterr);
 
-/** Record whether the local replica of @log follows the leader of @epoch, and its durable promised
- * epoch. Call for newly listed logs, for logs not yet followed, and before granting a vote for a
- * higher epoch. Unlisted logs are ignored. */
+/** Record whether the local replica of @log follows the peer as leader of @epoch. @promise is the
+ * replica's highest persisted epoch. Call this when the peer first claims to lead @log, again while
+ * the replica does not follow it, and before voting in a higher epoch. Does nothing if the peer has
+ * not claimed to lead @log in @epoch. */
 void heartbeats_in_follow(struct heartbeats_in *in,
                           const struct log_id *log,
                           int32_t epoch,
                           bool is_followed,
                           int32_t promise);
 
-/** Return entry @index of the logs for which the local replica rejects the peer as leader. On every
- * heartbeat, the caller asks those replicas to reconsider. Iterate from last to first, because
- * heartbeats_in_follow may remove the current entry. */
+/** Return entry @index in the list of logs that the peer claims to lead, but whose local replica
+ * does not follow it. On every heartbeat, the caller repeats the claim to those replicas. Iterate
+ * from last to first, because heartbeats_in_follow may remove the current entry. */
 struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index);
 
-/** Build the response to @heartbeat. It lists the logs for which this node does not follow the
- * sender. If there are more than @count_max, the response renews none of the sender's leader
- * leases. */
+/** Build the response to @heartbeat. The response renews the sender's leader leases, except for the
+ * logs that it lists in @exceptions: those for which this node does not follow the sender. If that
+ * list would exceed @count_max entries, the response renews no leases at all. */
 void heartbeats_in_build_response(const struct heartbeats_in *in,
                                   const struct heartbeat *heartbeat,
                                   struct heartbeat_exception *exceptions,

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A leader's reports to the leader table (leaders.h). Each shard checks the followers of the
- * partitions that it leads once a second, so that the produce path has nothing to do for this.
+ * Reports the in-sync replicas of the partitions that this node leads, so that all nodes learn them
+ * (leaders.h). Each shard checks its partitions' followers once a second, which keeps this work off
+ * the produce path.
  */
 #include <string.h>
 
@@ -18,8 +19,8 @@ enum {
     /* A new leader does not know its followers' progress, so it counts them as in sync for this
      * many checks. */
     ELECTION_CHECKS = 2,
-    /* Every Nth check is thorough: it also looks at the heartbeats of caught-up followers, and
-     * compares the leader with the metadata view. */
+    /* Every Nth in-sync check is thorough: it also verifies that caught-up followers still answer
+     * heartbeats, and that the metadata served to clients names this node as the leader. */
     THOROUGH_CHECKS = 8,
 };
 
@@ -33,7 +34,8 @@ static int32_t in_sync_find(const struct leader_report *report, struct node_id n
     return -1;
 }
 
-/* Return for how many more checks @peer of the leader @hosted is in sync, or 0 if it is not. */
+/* The leader @hosted checks its followers once a second. Return how many more checks @peer can fail
+ * before it is out of sync, or 0 if it already is. */
 static uint8_t checks_left(struct hosted_partition *hosted, int32_t peer, bool is_thorough)
 {
     const struct consensus *consensus = replica_consensus(hosted->replica);
@@ -131,13 +133,14 @@ bool in_sync_report(struct hosted_partition *hosted)
 void in_sync_close(struct hosted_partition *hosted)
 {
     step_down(&hosted->in_sync);
-    /* During shutdown, shard 0 may no longer read its mailbox. */
+    /* Skip the report during shutdown: shard 0, which receives it, may have stopped already. */
     if (!hosted->broker->is_stopping) {
         (void)post_report(hosted);
     }
 }
 
-/* Return whether the metadata view shows another leader than @hosted, or none. */
+/* Return whether this shard's copy of the cluster metadata lists the partition @hosted as led by
+ * another node, or as having no leader. */
 static bool view_differs(struct hosted_partition *hosted)
 {
     const struct view_partition *partition =

@@ -9,19 +9,20 @@
 /* These times are in election timeouts. */
 enum {
     IDLE_TIMEOUTS = 2,   /* A peer gets a message at least this often. */
-    SILENT_TIMEOUTS = 2, /* A peer counts as dead once it has been suspected for this long. */
+    SILENT_TIMEOUTS = 2, /* Election timeouts from suspecting a peer to declaring it dead. */
     /* A deposed leader steps down within this time. A node that still claims to lead afterward is
      * the real leader. */
     DEPOSED_TIMEOUTS = 2 * FAILURE_DETECTOR_TIMEOUTS_MAX,
 };
 
-/* One page of a full list examines at most this many entries, which bounds the time of a step. */
+/* A node sends a peer the list of all partitions that it leads in pages. Building one page examines
+ * at most this many entries of the leader table, so that the event loop is not held up. */
 enum { PAGE_ENTRIES_MAX = 8 * WIRE_LEADERS_MAX };
 
 struct entry {
     struct leader_report report;
-    uint32_t list;     /* The value of link.lists when the report arrived. */
-    uint64_t since_ns; /* When the report arrived, or when the leader was found to be gone. */
+    uint32_t list;     /* Which of the peer's full leader lists was current on arrival. */
+    uint64_t since_ns; /* When `report` arrived, or when its leader was found to be gone. */
 };
 
 enum link_state {
@@ -38,15 +39,16 @@ struct link {
 
     /* Receiving. */
     enum link_state state;
-    uint64_t received;   /* The number of the last message. */
-    uint32_t lists;      /* The number of full lists that have begun to arrive. */
-    uint64_t request_ns; /* When to ask for a full list; 0 if none is needed. */
+    uint64_t received; /* The number of the last message. */
+    uint32_t lists;    /* Times that the peer began to list all partitions that it leads. */
+    /* When to ask the peer for the full list of partitions that it leads; 0 if not needed. */
+    uint64_t request_ns;
 
     /* Sending. */
     uint64_t sent;
     uint64_t idle_ns;     /* When an empty message is due. */
     bool is_listing;      /* A full list is being sent. */
-    struct log_id cursor; /* The list continues after this log; all zeros at its start. */
+    struct log_id cursor; /* Resume sending the leader list after this log; 0 at first. */
 };
 
 struct leader_table {
@@ -54,8 +56,8 @@ struct leader_table {
     struct link links[CLUSTER_SEED_NODES_MAX]; /* Indexed like broker->peers. */
     uint64_t prune_ns;                         /* The earliest time to remove obsolete entries. */
 
-    /* The rows of the next LEADERS message. Between event loop steps, the rows hold this node's
-     * unsent reports. */
+    /* The entries of the next LEADERS message, which tells peers who leads each partition. Between
+     * event loop steps, they are the leadership changes that this node has not sent yet. */
     uint32_t row_count;
     struct wire_leader rows[WIRE_LEADERS_MAX];
     struct wire_replica_node in_sync[WIRE_LEADERS_MAX][VIEW_REPLICAS_MAX];
@@ -103,8 +105,9 @@ static bool is_led_by(const struct leader_report *report, struct node_id node)
     return report->is_leading && node_id_equal(epoch_node(report->epoch), node);
 }
 
-/* If the leader of @epoch is a peer, ask it for a full list after DEPOSED_TIMEOUTS, when a deposed
- * leader would have stepped down. This node's shards repeat their reports without being asked. */
+/* If the leader of @epoch is another node, ask it to list all partitions that it leads, but only
+ * after DEPOSED_TIMEOUTS, by when a deposed leader has stepped down. A leader on this node need not
+ * be asked, because it reports repeatedly. */
 static void request_later(struct broker_shard *broker, int32_t epoch)
 {
     struct link *link = link_of(broker, epoch_node(epoch));
@@ -127,7 +130,8 @@ static void entry_store(struct broker_shard *broker,
     }
 }
 
-/* Store @report unless the table has a newer one (LTB-2). Return whether it was stored. */
+/* Store @report, in which a node says whether it leads a partition, unless a report with a higher
+ * epoch is already stored (LTB-2). Return whether @report was stored. */
 static bool entry_update(struct broker_shard *broker,
                          const struct leader_report *report,
                          uint32_t list)
@@ -144,15 +148,16 @@ static bool entry_update(struct broker_shard *broker,
     if (!is_newer && is_abandoned) {
         return report->is_leading;
     }
-    /* If election quorums need not intersect, the leader with the lower epoch may outlive the other
-     * without ever hearing of it. */
+    /* Two leaders were reported for this log. With unclean elections, the one with the lower epoch
+     * may never hear of its rival and may even outlive it, so ask later whether it still leads. */
     if (older->is_leading && report->epoch != known.report.epoch) {
         request_later(broker, older->epoch);
     }
     return is_newer;
 }
 
-/* Record that @node leads only the partitions that it has reported since its full list number @list
+/* Call once @node has sent a complete list of the partitions that it leads; @list is that list's
+ * sequence number. Clear its leadership of every partition that it has not reported since the list
  * began. Also remove the entries of deleted topics. */
 static void entries_sweep(struct broker_shard *broker, struct node_id node, uint32_t list)
 {
@@ -189,7 +194,8 @@ static void row_add(struct leader_table *table, const struct leader_report *repo
                                                            .replica_count = report->in_sync_count};
 }
 
-/* Send the table's rows, with the flags in @body, to the peer with @index. */
+/* Send the leadership reports collected in broker->leaders to the peer with @index. @body supplies
+ * the message's flags. */
 static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_leaders body)
 {
     struct leader_table *table = broker->leaders;
@@ -241,7 +247,8 @@ static void send_page(struct broker_shard *broker, uint32_t index)
 
 void leaders_on_report(struct broker_shard *broker, const struct leader_report *report)
 {
-    /* A peer that lacks the newer report must still learn that this node has stepped down. */
+    /* If this node already knows of a newer epoch, drop a report that it leads. Still send a report
+     * that it has stepped down, because a peer may not know of the newer epoch. */
     if (!entry_update(broker, report, 0) && report->is_leading) {
         return;
     }

@@ -3,10 +3,11 @@
  * The leader table: every node learns the leader, the leader epoch and the in-sync replicas of
  * every partition, also where it holds no replica.
  *
- * Only a leader reports on its partition. Its shard tells shard 0, which updates its table and the
- * metadata view, and sends the changes of each step to all peers in one LEADERS message. Among the
- * reports on a partition, the one with the highest epoch wins. The table is not persisted, and
- * nothing but the routing of clients depends on it.
+ * Only a partition's leader reports on it. The shard (thread) that runs the leader tells shard 0 of
+ * the same node. Shard 0 updates the table and the metadata that clients are served, and sends the
+ * changes of each event loop iteration to all peers in one LEADERS message. Among the reports on a
+ * partition, the one with the highest epoch wins. The table is not persisted, and nothing but the
+ * routing of clients depends on it.
  *
  * The messages to a peer are numbered, and an idle node sends an empty one now and then. A receiver
  * that has missed one, or has just started, asks for a full list:
@@ -39,7 +40,8 @@
 
 /* -- leaders.c: the table -- */
 
-/** Create the table of shard 0. Return false if out of memory. */
+/** Create the table that records the leader of every partition. Only shard 0 has this table. Return
+ * false if out of memory. */
 bool leaders_open(struct broker_shard *broker);
 
 /** Free the table of @broker, if it has one. */
@@ -55,11 +57,13 @@ void leaders_on_report(struct broker_shard *broker, const struct leader_report *
 /** Handle the untrusted LEADERS @message. */
 void leaders_on_message(struct broker_shard *broker, const struct wire_message *message);
 
-/** Return the latest report on @log. Its epoch is 0 if there is none. */
+/** Return the latest leader, epoch and in-sync replicas announced for @log. The epoch is 0 if no
+ * leader has announced itself. */
 struct leader_report leaders_find(const struct broker_shard *broker, const struct log_id *log);
 
-/** Return whether the peer with @index in broker->peers counts as alive for clients. This tolerates
- * a longer silence than peer_is_alive, so that a short stall does not make them reconnect. */
+/** Return whether clients are told that the peer with @index in broker->peers is alive. This
+ * tolerates a longer silence than peer_is_alive, so that a short stall of the peer does not make
+ * clients reconnect. */
 bool leaders_peer_is_alive(const struct broker_shard *broker, uint32_t index);
 
 /* -- in_sync.c: the leader's reports -- */

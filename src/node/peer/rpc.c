@@ -46,7 +46,8 @@ void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg
 
 /* -- Receiving -- */
 
-/* Pass @msg to the replica. PYR_ERR_BUSY means that the cache is full. */
+/* Pass @msg to the replica. PYR_ERR_BUSY means that the shard's write cache has no space for the
+ * message's batches. */
 static enum pyr_err msg_deliver(struct hosted_partition *hosted, const struct peer_msg *msg)
 {
     struct pyr_error error;

@@ -11,8 +11,9 @@
 #include "node/service/service.h"
 
 /* OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC_DELETE and OP_TOPIC_RESTORE (metadata/topics.h), and
- * OP_REASSIGN for the partition `op.log`. The operation completes once its change is in this node's
- * metadata view. It also waits, for most of its timeout, until new partitions have leaders. */
+ * OP_REASSIGN for the partition `op.log`. The operation completes once this node's copy of the
+ * cluster metadata shows the change and any new partitions have leaders. It stops waiting for
+ * leaders when most of its timeout has passed. */
 struct topic_op {
     struct op op;
 
@@ -28,10 +29,10 @@ struct topic_op {
     uint32_t reassignments;
     bool is_dry_run; /* Only check the change. */
 
-    /* True if the operation is not forwarded, because the client finds the controller and retries
-     * by itself. Any other node then fails the operation with STATUS_NOT_LEADER, and the controller
-     * does not wait for new partitions to have leaders. OP_TOPIC_RESTORE and the arguments below
-     * require this flag. */
+    /* True if the client finds the controller and retries by itself, so the operation is never
+     * forwarded. A node that is not the controller then fails it with STATUS_NOT_LEADER. The
+     * controller responds without waiting for new partitions to have leaders. OP_TOPIC_RESTORE and
+     * the arguments below require this flag. */
     bool is_direct;
     struct request_id request;
     uint64_t version; /* The version that the altered topic must have, or 0 for any. */
@@ -51,19 +52,20 @@ struct topic_op {
     struct node_id peer; /* The node to which the operation was sent, or from which it came. */
     uint64_t resend_ns;
     int64_t metadata_end; /* The controller's answer was based on the metadata below this offset. */
-    int32_t led_count;    /* The wait for leaders is over for the partitions below this number. */
+    int32_t led_count;    /* Index of the first partition that may still be electing a leader. */
 };
 
-/* OP_FORCE_RECONFIGURE, for the partition `op.log`. Afterward, `op.message` says how much of the
- * log is known to be missing. */
+/* OP_FORCE_RECONFIGURE: remove permanently lost voters from the partition `op.log`, which may lose
+ * records. Afterward, `op.message` says how much of the log is known to be missing. */
 struct replicas_op {
     struct op op;
     const struct node_id *nodes; /* The voters that are lost for good. */
     uint32_t node_count;
 };
 
-/* OP_LEADER_MOVE, which makes `node` the leader of `op.log`, and OP_DECOMMISSION. OP_LEADER_REQUEST
- * is like OP_LEADER_MOVE, but any node passes it on to the leader, and it reports no failure. */
+/* Arguments of three operations. OP_DECOMMISSION decommissions `node`. OP_LEADER_MOVE makes `node`
+ * the leader of `op.log`. OP_LEADER_REQUEST does the same, but may be submitted on any node, which
+ * forwards it to the current leader, and it never reports a failure. */
 struct node_op {
     struct op op;
     struct node_id node;
@@ -90,7 +92,8 @@ struct node_status_op {
 };
 
 /* OP_METADATA: calls `read` on the shard that `op.shard_key` selects. A response that describes the
- * whole cluster takes long to build, so the operation waits in the shard's backlog like a fetch. */
+ * whole cluster takes long to build, so the operation may wait in the shard's queue of expensive
+ * work, as a fetch does. */
 struct metadata_op {
     struct op op;
     void (*read)(struct metadata_op *op, struct broker_shard *broker); /* May set op.status. */

@@ -7,8 +7,8 @@
  * shard's heartbeats until it lost its leaderships.
  *
  * A shard therefore serves reads for at most READ_SLICE_NS in each iteration of its event loop.
- * Reads that arrive later wait in the backlog, whose queues are selected by session and served
- * in turn. A client that floods the shard mostly delays its own requests.
+ * Further reads wait in the backlog, a set of queues that are served round-robin. Each client
+ * session is hashed to one queue, so a client that floods the shard mostly delays its own requests.
  */
 #ifndef SERVICE_BACKLOG_H
 #define SERVICE_BACKLOG_H
@@ -21,8 +21,9 @@ void backlog_admit(struct broker_shard *broker, struct op *op);
 /** Dispatch requests from the backlog until the time slice is over, but at least one. */
 void backlog_step(struct broker_shard *broker);
 
-/** Return whether the time slice is over. If it is, the event loop starts its next iteration
- * without sleeping. A caller must serve one request before it asks, so that it makes progress. */
+/** Return whether the shard has used up its time for serving reads in this event loop iteration. If
+ * so, the next iteration starts without sleeping. To guarantee progress, serve at least one request
+ * before calling this. */
 bool backlog_slice_is_over(struct broker_shard *broker);
 
 /** Fail the read @op with STATUS_BUSY, because too many reads are waiting. */

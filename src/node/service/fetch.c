@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Runs OP_FETCH: returns whole batches up to the high watermark. All offsets in the operation are
- * record offsets (partition/log/offsets.h).
+ * those that users see, which do not count control batches (partition/log/offsets.h).
  *
- * A fetch first satisfies its consistency level. `local` always passes, `leader` needs a lease or a
- * heartbeat round after the fetch arrived, and `quorum` queries a read quorum. Cached batches are
- * then returned immediately, and segments are read on the thread pool. If there are no records, or
- * no memory for them, the fetch is parked until there are or its time is up. A fetch that hits
- * corruption waits briefly for a repair from another replica.
+ * A fetch first runs the check for its consistency level. `local` has none, `leader` confirms
+ * leadership with a lease or a new round of heartbeats, and `quorum` queries a read quorum. Cached
+ * batches are then returned immediately, and segments are read on the thread pool. If there are no
+ * records, or no memory for them, the fetch waits until that changes or it times out. A fetch that
+ * hits corruption waits briefly for a repair from another replica.
  */
 #include <inttypes.h>
 
@@ -19,14 +19,14 @@
 
 enum {
     REPAIR_RETRIES = 20,
-    /* A fetch does not start a segment read while this many are unfinished. The limit keeps the
-     * wait of a read, and of a replica that is closing, to seconds. */
+    /* A fetch does not start a segment read while its shard has this many unfinished. New reads,
+     * and replicas that are closing, then wait only seconds for earlier reads to finish. */
     SEGMENT_READS_MAX = 1024,
 };
 
 /* The outcome of an attempt to serve a fetch. */
 enum fetch_progress {
-    FETCH_DONE,    /* The fetch has completed, or its segment read has started. */
+    FETCH_DONE,    /* No retry needed: the fetch completed, or its disk read has started. */
     FETCH_SLEEPS,  /* Try again after a commit, or at the deadline. */
     FETCH_RETRIES, /* Try again in every step. */
 };
@@ -100,7 +100,8 @@ static void fetch_fail(struct hosted_partition *hosted,
 
 /* -- Consistency levels -- */
 
-/* Start or advance the quorum read. Returns PYR_ERR_BUSY while responses are outstanding. */
+/* Start or continue asking a quorum of voters where their logs end, which makes @fetch
+ * linearizable. Returns PYR_ERR_BUSY until the fetch may read the log. */
 static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
                                      struct fetch_op *fetch,
                                      struct pyr_error *reterr)
@@ -175,7 +176,8 @@ static void budget_take(struct fetch_op *fetch, size_t wanted)
         fetch->may_exceed || !budget || !atomic_exchange(&budget->has_records, true);
 }
 
-/* Give back the part of the budget that the result of @fetch does not use. */
+/* Several fetches may share one byte limit, fetch->budget. Return to it the bytes that @fetch
+ * reserved but did not use. */
 static void budget_settle(const struct fetch_op *fetch)
 {
     if (fetch->budget) {
@@ -206,7 +208,8 @@ static bool wait_for_repair(struct hosted_partition *hosted,
     return true;
 }
 
-/* Return the fetch memory that is set aside for the segment read of @fetch. */
+/* Return how many bytes count against the client's fetch memory limit while @fetch reads from a
+ * segment. */
 static int64_t read_charge(const struct fetch_op *fetch)
 {
     return (int64_t)(fetch->bytes_granted + BLOCK_BYTES);
@@ -230,7 +233,8 @@ static void on_segment_read(struct hosted_partition *hosted, struct log_read *re
     }
 }
 
-/* Start reading up to @bytes_max from the segment of @view, and take ownership of @view. */
+/* Start reading up to @bytes_max for @fetch. @view is a reference to the segment to read; this
+ * function takes ownership of it. */
 static void fetch_segment(struct hosted_partition *hosted,
                           struct fetch_op *fetch,
                           struct partition_view *view,
@@ -258,8 +262,9 @@ static void fetch_segment(struct hosted_partition *hosted,
     }
 }
 
-/* Locate the data at the requested offset, in the cache or a segment. *@ret_raw is the raw offset
- * of the view. Returns PYR_ERR_BUSY until the consistency level of @fetch is satisfied. */
+/* Find the requested offset in the cache or a segment, and set @ret_view to refer to that data.
+ * *@ret_raw receives the offset in the log's own numbering, which also counts control batches.
+ * Returns PYR_ERR_BUSY until the consistency level of @fetch is satisfied. */
 static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct fetch_op *fetch,
                                struct partition_view *ret_view,
@@ -276,8 +281,8 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     struct record_bounds bounds = partition_record_bounds(partition);
     if (has_diverged(hosted, fetch, bounds)) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "log diverged: records read before offset %" PRId64
-                       " were lost with their disks and have been replaced by other records",
+                       "log diverged: some records that this consumer read before offset %" PRId64
+                       " were lost in disk failures, and their offsets have been reused",
                        offset);
     }
     fetch->is_allowed = true;
@@ -293,17 +298,19 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     *ret_raw = offset < bounds.committed ? partition_raw_floor(partition, offset)
                                          : partition->offset_committed;
     if (fetch->cleaned_to_given <= 0 && offset == bounds.start) {
-        /* A consumer at the log start cannot miss a tombstone. */
+        /* A consumer that begins at the log start has read no records yet, so it needs none of the
+         * tombstones that compaction removed. Disable the check for missed tombstones. */
         fetch->cleaned_to_given = INT64_MAX;
     }
-    /* Undo any update by an earlier attempt, which returned no records. */
+    /* Restore the client's value: an earlier attempt may have changed it but returned no
+     * records. */
     fetch->cleaned_to = fetch->cleaned_to_given;
     return partition_view_continue(partition, *ret_raw, NULL, &fetch->cleaned_to, ret_view, reterr);
 }
 
-/* Update the deadline of @fetch, and return when it stops waiting. Satisfying the consistency level
- * may take longer than the client wants to wait for records. A fetch at level `local` needs no
- * leader, so it waits until its own deadline. */
+/* Update the deadline of @fetch, and return when it must stop waiting. The deadline is extended
+ * until the requested consistency level is satisfied. If no leader is known, the fetch gives up
+ * before its deadline, except at level `local`, which needs no leader. */
 static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted, struct fetch_op *fetch)
 {
     struct op *op = &fetch->op;
@@ -312,7 +319,8 @@ static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted, struct 
     return fetch->level == READ_LOCAL ? op->deadline_ns : hosted_deadline_ns(hosted, op);
 }
 
-/* Serve @fetch from @view, which starts at the raw offset @raw, and take ownership of @view. */
+/* Serve @fetch from @view, a reference to log data in the cache or in a segment, and take ownership
+ * of @view. The data starts at @raw, an offset that also counts the log's internal entries. */
 static enum fetch_progress fetch_read(struct hosted_partition *hosted,
                                       struct fetch_op *fetch,
                                       struct partition_view *view,

@@ -62,20 +62,21 @@ struct source {
     struct bytes batches;
     /* The cache chunk that holds the batches; NULL if they were read from a segment. */
     struct cache_chunk *chunk;
-    int64_t committed; /* The raw offset up to which later chunks may be returned. */
+    /* Batches from later cache chunks are returned only below this log offset. */
+    int64_t committed;
     /* batches.data if the batches may be modified in place; otherwise NULL. */
     uint8_t *writable;
 };
 
-/* Turns batches into pieces. The batches are packed twice: first without a result, which only
- * counts what the result needs. */
+/* Packs batches into the list of byte ranges (`pieces`) that a fetch returns. It runs twice: first
+ * with `result` NULL, to measure the memory needed, and then to fill that memory. */
 struct packer {
     struct fetch_result *result;
     struct bytes *pieces;
     uint8_t *copies;
     size_t bytes_max;
     bool may_exceed;      /* The first batch may be larger than bytes_max. */
-    uint64_t cache_space; /* How many more bytes of cache chunks the result may reference. */
+    uint64_t cache_space; /* Bytes of cache memory that the fetch result may still pin. */
     int64_t internal_count;
 
     uint32_t piece_count;
@@ -85,7 +86,7 @@ struct packer {
     int64_t offset_next;
     const struct cache_chunk *referenced; /* The last chunk that was referenced. */
     bool is_copying;                      /* The last piece consists of copies. */
-    /* The end of the last piece, unless `is_copying` is set. */
+    /* End of the last byte range added to the fetch result. Not valid while `is_copying` is set. */
     const uint8_t *slice_end;
 };
 
@@ -120,7 +121,8 @@ size_t fetch_cached_bytes(const struct partition_view *view, size_t enough)
     return bytes;
 }
 
-/* Add @data as a new piece, or to the last piece if it @continues that one. */
+/* Add @data to the list of byte ranges that the fetch returns. If @continues is set, @data directly
+ * follows the last range in memory and extends it. */
 static void pack_piece(struct packer *packer, struct bytes data, bool continues)
 {
     packer->piece_count += !continues;
@@ -130,7 +132,8 @@ static void pack_piece(struct packer *packer, struct bytes data, bool continues)
     }
 }
 
-/* Add a copy of @start, the start of a batch, with @offset as its base offset. */
+/* Copy @start, the first bytes of a batch, into the fetch result, and set the base offset in the
+ * copy to @offset. */
 static void pack_copy(struct packer *packer, struct bytes start, int64_t offset)
 {
     uint8_t *copy = packer->result ? packer->copies + packer->copied_bytes : NULL;
@@ -151,7 +154,8 @@ static void pack_slice(struct packer *packer, struct bytes slice)
     packer->is_copying = false;
 }
 
-/* Make the result hold a reference to @chunk. Return false if results hold too much cache. */
+/* Make the fetch result hold a reference to the cache chunk @chunk. Return false if that would
+ * exceed the limit on cache memory that fetch results may pin. */
 static bool pack_reference(struct packer *packer, struct cache_chunk *chunk)
 {
     if (packer->referenced == chunk) {
@@ -191,7 +195,7 @@ static void pack_batch(struct packer *packer, const struct source *source, struc
     packer->offset_next = offset + get_be32(batch.data + BATCH_LAST_OFFSET_DELTA_POSITION) + 1;
 }
 
-/* Pack the batches of @source. Return false if some of them did not fit. */
+/* Add the stored batches in @source to the fetch result. Return false if some did not fit. */
 static bool pack_source(struct packer *packer, const struct source *source)
 {
     for (size_t position = 0; position < source->batches.count;) {
@@ -230,7 +234,8 @@ static struct packer packer_of(const struct fetch_op *fetch, int64_t internal_co
                            .offset_next = fetch->offset};
 }
 
-/* Allocate the result that @counted has measured, and fill it by packing @source with @packer. */
+/* Allocate the result of @fetch, and use @packer to fill it with the batches of @source. @counted
+ * holds the sizes to allocate, from a dry run over the same batches. */
 static bool result_create(struct broker_shard *broker,
                           struct fetch_op *fetch,
                           const struct source *source,

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Builds the pieces that a fetch returns, and limits the memory that they hold until they are sent.
+ * Builds the buffers that a fetch returns, and limits their memory until they are sent.
  *
- * A consumer must see record offsets and no internal entries (partition/log/offsets.h), so the
- * first 8 bytes of every batch differ from the stored ones. There are three ways to return a batch:
+ * Stored offsets also count control entries, such as leader changes, which consumers never see
+ * (partition/log/offsets.h). The base offset in the first 8 bytes of every batch must therefore be
+ * rewritten. There are three ways to return a batch:
  *
  *     from a segment read     the offset is changed in the read buffer, which the result takes over
  *     large, from the cache   a copy of the offset, then a slice of a referenced cache chunk
@@ -11,17 +12,18 @@
  *
  * Slow clients hold results for a long time. Results may therefore reference only a quarter of the
  * write cache; beyond that, batches are copied. Copies and read buffers count against the shard's
- * fetch memory. A session may hold only as much of that as is still free, so that a few slow
+ * fetch memory limit. One client may hold no more than the amount still free, so that a few slow
  * clients always leave some to the others.
  *
- * Threads: the partition's shard. Any thread may read the pieces.
+ * Threads: the partition's shard. Any thread may read the buffers.
  */
 #ifndef SERVICE_FETCH_RESULT_H
 #define SERVICE_FETCH_RESULT_H
 
 #include "node/internal.h"
 
-/* The memory behind the pieces of one fetch. The pieces and the copied bytes follow `chunks`. */
+/* Keeps alive the memory of the byte ranges that one fetch returns. The array of those ranges, and
+ * any bytes copied for them, follow `chunks` in the same allocation. */
 struct fetch_result {
     struct op_mail mail; /* Carries the result back to its shard when it is released. */
     uint32_t account;
@@ -37,19 +39,20 @@ size_t fetch_memory_available(const struct broker_shard *broker, const struct fe
 /** Add @bytes, which may be negative, to the fetch memory that the session of @fetch uses. */
 void fetch_memory_charge(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes);
 
-/** Return the size of the committed batches in the cache, starting at @view. Counting stops once
- * the size reaches @enough. */
+/** Return the size of the committed batches in the cache, from the log position that @view refers
+ * to onward. Counting stops once the size reaches @enough. */
 size_t fetch_cached_bytes(const struct partition_view *view, size_t enough);
 
-/** Give @fetch up to fetch->bytes_granted of the cached batches from the start of @view on, which
- * follow @internal_count internal entries. Return false if memory runs out. */
+/** Set the result of @fetch to the cached batches that start at @view, up to fetch->bytes_granted
+ * bytes. @internal_count is the number of earlier log entries that clients do not see, such as the
+ * start of a leader epoch. Return false if memory runs out. */
 bool fetch_result_from_cache(struct broker_shard *broker,
                              struct fetch_op *fetch,
                              const struct partition_view *view,
                              int64_t internal_count);
 
-/** Like fetch_result_from_cache, for the batches that @reader has read from a segment. This may
- * take ownership of the buffer of @reader. */
+/** Set the result of @fetch to the batches that @reader has read from a segment file. This may take
+ * ownership of the buffer of @reader. Return false if memory runs out. */
 bool fetch_result_from_segment(struct broker_shard *broker,
                                struct fetch_op *fetch,
                                struct log_reader *reader);

@@ -5,7 +5,8 @@
 
 #include "node/service/backlog.h"
 
-/* Maximum bytes of the log applied per step: a few thousand offsets, which takes 1 to 2 ms. */
+/* Maximum bytes of the `__offsets` log applied per step. That is a few thousand committed consumer
+ * offsets, and takes 1 to 2 ms. */
 #define READ_BYTES_MAX ((size_t)128 << 10)
 
 /* -- Applying the log -- */
@@ -212,7 +213,7 @@ static bool poll_leadership(struct groups *groups)
 
 /* -- Writing -- */
 
-/* Append the record of @group. Return false to retry later. */
+/* Append the state of @group to the `__offsets` log. Return false if the caller must retry. */
 static bool group_write(struct groups *groups, const struct group *group, struct group_save *save)
 {
     const struct hosted_partition *hosted = groups->hosted;
@@ -272,7 +273,7 @@ static void complete_saves(struct groups *groups)
     groups->save_count = kept;
 }
 
-/* Return whether a member is joining group @name, so that it must not expire. */
+/* Return whether a member is joining the group @name. Such a group must not expire. */
 static bool group_is_joining(const struct groups *groups, struct bytes name)
 {
     const struct group *group = coordinator_find(groups->coordinator, name);
@@ -280,9 +281,9 @@ static bool group_is_joining(const struct groups *groups, struct bytes name)
     return group && group_get_description(group).state == GROUP_STATE_PREPARING_REBALANCE;
 }
 
-/* Handle the result @err of an append that expires an idle group. A steady stream of offset commits
- * would make that conditional append fail forever, so commits are paused briefly after a
- * conflict. */
+/* Handle the result @err of an append that expires an idle group. The append fails if the log has
+ * grown since the group was found idle. A steady stream of offset commits could make it fail
+ * forever, so commits are paused briefly after a failure. */
 static void on_expiry_result(struct groups *groups, enum pyr_err err)
 {
     uint64_t now_ns = groups->hosted->broker->now_ns;
@@ -462,8 +463,8 @@ bool groups_poll(struct groups *groups)
         }
         expire_idle_group(groups);
         schedule_poll(groups, groups->waiting_ns);
-        /* Set a timer for the next check for expired groups. None is needed while offset commits
-         * are paused, because the partition is then polled continuously. */
+        /* Set a timer for the next check for expired groups. While offset commits are paused, this
+         * function is called on every event loop iteration anyway, so no timer is needed. */
         if (groups->pause_ns == 0) {
             schedule_poll(groups, groups->expiry_ns);
         }

@@ -36,7 +36,8 @@ struct groups {
     int32_t epoch;      /* Leader epoch of the running coordinator; 0 if none. */
     uint64_t since_ns;  /* When this node first saw that it leads this `__offsets` partition. */
     uint64_t expiry_ns; /* Next check for expired groups. */
-    /* Offset commits are paused until this time, so that an expired group can be deleted. */
+    /* Offset commits are paused until this time. The append that deletes an expired group fails if
+     * a commit gets in first, so steady commits would block it forever. */
     uint64_t pause_ns;
     uint64_t due_ns;            /* Earliest deadline. */
     struct op_queue queued;     /* Requests waiting to be processed or retried. */

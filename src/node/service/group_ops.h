@@ -26,7 +26,8 @@ struct group_op {
     struct op op;
 
     /* Arguments. */
-    struct bytes group; /* The group's name. OP_GROUP_LIST lists the groups that sort after it. */
+    /* The group's name. For OP_GROUP_LIST: list only the groups whose names sort after this one. */
+    struct bytes group;
     struct bytes member;
     struct bytes instance;
     int32_t generation;
@@ -49,7 +50,8 @@ struct group_op {
     const struct group_assignment *assignments;
     uint32_t assignment_count;
 
-    /* Arguments of the operations on offsets. A fetch without rows returns all. */
+    /* Arguments for committing, fetching or deleting offsets. A fetch with an empty list returns
+     * all of the group's offsets. */
     const struct group_offset *offsets;
     uint32_t offset_count;
 
@@ -57,11 +59,12 @@ struct group_op {
      * existed. */
     bool group_exists;
 
-    /* The result of OP_OFFSETS_DELETE, per row: the offset was kept, because a member subscribes to
-     * its topic. */
+    /* The result of OP_OFFSETS_DELETE, one element per requested partition: true if its offset was
+     * not deleted because a group member subscribes to its topic. */
     bool *is_subscribed;
 
-    /* The result of OP_OFFSETS_FETCH. The offset of a row is -1 if none is committed. */
+    /* The result of OP_OFFSETS_FETCH, one element per partition. The offset is -1 if the group has
+     * committed none. */
     const struct group_offset *committed;
     uint32_t committed_count;
     /* The group has an offset, requested or not, in a topic that is not in this node's metadata
@@ -84,7 +87,7 @@ struct group_op {
 
     /* Private to the service. */
     struct group_wait wait;
-    struct replica_response response; /* The append of an offset commit or a deletion. */
+    struct replica_response response; /* Tracks the append of this request's records. */
 };
 
 #endif /* SERVICE_GROUP_OPS_H */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs the operations on consumer groups and offsets. Results are copied into the operation,
- * because the group may change before the front end reads them.
+ * Executes requests on consumer groups and their offsets. Results are copied into the request's
+ * struct op, because the group may change before the protocol handler encodes the response.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -127,7 +127,7 @@ static bool append_for(struct groups *groups,
     return err != PYR_ERR_BUSY;
 }
 
-/* Return the size of a buffer for the batch that stores or deletes the rows of @commit. */
+/* Return the buffer size needed for the batch that stores or deletes the offsets in @commit. */
 static size_t batch_bytes(const struct group_commit *commit)
 {
     size_t bytes = OFFSETS_BATCH_HEAD_BYTES;
@@ -138,8 +138,9 @@ static size_t batch_bytes(const struct group_commit *commit)
     return bytes < OFFSETS_BATCH_BYTES_MAX ? bytes : OFFSETS_BATCH_BYTES_MAX;
 }
 
-/* Make space in the group @name by deleting some offsets of deleted topics, which are otherwise
- * kept in case the topic is restored. Return whether there are any; the caller then retries. */
+/* Make space in the consumer group @name by dropping some of its offsets for deleted topics. Such
+ * offsets are normally kept in case the topic is restored. Return true if any were found; the
+ * caller then retries its write. */
 static bool drop_deleted_topics(struct groups *groups, struct bytes name)
 {
     enum { DROPPED_ROWS_MAX = 512 };
@@ -164,8 +165,8 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
     struct replica_response response;
     memory.data = stale.row_count > 0 ? io_alloc_raw(broker->io, memory.count, 1) : NULL;
     if (memory.data && offsets_delete(groups->offsets, &stale, memory, &batch, NULL) == PYR_OK) {
-        /* The append is conditional on the log's end offset, so a retry cannot append the batch
-         * again before it is applied. */
+        /* Append only if the log ends where the offset table has applied it. If the caller retries
+         * before this batch is applied, that condition fails and prevents a duplicate. */
         enum pyr_err err = hosted_append(groups->hosted, batch.batch, offsets_end(groups->offsets),
                                          &response, NULL);
         (void)err;
@@ -175,8 +176,8 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
     return stale.row_count > 0;
 }
 
-/* Append the batch that stores the @count @rows of @op, or deletes them if @op is a deletion.
- * Return false if the caller must retry. */
+/* Append a batch that stores the @count consumer offsets in @rows for the group of @op, or that
+ * deletes them if @op is a deletion. Return false if the caller must retry. */
 static bool write_offsets(struct groups *groups,
                           struct group_op *op,
                           const struct group_offset *rows,
@@ -310,8 +311,8 @@ static struct group_summary summarize(const struct groups *groups, struct bytes 
     }
     if (offsets_members(groups->offsets, name, &record) &&
         group_record_head(record, &head, NULL) == PYR_OK) {
-        /* The stored member count is normally 0 here: a group with members would be loaded in the
-         * coordinator, unless memory ran out. */
+        /* The group is not loaded in the coordinator, so use its stored record. Its member count is
+         * normally 0, because groups with members are always loaded unless memory ran out. */
         return (struct group_summary){name, head.type, (enum group_state)head.state, head.members};
     }
     return (struct group_summary){.group = name};

@@ -13,8 +13,8 @@
  */
 #include "node/service/backlog.h"
 
-/* The search for the largest timestamp multiplies its stride by this factor after each guess that
- * finds a record. */
+/* The search for a log's largest timestamp probes ever later times. After each probe that finds a
+ * record, the maximum step to the next probe grows by this factor. */
 enum { GUESS_GROWTH = 16 };
 
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch)
@@ -124,8 +124,9 @@ static void lookup_begin(struct broker_shard *broker, struct find_offset_op *fin
     }
 }
 
-/* Narrow the range of the largest timestamp by the result of the last search, and begin the next
- * one. Return false if the record that was found last has the largest timestamp. */
+/* Take one step of the bisection that finds the log's largest timestamp. Each step searches for a
+ * record at or after a guessed time. Use the last result to start the next search, or return false
+ * if the largest timestamp has been found. */
 static bool lookup_guess_again(struct time_lookups *lookups)
 {
     int64_t found_ms = lookups->find->timestamp_ms;

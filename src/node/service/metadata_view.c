@@ -17,11 +17,13 @@
 /* Precedes every allocation. */
 struct view_block {
     _Alignas(max_align_t) struct view_block *next;
-    uint64_t number; /* The view that added the allocation, and later the view that retired it. */
+    /* Version number of the metadata that first used this allocation. Once the allocation is
+     * waiting to be freed, the number of the first version that no longer uses it. */
+    uint64_t number;
 };
 
-/* The part of a view that is not derived from metadata records. It has no padding, so that it can
- * be compared as bytes. */
+/* The fields of a published copy of the cluster metadata that do not come from the metadata log's
+ * records. The struct has no padding, so that it can be compared as bytes. */
 struct view_status {
     int64_t received_end;
     int64_t applied_end;
@@ -35,7 +37,8 @@ struct view_status {
 struct view_version {
     struct metadata_view view; /* Must be first. */
     uint64_t number;
-    uint64_t changes_end; /* The image's changes below this number are in the view. */
+    /* Metadata changes are numbered in order. This copy includes all those below this number. */
+    uint64_t changes_end;
     struct view_status status;
     /* One allocation holds both of these arrays. */
     const struct view_topic **by_name;
@@ -185,14 +188,14 @@ struct draft {
     struct broker_shard *broker;
     const struct metadata_image *meta;
     struct view_version *next;
-    struct view_block *added; /* The draft's allocations, which are freed if it is abandoned. */
+    struct view_block *added; /* Memory allocated for `next`; freed if building `next` fails. */
     struct view_block *retired;
     bool has_failed;
 };
 
 static struct view_block *block_of(const void *memory)
 {
-    /* NOLINTNEXTLINE(performance-no-int-to-ptr): only the bytes after the block are immutable. */
+    /* NOLINTNEXTLINE(performance-no-int-to-ptr): drops const; the header is writable. */
     return (struct view_block *)(uintptr_t)memory - 1;
 }
 
@@ -209,7 +212,8 @@ static void *draft_alloc(struct draft *draft, size_t bytes)
     return block + 1;
 }
 
-/* Note that the new view does not use @memory, which may be NULL, of the previous view. */
+/* Record that @memory (may be NULL) belongs to the previous version of the cluster metadata and is
+ * not used by @draft, the version being built, so it can be freed later. */
 static void draft_retire(struct draft *draft, const void *memory)
 {
     if (memory) {
@@ -233,7 +237,8 @@ static void free_unused(struct broker_shard *broker)
     uint64_t oldest = UINT64_MAX;
 
     for (uint32_t shard = 0; shard < broker->node->dir->shards; shard++) {
-        /* For a shard that is not open, 0 wraps around to UINT64_MAX. */
+        /* in_use is 1 + the number of the metadata version that a shard uses, or 0 if the shard is
+         * not open. That 0 wraps around to UINT64_MAX, so it never lowers `oldest`. */
         uint64_t number = atomic_load(&publisher->in_use[shard]) - 1;
         oldest = number < oldest ? number : oldest;
     }
@@ -250,7 +255,8 @@ void view_release(struct broker_shard *broker)
     _Atomic uint64_t *in_use = &publisher->in_use[broker->index];
 
     if (atomic_load(in_use) == 0) {
-        /* Keep all views from being freed while the newest one's number is read below. */
+        /* Keep every metadata snapshot from being freed while the version number of the newest one
+         * is read below. */
         atomic_store(in_use, 1);
     }
     uint64_t number = newest_of(broker)->number;
@@ -332,7 +338,8 @@ static void partition_load(const struct draft *draft,
     leader_store(row, &report);
 }
 
-/* Build @record's topic. The partitions that @old has, if it is not NULL, are copied from it. */
+/* Build the topic that @record describes. If @old, the topic's previous version, is not NULL, copy
+ * the existing partitions from it. */
 static const struct view_topic *topic_build(struct draft *draft,
                                             const struct cluster_topic *record,
                                             const struct view_topic *old)
@@ -357,7 +364,8 @@ static const struct view_topic *topic_build(struct draft *draft,
     return topic;
 }
 
-/* In one of the two sorted arrays of @version, replace @old with @topic. One may be NULL. */
+/* Replace @old with @topic in the topic array of @version that is sorted by id (if @is_id) or by
+ * name. Pass NULL as @old to insert, or as @topic to remove. */
 static void index_replace(struct view_version *version,
                           bool is_id,
                           const struct view_topic *old,
@@ -379,8 +387,8 @@ static void index_replace(struct view_version *version,
     }
 }
 
-/* Bring topic @id up to date, except for its existing partitions. Return the draft's own copy, or
- * NULL if the topic is not active. */
+/* Update topic @id, except for its existing partitions, in @draft, the metadata snapshot being
+ * built. Return the snapshot's copy of the topic, or NULL if the topic is deleted or unknown. */
 static const struct view_topic *topic_update(struct draft *draft, const struct topic_id *id)
 {
     struct view_version *next = draft->next;
@@ -427,7 +435,8 @@ static void topics_rebuild(struct draft *draft)
     }
 }
 
-/* Apply the changes of the image since @old to the draft, which is a copy of @old. */
+/* Update @draft, the next version of the published cluster metadata. It starts as a copy of the
+ * version @old, and receives the metadata changes made since then. */
 static void records_update(struct draft *draft, const struct view_version *old)
 {
     struct view_version *next = draft->next;

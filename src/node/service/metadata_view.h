@@ -36,7 +36,7 @@ struct broker_shard;
 struct view_partition {
     struct log_id log;
     _Atomic uint64_t leader; /* Private; see view_leader. */
-    uint32_t shard_key;      /* The value for op.shard_key in operations on this partition. */
+    uint32_t shard_key;      /* Selects the shard that handles this partition. */
     uint32_t reassignments;  /* The number of reassignments so far. */
     /* The target replicas come first in `replicas`, starting with the preferred leader. The
      * replicas that a reassignment in progress removes follow them. */
@@ -47,7 +47,7 @@ struct view_partition {
     bool is_reassigning;
 };
 
-/* An active topic. Deleted topics are not in the view. */
+/* A topic in the read-only copy of the cluster metadata, which omits deleted topics. */
 struct view_topic {
     struct cluster_topic topic;
     struct bytes name;                 /* Points to topic.name. */
@@ -65,15 +65,16 @@ struct view_leader {
 
 struct metadata_view {
     struct cluster_id cluster; /* All zeros until the cluster has formed. */
-    /* NULL if the view may be given to clients. Otherwise the view may lack existing topics, and
-     * this explains why. */
+    /* NULL if this copy of the cluster metadata may be served to clients. Otherwise the copy may
+     * lack existing topics, and this string explains why. */
     const char *not_ready;
-    /* This node is in contact with the controller and has caught up with it since the contact
-     * began. A topic that is not in the view then does not exist, or has only just been created. */
+    /* This node is connected to the controller and has caught up with it since connecting. If so, a
+     * topic missing from this copy of the metadata does not exist, or was only just created. */
     bool is_current;
     struct node_id controller; /* 0 if this node knows of none. */
-    /* This node has the metadata log up to `received_end`, and the view includes it up to
-     * `applied_end`. The records in between may be committed without this node knowing it yet. */
+    /* This node has received the metadata log up to `received_end`, and this struct reflects it up
+     * to `applied_end`. The records in between may be committed without this node knowing it
+     * yet. */
     int64_t received_end;
     int64_t applied_end;
 
@@ -87,14 +88,15 @@ struct metadata_view {
     uint32_t partition_count; /* The total over all topics. */
 };
 
-/** Return the newest view, which is never NULL (VIW-1). Call it on the thread of @broker. */
+/** Return this node's newest read-only copy of the cluster metadata, never NULL (VIW-1). Call this
+ * on the thread of @broker. */
 const struct metadata_view *service_metadata(struct broker_shard *broker);
 
 /** Return whether this node is the controller and holds the leader lease, so that no other node can
- * have created a topic that the view lacks. Always false except on shard 0. */
+ * have created a topic that this node's metadata lacks. Always false except on shard 0. */
 bool service_controller_has_lease(struct broker_shard *broker);
 
-/** Return whether @view may be given to clients. */
+/** Return whether @view, a read-only copy of the cluster metadata, may be served to clients. */
 static inline bool view_is_ready(const struct metadata_view *view)
 {
     return !view->not_ready;

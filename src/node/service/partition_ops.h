@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The service operations that write and read partitions. All offsets are record offsets
- * (partition/log/offsets.h). See service.h for the life cycle of an operation.
+ * The service operations that write and read partitions. All offsets are those that users see,
+ * which do not count the log's internal entries (partition/log/offsets.h). See service.h for the
+ * life cycle of an operation.
  */
 #ifndef SERVICE_PARTITION_OPS_H
 #define SERVICE_PARTITION_OPS_H
@@ -21,7 +22,8 @@ enum acks {
     ACKS_ALL,    /* The write quorum has the batch, as durably as the topic's sync policy asks. */
 };
 
-/* OP_PRODUCE, OP_RAISE_TOKEN and OP_DELETE_RECORDS. */
+/* A request that appends to a partition's log: a produce (OP_PRODUCE), a raise of the log's fencing
+ * token (OP_RAISE_TOKEN), or a move of its start offset (OP_DELETE_RECORDS). */
 struct produce_op {
     struct op op;
 
@@ -30,10 +32,12 @@ struct produce_op {
     enum acks acks;
     int64_t token;        /* The fencing token, or -1 for none. */
     int64_t expected_end; /* Append only if the log ends at this offset; -1 for any offset. */
-    /* True to apply the strict duplicate and ordering checks (partition/state/producers.h). */
+    /* True to refuse the batch if the log cannot rule out that it is a duplicate or out of order,
+     * because it has no record of the producer (partition/state/producers.h). */
     bool is_strict;
-    /* See struct producer_batch. With STATUS_UNKNOWN_PRODUCER, this is also a result: the value to
-     * retry with. */
+    /* 0, unless the batch is resent after STATUS_UNKNOWN_PRODUCER: then the producer asserts that
+     * the log has no copy of the batch below this offset. With that status, this field also returns
+     * the offset to use in the retry. */
     int64_t resume_position;
     /* For OP_DELETE_RECORDS: the new log start offset, or -1 for the high watermark. */
     int64_t delete_before;
@@ -57,7 +61,7 @@ struct produce_op {
 enum read_level {
     READ_LOCAL,  /* Any replica returns what it knows to be committed. */
     READ_LEADER, /* The leader returns everything acknowledged before the fetch arrived. */
-    READ_QUORUM, /* Like READ_LEADER, but any replica serves it after asking a read quorum. */
+    READ_QUORUM, /* Same guarantee from any replica: it first polls voters for their log ends. */
 };
 
 /* A limit on the total size of several fetches, which may run on different shards. */
@@ -84,15 +88,16 @@ struct fetch_op {
     int64_t offset;
     enum read_level level;
     uint32_t bytes_min;
-    uint32_t bytes_max;          /* Without a budget, the first batch may exceed this. */
+    uint32_t bytes_max;          /* If `budget` is NULL, the first batch may exceed this. */
     struct fetch_budget *budget; /* May be NULL. */
     int32_t last_epoch;          /* The epoch of the last batch that the client read, or 0. */
-    /* The compaction progress that the client's earlier fetches saw; also a result. It detects a
-     * missed tombstone (see partition_view_continue). A client that cannot keep this value passes
-     * INT64_MAX, which disables the check. */
+    /* Input and output: how far the log had been compacted when the client's earlier fetches read
+     * it. Used to detect that compaction removed a tombstone before the client read it. A client
+     * that cannot carry this value between fetches passes INT64_MAX to disable the check. */
     int64_t cleaned_to;
 
-    /* Results. The pieces, joined, are whole batches. They stay valid until service_release. */
+    /* Results. `pieces` is an array of byte ranges that, concatenated, form whole record batches.
+     * They stay valid until service_release. */
     const struct bytes *pieces;
     uint32_t piece_count;
     size_t bytes;
@@ -106,10 +111,14 @@ struct fetch_op {
     struct fetch_result *result;
     struct replica_read *read;   /* The pending quorum read, if any. */
     uint64_t repair_deadline_ns; /* When to stop waiting for the repair of corrupt data, or 0. */
-    int64_t relaxed_ack_end;     /* The end of what was acknowledged before the fetch arrived. */
-    /* `cleaned_to` as the client passed it; each attempt starts from this value. */
+    /* When the fetch arrived, the leader may have acknowledged writes up to this offset before
+     * fsync. */
+    int64_t relaxed_ack_end;
+    /* How far the log had been compacted at the client's earlier fetches, as the client sent it.
+     * The fetch overwrites `cleaned_to`, so each attempt starts from this copy. */
     int64_t cleaned_to_given;
-    /* The size limit, lowered to fit the budget and the fetch memory. */
+    /* The fetch's size limit, lowered to what is left of `budget` (a limit shared by several
+     * fetches) and of the shard's memory for fetches. */
     size_t bytes_granted;
     bool may_exceed; /* True if the first batch may be larger than `bytes_granted`. */
     bool is_allowed; /* The consistency level is satisfied. */
@@ -138,7 +147,9 @@ struct find_offset_op {
     int32_t epoch;        /* In the result, the leader epoch at `offset`, or -1. */
 
     /* Results. */
-    int64_t offset; /* The high watermark if no record has the timestamp; -1 for a future epoch. */
+    /* The offset found. A timestamp query that matches no record returns the high watermark. An
+     * epoch query returns -1 if the requested epoch is newer than the current one. */
+    int64_t offset;
 };
 
 /* OP_PRODUCER_ID: returns a new producer id, or the next epoch of an existing one. */

@@ -2,10 +2,10 @@
 /*
  * Runs OP_PRODUCE, OP_RAISE_TOKEN and OP_DELETE_RECORDS.
  *
- * A request waits first for validation and cache space, and then for its commit. Both queues are
- * FIFO, so a producer's pipelined batches keep their order. A request that times out in the first
- * queue was not appended. One that times out in the second gets STATUS_TIMEOUT and may still
- * commit; an idempotent producer can safely resend it.
+ * A request passes through two FIFO queues, so a producer's pipelined batches keep their order. In
+ * the first it waits to be validated and for memory to hold its batch; in the second, for its
+ * commit. A request that times out in the first queue was not appended. One that times out in the
+ * second gets STATUS_TIMEOUT and may still commit; an idempotent producer can safely resend it.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -117,9 +117,9 @@ static void respond_to_committed(struct hosted_partition *hosted)
     }
 }
 
-/* Complete deletions of records once the log start offset has advanced, so that the client cannot
- * read older records afterward. A deletion that times out here still succeeds, since it is
- * committed. */
+/* Respond to each committed request to delete records once the log start offset has advanced, so
+ * that the client cannot read those records afterward. If the request's deadline comes first,
+ * report success anyway, because a committed deletion is certain to take effect. */
 static void respond_to_trims(struct hosted_partition *hosted)
 {
     while (hosted->awaiting_trim.first) {
@@ -135,8 +135,8 @@ static void respond_to_trims(struct hosted_partition *hosted)
 
 void produce_cancel(struct hosted_partition *hosted, struct op *op)
 {
-    /* A write that is not appended yet stays in its queue. Its producer may have sent it without
-     * asking for a response, and then closed the connection. */
+    /* Do not cancel a write that has not been appended yet. Its producer may have sent it with
+     * acks=0 and then closed the connection, and still expects it to be written. */
     if (op->queue == &hosted->awaiting_commit || op->queue == &hosted->awaiting_trim) {
         queue_remove(op);
         op_complete(hosted->broker, op, STATUS_CANCELED);
@@ -178,9 +178,10 @@ static size_t batch_copy(const struct hosted_partition *hosted,
     return batch.count;
 }
 
-/* Convert a conditional append's expected log end, @record_offset, to a raw offset (see
- * partition/log/offsets.h). Return the raw log end if the log ends at @record_offset, and otherwise
- * an offset that never matches. -1 means no condition and is returned unchanged. */
+/* Convert a conditional append's expected log end, @record_offset, from a client's offset, which
+ * counts only records, to a raw offset, which also counts control entries. If the log does not end
+ * at @record_offset, return an offset that never matches. -1 means no condition and is returned
+ * unchanged. */
 static int64_t raw_expected_end(const struct partition *partition, int64_t record_offset)
 {
     if (record_offset < 0) {
@@ -219,16 +220,16 @@ static enum pyr_err produce_append(struct hosted_partition *hosted,
     if (err != PYR_OK) {
         replica_unreserve(hosted->replica);
     } else if (produce->response.result == REPLICA_APPENDED) {
-        /* Not for a duplicate, whose original append time is unknown. */
+        /* Only a new append gets a time. For a duplicate batch, the original time is unknown. */
         produce->append_time_ms = now_ms;
     }
     return err;
 }
 
-/* Return the status for a write that @hosted rejects because it is not the leader. If a majority of
- * the voters is up, this node is not cut off. If that majority is smaller than the write quorum, no
- * other node can lead either, so the producer is told that instead of being sent to look for a
- * leader. */
+/* Return the status for a write that @hosted rejects because it is not the leader. This is normally
+ * NOT_LEADER. But if no leader is known and the live voters are a majority, yet fewer than the
+ * write quorum, then no node can lead. The status is then NOT_ENOUGH_REPLICAS, so that the producer
+ * does not search for a leader. */
 static enum status not_leader_status(const struct hosted_partition *hosted,
                                      struct pyr_error *reterr)
 {

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Moves operations from the shard of their session to the shard that runs them, and back.
+ * Moves operations from the shard of the client's connection to the shard that runs them, and back.
  *
  * A shard has an outbox for every other shard, and posts each outbox as one message at the end of
- * the event loop step. Each item embeds its own list link (struct op_mail), so queuing it cannot
+ * the event loop step. Each operation embeds its list link (struct op_mail), so queuing it cannot
  * fail. If the receiver's mailbox is full, the outbox grows until the next attempt.
  *
- * A cancellation can cross the result of its operation. It is therefore sent back as well, and the
- * operation completes only when both have returned. No shard can thus see a freed operation.
+ * A cancellation may still be on its way to the running shard when the result comes back. That
+ * shard therefore echoes every cancellation, and a canceled operation completes only when both its
+ * result and the echo have arrived. No shard can thus see a freed operation.
  */
 #include <stdalign.h>
 #include <string.h>
@@ -45,7 +46,8 @@ static void mail_send(struct broker_shard *broker,
     broker->service.has_mail = true;
 }
 
-/* Post the outbox for @shard. Return false if that must be tried again. */
+/* Send the operations and results that are queued for @shard, as one message. Return false if
+ * sending failed and must be retried. */
 static bool outbox_post(struct broker_shard *broker, uint32_t shard)
 {
     struct mail_queue *outbox = &broker->service.outboxes[shard];
@@ -85,7 +87,8 @@ static void op_arrive(struct broker_shard *broker, struct op *op)
     backlog_admit(broker, op);
 }
 
-/* Note that the operation or its cancellation is back on the session's shard. */
+/* Note that @op, or the request to cancel it, has returned to the shard that serves the client's
+ * connection. Once neither is outstanding, queue @op as completed. */
 static void op_come_back(struct broker_shard *broker, struct op *op)
 {
     ASSERT(op->away_count > 0); /* SVC-1 */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The part of an operation's life on the shard that runs it: checking it, passing it to its
- * handler, and completing it. routing.c moves operations to that shard and back.
+ * Runs an operation (a decoded client request) on the shard responsible for it: validates it, calls
+ * its handler, and completes it. routing.c moves operations to that shard and back.
  */
 #include "node/service/service.h"
 
@@ -137,8 +137,8 @@ static enum pyr_err check_available(const struct hosted_partition *hosted,
     if (consensus->set.member_count == 1 &&
         hosted->broker->node->identity->is_metadata_stale) { /* NOD-6 */
         return err_set(reterr, PYR_ERR_NOT_LEADER,
-                       "log '%s': this disk has lost cluster metadata, so the log may have moved "
-                       "to another node; see 'pyralog why'",
+                       "log '%s': this disk has lost cluster metadata, so this node cannot tell "
+                       "whether it still owns the log; see 'pyralog why'",
                        hosted->partition->name);
     }
     if (hosted_is_unconfirmed(hosted) && op->kind != OP_FIND_OFFSET) { /* NOD-7 */
@@ -191,7 +191,8 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
     } else if (hosted) {
         dispatch_to_partition(hosted, op);
     } else if (rule->start_on) {
-        /* The replica may be about to open. Only the controller knows that a log does not exist. */
+        /* Respond NOT_LEADER so that the client retries: the replica may be about to open, and only
+         * the controller can tell that a log does not exist. */
         op_fail_as(broker, op, STATUS_NOT_LEADER, "this node has no open replica of that log");
     } else {
         rule->start(broker, op);

@@ -117,7 +117,7 @@ struct op {
     enum status status;
     const char *message;   /* Explains a failure; never NULL after completion. */
     struct node_id leader; /* After a failure, the node to try instead, or 0. */
-    struct region results; /* Holds the message and all results of variable size. */
+    struct region results; /* Memory for `message` and all variable-size results. */
 
     /* Private to the session's shard. */
     struct session *session;
@@ -126,8 +126,8 @@ struct op {
     struct op_mail mail;
     struct op_mail cancellation;
     uint32_t shard; /* The shard that runs the operation. */
-    /* How many messages must still return to the session's shard: the operation, and its
-     * cancellation if one was sent. */
+    /* How many messages have yet to return to the thread that serves the client's connection: one
+     * for this operation, and one for its cancellation if that was sent. */
     uint8_t away_count;
     bool is_long_poll;
     bool was_cancel_called;
@@ -154,8 +154,9 @@ void session_init(struct session *session, struct broker_shard *broker, const ch
  * until they have completed. */
 void session_cancel(struct session *session);
 
-/** Start @op. This is the only entry to the service. If more than LONG_POLLS_MAX fetches, joins and
- * syncs of this shard would be waiting, @op does not wait. */
+/** Start the client operation @op; all protocols submit their requests here. At most LONG_POLLS_MAX
+ * fetch, group join and group sync requests may wait per shard. Beyond that, @op completes without
+ * waiting. */
 void service_submit(struct session *session, struct op *op);
 
 /** Make @op complete soon if it is only waiting. A fetch then completes as if its time were up. A
@@ -166,19 +167,20 @@ void service_cancel(struct op *op);
 /** Free the results of @op, which has completed or was never submitted. */
 void service_release(struct op *op);
 
-/** Return whether so many operations from the connections of @broker are pending that the host
- * must stop reading requests. Long polls do not count, so that they cannot hold up producers. */
+/** Return whether the connections of @broker have so many pending operations that the server must
+ * stop reading requests. Long polls do not count, so that they cannot hold up producers. */
 bool service_is_overloaded(const struct broker_shard *broker);
 
-/** Return whether unsent results hold most of the fetch memory of @broker, so that the host should
- * disconnect the clients that do not read. */
+/** Return whether unsent fetch responses hold most of the memory that @broker allows for them. If
+ * so, the server should disconnect clients that are not reading their responses. */
 bool service_lacks_fetch_memory(const struct broker_shard *broker);
 
 /* The size of the memory that service_op_create returns. */
 #define OP_BLOCK_BYTES 1024
 
-/** Return zeroed memory that starts with an operation, from a pool of @broker, or NULL. The front
- * end may allocate the arguments from the operation's `results`. Using this pool is optional. */
+/** Return a zeroed block of OP_BLOCK_BYTES that starts with a struct op, or NULL if out of memory.
+ * The block comes from a pool in @broker; callers may also allocate operations themselves. The
+ * operation's arguments may be allocated from its `results` memory region. */
 struct op *service_op_create(struct broker_shard *broker);
 
 /** Release @op and return it to its pool. */

@@ -143,7 +143,7 @@ static void put_partition(const struct hosted_partition *hosted, struct strbuf *
     if (partition->quarantined > 0) {
         strbuf_format(text, ",\"quarantine\":%" PRIu64, partition->quarantined);
     }
-    if (partition->offset_end > 0) { /* Also true if the log has only internal entries. */
+    if (partition->offset_end > 0) { /* Anything was ever appended, even if not by a client. */
         strbuf_put(text, ",\"written\":1");
     }
     if (is_joining(hosted)) {

@@ -105,9 +105,9 @@ void validator_step(struct broker_shard *broker)
     validator->step_cost = 0;
     validator->has_waiting = false;
     if (hosted) {
-        /* The job reads the client's batch. Take the operation out of its queue until the job is
-         * done, so that neither a timeout nor the closing of the partition can release the
-         * batch. */
+        /* A background job will validate this produce request's batch. Keep the request out of its
+         * queue until then, so that neither a timeout nor the closing of the partition can free the
+         * batch while the job reads it. */
         validator->hosted = hosted;
         validator->produce = (struct produce_op *)queue_pop(&hosted->awaiting_space);
         validator->job = (struct io_job){.run = job_run, .done = job_done, .ctx = validator};

@@ -14,8 +14,8 @@
 
 #include "node/internal.h"
 
-/** Validate the records of @produce, the first in its partition's queue, unless that is already
- * done. On PYR_ERR_BUSY, call again in the next step. */
+/** Validate the records of @produce, unless that is already done. It must be the first request in
+ * its partition's queue. On PYR_ERR_BUSY, call again in the next event loop iteration. */
 MUST_CHECK enum pyr_err validator_check(struct broker_shard *broker,
                                         struct produce_op *produce,
                                         struct pyr_error *reterr);
@@ -23,8 +23,9 @@ MUST_CHECK enum pyr_err validator_check(struct broker_shard *broker,
 /** Return the status for the error @err of a batch's validation. */
 enum status validator_status(enum pyr_err err);
 
-/** Reset the decompression budget for the next event loop step, and start a validation job if a
- * batch is waiting for one. */
+/** Call once per event loop step. Resets the count of bytes that the shard may decompress in one
+ * step to validate produced batches. If a batch that exceeded this limit is waiting, starts a
+ * background job to validate it. */
 void validator_step(struct broker_shard *broker);
 
 #endif /* SERVICE_VALIDATOR_H */

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Publishes and frees metadata views (metadata_view.h), in the manner of read-copy-update.
+ * Publishes and frees views: numbered, read-only versions of the cluster metadata
+ * (metadata_view.h). It works like read-copy-update.
  *
- * Shard 0 builds the next view, stores its address, and retires the allocations that only older
- * views use. At the end of each step, when it holds no view, every shard notes the number of the
- * newest one. Shard 0 frees an allocation once all shards have noted a view that does not use it.
+ * Shard 0 builds and publishes each view. At the end of each event loop iteration, every shard
+ * stops using its view and records the number of the newest one. Shard 0 frees an old view's memory
+ * once all shards have recorded a view that does not share that memory.
  *
  * A new view copies two pointers per topic if any topic has changed, and the partitions of only
  * those topics.
@@ -21,31 +22,36 @@ struct leader_report;
 struct view_block;
 struct view_version;
 
-/* The state that the shards of a node share. The host zeroes it. The fields are private. */
+/* Tracks the versions of the cluster metadata that the shards of a node share. The owner must
+ * zero-initialize it. The fields are private. */
 struct view_publisher {
     struct view_version *_Atomic newest;
     struct view_block *retired; /* Oldest first. */
     struct view_block *retired_last;
-    /* For each shard, one more than the number of the oldest view that it may be using; 0 while the
-     * shard is not open. */
+    /* For each shard: 1 plus the number of the oldest version of the cluster metadata that the
+     * shard may still be reading, or 0 while the shard is not open. */
     _Atomic uint64_t in_use[DIR_SHARDS_MAX];
 };
 
-/** Free the views of @publisher. The host calls this after it has closed all shards. */
+/** Free all versions of the cluster metadata that @publisher holds. The server calls this after it
+ * has closed all shards. */
 void view_publisher_deinit(struct view_publisher *publisher, struct io *io);
 
-/** Declare that @broker holds no view at the moment. Every shard calls this when it opens, and at
- * the end of each step. */
+/** Declare that @broker no longer uses any read-only copy (view) of the cluster metadata. Every
+ * shard calls this when it opens, and at the end of each iteration of its event loop. */
 void view_release(struct broker_shard *broker);
 
-/** Declare that @broker, which may be any shard, will not ask for a view again. */
+/** Declare that the shard @broker will never read the published cluster metadata again. Any shard
+ * may call this. */
 void view_detach(struct broker_shard *broker);
 
-/** Publish a new view if anything has changed. The view's topics are updated only if the metadata
- * image @is_complete. Return false if memory ran out; the view then lags behind the image. */
+/** If the cluster metadata has changed, publish a new read-only copy of it (a view) to all shards.
+ * Topic changes are included only if the metadata image @is_complete. Return false if memory ran
+ * out; the shards then keep seeing outdated metadata. */
 bool view_publish(struct broker_shard *broker, bool is_complete);
 
-/** Show @report in the newest view, if the view has its partition. */
+/** Store the leader and in-sync replicas from @report in the cluster metadata that all shards read.
+ * Does nothing if that metadata does not list the partition. */
 void view_set_leader(struct broker_shard *broker, const struct leader_report *report);
 
 #endif /* SERVICE_VIEW_PUBLISHER_H */

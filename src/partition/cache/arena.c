@@ -38,7 +38,7 @@ static uint32_t block_index(const struct arena_block *block)
     return (uint32_t)(block - block->arena->blocks);
 }
 
-/* An oversized block, which is never split, counts as one unit. */
+/* Return the size of @block in multiples of ARENA_UNIT_BYTES, or 1 if it can never be split. */
 static uint32_t block_units(const struct arena_block *block)
 {
     return block->arena->is_unsplittable ? 1 : (uint32_t)(block->bytes / ARENA_UNIT_BYTES);
@@ -163,7 +163,8 @@ static void block_release(struct arenas *arenas, struct arena_block *block)
 
 /* -- Finding -- */
 
-/* Return the largest block size, in units, that fits both @bytes and an arena. */
+/* Return the largest block size that exceeds neither @bytes nor the size of an arena. The result is
+ * in units of ARENA_UNIT_BYTES. */
 static uint32_t units_within(const struct arenas *arenas, size_t bytes)
 {
     ASSERT(arenas->arena_bytes <= CACHE_ARENA_BYTES_MAX);
@@ -194,8 +195,8 @@ static bool block_find_touched(struct arena_block *block,
     return false;
 }
 
-/* Find @units free units whose pages are already faulted in, preferring the smallest and then the
- * most recently freed block. */
+/* Find a free range of @units times ARENA_UNIT_BYTES whose pages are already faulted in. Prefer the
+ * smallest free block, and among blocks of equal size the most recently freed. */
 static struct unit_range find_touched(const struct arenas *arenas, uint32_t units)
 {
     struct unit_range unit_range = {0};
@@ -208,7 +209,8 @@ static struct unit_range find_touched(const struct arenas *arenas, uint32_t unit
     return unit_range;
 }
 
-/* Find @units free units, whether or not their pages are faulted in. */
+/* Find @units contiguous free units of ARENA_UNIT_BYTES each, whether or not their pages are
+ * faulted in. */
 static struct unit_range find_any(const struct arenas *arenas, uint32_t units)
 {
     for (uint32_t list = units_list(units); list < LIST_UNSPLITTABLE; list++) {
@@ -299,8 +301,8 @@ bool arena_grow(struct arenas *arenas, size_t bytes)
     }
     arena->bytes = bytes;
     arena->is_unsplittable = bytes != arenas->arena_bytes;
-    /* An arena of nonstandard size is used as one block and written immediately, so count its pages
-     * as faulted in. */
+    /* An arena (memory region) of nonstandard size is never split, and its user writes to it
+     * immediately, so count its pages as already faulted in. */
     arena->touched = arena->is_unsplittable ? 1 : 0;
     size_t units = arena->is_unsplittable ? 1 : bytes / ARENA_UNIT_BYTES;
     for (size_t index = 0; index < units; index++) {
@@ -326,8 +328,8 @@ static void arena_drop(struct arenas *arenas, struct arena_block *block)
     io_free(arenas->io, arena);
 }
 
-/* Return the next entirely free arena to release, or NULL: unsplittable ones first, then the
- * oldest. */
+/* Return the next entirely unused arena (memory region) to free, or NULL. Arenas of nonstandard
+ * size go first, then the one that has been unused longest. */
 static struct arena_block *next_to_release(const struct arenas *arenas)
 {
     struct arena_block *last = arenas->free_first[LIST_UNSPLITTABLE];

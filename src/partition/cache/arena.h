@@ -39,7 +39,8 @@
 #define ARENA_UNIT_BYTES CACHE_CHUNK_BYTES_MAX
 #define ARENA_UNITS_MAX  8
 
-/* Number of free lists: one per block size (1, 2, 4, 8 units), one for unsplittable arenas. */
+/* Number of free lists: one for each block size (1, 2, 4 or 8 times ARENA_UNIT_BYTES), and one for
+ * oversized allocations, which are never split. */
 #define ARENA_LISTS 5
 
 struct arena;
@@ -72,8 +73,9 @@ struct arenas {
     struct arena_block *free_first[ARENA_LISTS];
 };
 
-/** Initialize @arenas. @arena_bytes is a power-of-two number of units, or 0. @io must outlive
- * @arenas. */
+/** Initialize the buddy allocator @arenas. @arena_bytes, the size of each memory region that it
+ * splits, is ARENA_UNIT_BYTES times a power of two, or 0 to allocate every block separately. @io
+ * must outlive @arenas. */
 void arena_init(struct arenas *arenas, struct io *io, size_t arena_bytes);
 
 /** Free all memory of @arenas. Every block must have been freed. */
@@ -99,8 +101,9 @@ bool arena_grow(struct arenas *arenas, size_t bytes);
 /** Release entirely free arenas, oldest first, while more than @bytes_kept are free. */
 void arena_trim(struct arenas *arenas, uint64_t bytes_kept);
 
-/** Return a free block of at most one huge page that is not fully faulted in, or NULL. Any thread
- * may write to it. The caller must return it with arena_prefault_finish(). */
+/** Take a free block whose pages are not all faulted in yet, so that any thread can touch them
+ * before they are needed. Returns NULL if there is none. The block is no larger than one huge page.
+ * The caller must give it back with arena_prefault_finish(). */
 struct arena_block *arena_prefault_start(struct arenas *arenas);
 
 /** Return @block to the free lists, and record that its memory is now paged in. */

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A chunk is readable while it is in its partition's list. Once flushed, it is also in the eviction
- * list. A reader's reference keeps its memory alive after it has left both lists.
+ * The cache stores batches in memory blocks called chunks. A chunk is readable while it is in its
+ * partition's list of chunks. Once flushed to a segment, it is also in the eviction list. A chunk
+ * that has left both lists is freed only when no reader holds a reference to it.
  */
 #include "partition/cache/cache.h"
 
@@ -19,7 +20,8 @@
  *   2. Use a free arena block between the minimum and the preferred size.
  *   3. Add an arena, if total memory is still within the limit.
  *   4. Evict one more chunk, so that free blocks can merge, and start over.
- *   5. Add an arena if CCH-6 allows it; otherwise allocate the minimum size, once.
+ *   5. Add an arena if total memory stays within the limit plus CACHE_FREE_BYTES_MAX. Otherwise
+ *      allocate just the minimum size; only one batch at a time may exceed that bound (CCH-6).
  *
  * Unflushed chunks and those held by readers can fragment the arenas; steps 4 and 5 bound that
  * waste. Merging cannot help a batch that fits no arena, so for it step 5 precedes step 4.
@@ -332,8 +334,8 @@ void cache_chunk_release(struct cache_chunk *chunk)
     }
 }
 
-/* Add @chunk to the eviction list if it is fully flushed and no batch is being built in it;
- * otherwise remove it from the list (CCH-2). */
+/* Add the cache buffer @chunk to the eviction list if all its data has been flushed and no batch is
+ * being built in it; otherwise remove it from the list (CCH-2). */
 static void evictable_update(struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
@@ -465,7 +467,8 @@ static size_t log_preferred_chunk_bytes(const struct cache *cache,
     return preferred > CACHE_CHUNK_BYTES_MIN ? preferred : CACHE_CHUNK_BYTES_MIN;
 }
 
-/* Double the preferred chunk size after allocating a chunk of @preferred for a batch of @bytes. */
+/* Double the size that @log prefers for its next write cache buffer (chunk). Called after
+ * allocating a chunk, with a preferred size of @preferred, for a batch of @bytes. */
 static void log_grow_chunk_bytes(struct cache *cache,
                                  struct cache_log *log,
                                  size_t preferred,
@@ -643,7 +646,7 @@ void cache_mark_written(struct cache *cache, struct cache_log *log, size_t bytes
     ASSERT(bytes == 0);
 }
 
-/* Truncate @chunk, which must be the last of its log. */
+/* Truncate @chunk, a buffer of cached batches. It must be the newest such buffer of its log. */
 static void chunk_truncate(struct cache_chunk *chunk, size_t bytes_used, int64_t offset_end)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);

@@ -15,8 +15,8 @@
  *
  * All chunks of a shard count against one limit. Flushed chunks stay readable until they are
  * evicted, oldest first. Unflushed data is never dropped: cache_reserve() fails instead, and the
- * caller waits for a flush. Free memory is additional to the limit; if fragmentation makes it too
- * large, chunks are evicted until free blocks merge.
+ * caller waits for a flush. Unused arena memory does not count against the limit. If fragmentation
+ * leaves too much of it, chunks are evicted until free blocks merge.
  *
  * Invariants:
  *   CCH-1  the write cache stays within its size limit, with two exceptions. First, it may exceed
@@ -55,7 +55,7 @@ struct cache;
 struct cache_mark {
     uint32_t position;
     uint32_t records;        /* The batch's log offset minus the first log offset in the chunk. */
-    uint32_t internal_count; /* Internal entries in the chunk before the batch. */
+    uint32_t internal_count; /* Number of control records in the chunk before the batch. */
 };
 
 /* A buffer of consecutive batches from the cached tail of one log. */
@@ -78,9 +78,10 @@ struct cache_chunk {
     /* Highest value that bytes_used had before a log truncation lowered it. */
     size_t bytes_touched;
     int64_t offset_first;
-    int64_t offset_end;     /* Exclusive. */
-    int64_t internal_first; /* Internal entries in the log before offset_first. */
-    int64_t internal_end;   /* The chunk has no internal entry at or after this offset. */
+    int64_t offset_end; /* Exclusive. */
+    /* Number of log entries below offset_first that consumers never see (internal entries). */
+    int64_t internal_first;
+    int64_t internal_end; /* Entries that consumers never see all lie below this offset. */
     struct cache_log *log;
     uint32_t mark_count;
     struct cache_mark marks[CACHE_MARKS_MAX]; /* In offset order. */
@@ -101,8 +102,9 @@ struct cache_log {
     size_t bytes;
     size_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
     size_t chunk_bytes;     /* Preferred size of the next chunk. */
-    /* Internal entries in the whole log (partition/log/offsets.h). The cache counts appends; the
-     * partition sets the count when it is opened, truncated or reset. */
+    /* Number of internal entries in the whole log: entries that consumers never see, such as the
+     * start of a leader epoch. The cache updates this count on appends; the partition sets it when
+     * it is opened, truncated or reset. */
     int64_t internal_count;
 };
 
@@ -120,7 +122,8 @@ struct cache {
     struct cache_chunk *evictable_last;
     struct cache_chunk *spare_first; /* Spare descriptors for large chunks. */
     struct arenas arenas;
-    size_t next_bytes; /* Expected size of the next large chunk; 0 if none is expected. */
+    /* Expected size of the next allocation of 1 MiB or more, for prefaulting; 0 if none. */
+    size_t next_bytes;
 };
 
 /** Initialize @cache with a limit of @bytes_max. */
@@ -167,8 +170,9 @@ bool cache_evict_one(struct cache *cache);
 /** Evict the flushed chunks of @log that start below @offset. */
 void cache_evict_below(struct cache_log *log, int64_t offset);
 
-/** Return a free block whose pages a background job should fault in, or NULL if none is needed. May
- * allocate an arena. The caller must give the block back with cache_prefault_finish(). */
+/** Return a free block of cache memory whose pages a background job should fault in, or NULL if
+ * none is needed. May grow the cache. The caller must give the block back with
+ * cache_prefault_finish(). */
 struct arena_block *cache_prefault_start(struct cache *cache);
 
 /** Return the prefaulted @block to the cache. */
@@ -212,8 +216,8 @@ struct bytes cache_chunk_slice(const struct cache_chunk *chunk,
                                int64_t offset_end,
                                struct cache_cursor *cursor);
 
-/** Return the base offset of the batch that holds @offset, which must be in @chunk. @cursor is used
- * as in cache_chunk_slice() and left at that batch. */
+/** Return the base offset of the batch that holds @offset, which must be in @chunk. The search
+ * starts at @cursor if that is valid and not past @offset, and leaves @cursor at the batch. */
 int64_t cache_chunk_batch_start(const struct cache_chunk *chunk,
                                 int64_t offset,
                                 struct cache_cursor *cursor);

@@ -3,14 +3,14 @@
  * Touches the cache's free memory in a background job, so that appends do not take page faults.
  *
  * The first touch of a huge page clears 2 MiB and, in a virtual machine, faults on the host too,
- * which can take milliseconds. While the arenas have untouched free memory, a job touches it one
- * huge page at a time. If too little is free, an arena is added even when the cache is full,
- * because the next chunk may be larger than what eviction frees.
+ * which can take milliseconds. So a job touches the cache's unused memory in advance, one huge page
+ * at a time. If little memory is free, the cache allocates another region to touch. It does so even
+ * at its size limit, because eviction may free less than the next buffer for appends needs.
  *
  * This is only an optimization: if memory is short or the job falls behind, appends use untouched
  * memory.
  *
- * Threads: the shard's thread; the job touches only its own block.
+ * Threads: the shard's thread; the job touches only the memory set aside for it.
  */
 #ifndef CACHE_PREFAULT_H
 #define CACHE_PREFAULT_H

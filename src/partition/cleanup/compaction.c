@@ -6,14 +6,14 @@
  * segment/compact.h does the work, one background job at a time, so appends and reads continue.
  * A log is due when enough of its bytes are dirty (not compacted yet) or its oldest dirty record
  * reaches the maximum lag. Due logs take turns, COMPACTIONS_MAX at a time. Compaction touches only
- * segments before the one in which the durable checkpoint ends, so recovery never replays into a
- * rewritten file. After a failure, segments already replaced stay.
+ * segments before the one in which WAL replay would start after a crash, so recovery never writes
+ * to a compacted file. If a compaction fails, the segments that it already replaced stay compacted.
  *
- * A compacted log rolls its segments at an eighth of its clean size, which bounds its disk use.
- * With the default dirty ratio, the log holds its clean segments, the same amount of dirty
- * segments, and four more segments: the newest dirty one, the active one, the preallocated one and
- * the output of the compaction. That is at most 2.5 times the live data plus 64 MiB, plus the
- * records that arrive while a compaction runs.
+ * To bound its disk use, a compacted log limits each segment to an eighth of its clean (already
+ * compacted) data. With the default dirty ratio, the log holds its clean segments, the same amount
+ * of dirty segments, and four more segments: the newest dirty one, the active one, the preallocated
+ * one and the output of the compaction. That is at most 2.5 times the live data plus 64 MiB, plus
+ * the records that arrive while a compaction runs.
  *
  * A tombstone is needed while an older record of its key exists in the log, in the application's
  * snapshot, or in a reader's memory. It is therefore purged in three steps:
@@ -55,8 +55,8 @@ static int64_t compaction_limit(struct partition *partition)
     return partition->recovery_segment_durable < end ? partition->recovery_segment_durable : end;
 }
 
-/* Return whether @span_ms have passed since @since_ms on the log's clock. If not, schedule a check
- * for that time. */
+/* Return whether @span_ms have passed since @since_ms, by the clock that @partition uses for
+ * retention. If not, schedule a check for when they will have. */
 static bool has_passed(struct partition *partition, int64_t since_ms, uint64_t span_ms)
 {
     struct shard *shard = partition->shard;
@@ -97,7 +97,7 @@ static void tombstones_age(struct partition *partition)
     if (retention_ms == PYR_FOREVER) {
         return;
     }
-    /* Start over if the log has lost compacted segments, or its clock has been set back. */
+    /* Restart the tombstone timer if compacted segments were lost or the time moved backward. */
     if (partition->retaining_to > partition->cleaned_to ||
         partition->retaining_since_ms > clock_now_ms(partition) + CLOCK_STEP_MS_MAX) {
         partition->tombstones_end = partition->cleaned_to;
@@ -120,17 +120,18 @@ static void tombstones_age(struct partition *partition)
     partition_purge_below(partition, partition->retained_to);
 }
 
-/* Return whether the tombstones below offset @horizon justify a compaction even without new data.
- * For a key-value table they never do: its @horizon advances with every snapshot, which would
- * compact too often. */
+/* Return whether purging the tombstones below offset @horizon justifies a compaction even without
+ * new data. It never does if tombstone retention is unlimited, as for a key-value table. Such a
+ * table advances @horizon each time it saves a snapshot, and would be compacted too often. */
 static bool purge_is_worth_it(const struct partition *partition, int64_t horizon)
 {
     return partition->options.compaction.tombstone_retention_ms != PYR_FOREVER &&
            horizon > partition->purged_to;
 }
 
-/* Return whether at least half of the log consists of records below @end that have no key and may
- * be dropped. That justifies a compaction even without new data. */
+/* Return whether at least half of the log's records are keyless records that compaction may drop
+ * and that lie below the offset @end. If so, compacting is worthwhile even if nothing was appended
+ * since the last compaction. */
 static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
 {
     ASSERT(partition->keyless_end <= partition->offset_committed);
@@ -327,8 +328,9 @@ static uint64_t segment_bytes_min(const struct shard *shard)
     return bytes > 0 ? bytes : COMPACT_SEGMENT_BYTES_MIN;
 }
 
-/* The active segment cannot be compacted, so roll it when it reaches a fraction of the log's
- * @clean_bytes, or when it is as old as the maximum compaction lag. */
+/* The active segment cannot be compacted, so limit its size and age. It rolls when its size reaches
+ * a fraction of @clean_bytes (the size of the log's already compacted part), or when it is as old
+ * as the maximum compaction lag. */
 static void limit_active_segment(struct partition *partition, uint64_t clean_bytes)
 {
     const struct partition_options *options = &partition->options;
@@ -442,8 +444,8 @@ void shard_compaction_step(struct shard *shard, bool is_check_due)
     if (shard->is_stopping) {
         return;
     }
-    /* Also check after each checkpoint and after a segment's worth of writes. Under heavy writes,
-     * the periodic check alone would let too much uncompacted data pile up. */
+    /* Also look for logs to compact after each checkpoint and each segment's worth of writes. Under
+     * heavy writes, the periodic check alone would let too much uncompacted data pile up. */
     if (is_check_due || cleaner->checkpoints != shard->checkpoints ||
         shard->position_end - cleaner->position >= segment_bytes_min(shard)) {
         compactions_check(shard);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Layout of the hints file, which saves the scrub position and the grace periods of deleted logs
- * across restarts. Sizes are in bytes:
+ * Layout of the hints file. It saves two things across restarts: the position of the scrub (the
+ * background checksum scan), and how much of its grace period each deleted log has waited before
+ * its files are removed. Sizes are in bytes:
  *
  *   header          "PNOT", version (2), has scrub position (2), entry count (4)
  *   scrub position  log id (16), offset (8)
@@ -40,8 +41,8 @@ static void hints_dir(const struct shard *shard, char *ret_path)
 
 /* -- Reading -- */
 
-/* Restore the scrub position and the deleted logs' elapsed grace periods from the validated file
- * contents @body. */
+/* From the validated file contents @body, restore the position of the background checksum scan, and
+ * how long each deleted log has already waited for its files to be removed. */
 static void hints_decode(struct shard *shard, struct bytes body)
 {
     ASSERT(body.count >= HEAD_BYTES + POSITION_BYTES);
@@ -94,8 +95,8 @@ void hints_load(struct shard *shard)
     }
     int error = io_open(io, path, IO_OPEN_READ, &file);
     shard->hints.may_exist = error != ENOENT;
-    /* Until the hints file is read, assume the worst: it may list as deleted a log that has since
-     * been restored. */
+    /* The hints file records how long ago each deleted log was deleted. Until it has been read,
+     * assume the worst: that it still lists a log that has since been restored. */
     shard->hints.may_list_live_logs = shard->hints.may_exist;
     if (error != 0) {
         return;
@@ -154,8 +155,9 @@ static uint8_t *hints_encode(struct shard *shard, size_t *ret_count)
     return data;
 }
 
-/* Encode the scrub position and the deleted logs' elapsed grace periods into @write. Returns false
- * if out of memory. */
+/* Encode into @write what must survive a restart: the position of the background checksum scan, and
+ * how long each deleted log has waited for its files to be removed. Returns false if out of
+ * memory. */
 static bool hints_plan(struct shard *shard, struct hints_write *write)
 {
     ASSERT(!shard->hints.is_running);
@@ -171,8 +173,8 @@ static bool hints_plan(struct shard *shard, struct hints_write *write)
     return true;
 }
 
-/* Write the hints file, which holds the scrub position and the deleted logs' elapsed grace periods.
- * Blocks; normally runs on the thread pool. */
+/* Write the hints file. It saves how far the background checksum scan has got, and how long each
+ * deleted log has waited for its files to be removed. Blocks; normally runs on the thread pool. */
 static void hints_write_file(struct hints_write *write)
 {
     ASSERT(write->count >= FILE_BYTES_MIN);
@@ -186,7 +188,8 @@ static void hints_job_run(struct work *work)
     hints_write_file(&work->as.hints);
 }
 
-/* Record the result of the job that wrote the hints file. */
+/* Record the result of the background job that wrote the hints file, which saves the scrub position
+ * and the grace periods of deleted logs. */
 static void hints_apply(struct shard *shard, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FINISHED);
@@ -274,7 +277,8 @@ enum pyr_err hints_remove(struct shard *shard, struct pyr_error *reterr)
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     if (hints->is_running) {
-        return err_set(reterr, PYR_ERR_BUSY, "the shard's hints file is being written; retry");
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the shard is saving its background cleanup progress; retry");
     }
     hints_dir(shard, dir);
     if (!hints->may_exist || !segment_path_join(path, dir, HINTS_FILE_NAME)) {
@@ -290,8 +294,8 @@ enum pyr_err hints_remove(struct shard *shard, struct pyr_error *reterr)
     }
     hints->may_exist = false;
     hints->may_list_live_logs = false;
-    /* The hints file that was just removed also held the other deleted logs' elapsed grace periods,
-     * so write it again soon. */
+    /* The removed file also recorded how long each of the other deleted logs has been waiting for
+     * permanent removal. Write a new file soon, so that a restart does not reset those times. */
     uint64_t soon_ns = io_now_mono_ns(shard->io) + HINTS_INTERVAL_NS;
     hints->due_ns = hints->due_ns == 0 || hints->due_ns > soon_ns ? soon_ns : hints->due_ns;
     return PYR_OK;

@@ -16,8 +16,8 @@ void shard_retention_step(struct shard *shard);
 /** Convert an age or byte @limit to a signed value, saturating at INT64_MAX. */
 int64_t retention_limit(uint64_t limit);
 
-/** Return the apparent age at which a segment's records are all at least @limit_ms old. It adds a
- * margin, because the log stores the time only periodically. */
+/** Return @limit_ms plus a safety margin, for comparing with the age of a segment. The log stores
+ * the current time only periodically, so a record can be younger than its computed age. */
 int64_t retention_age_ms(uint64_t limit_ms);
 
 /** Start and advance compactions. If @is_check_due is true, also check which logs need
@@ -30,13 +30,15 @@ void compaction_stop(struct partition *partition);
 /** Schedule the first scrub pass, if scrubbing is enabled. */
 void shard_scrub_start(struct shard *shard);
 
-/** Abort the current scrub pass and free its memory. No step may be running. */
+/** Abort the scrub (the background check for corrupt data) and free its memory. No scrub job may be
+ * running. */
 void shard_scrub_stop(struct shard *shard);
 
 /** Take the next step of the scrub (the background check for corrupt data), if it is due. */
 void shard_scrub_step(struct shard *shard);
 
-/** Move the scrub past @partition, which is being removed from the shard. */
+/** Make the scrub (the background check for corrupt data) skip @partition, which is being removed
+ * from the shard. */
 void scrub_skip_log(struct partition *partition);
 
 #endif /* CLEANUP_INTERNAL_H */

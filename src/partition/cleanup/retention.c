@@ -40,7 +40,7 @@ enum pyr_err partition_delete_before(struct partition *partition,
     }
     if (offset > partition->offset_committed) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "log '%s': offset %" PRId64 " is past the committed end %" PRId64,
+                       "log '%s': offset %" PRId64 " is past the high watermark %" PRId64,
                        partition->name, offset, partition->offset_committed);
     }
     if (offset > partition->offset_start) {
@@ -60,8 +60,9 @@ int64_t retention_limit(uint64_t limit)
 
 int64_t retention_age_ms(uint64_t limit_ms)
 {
-    /* The log stores the time only periodically, and a record's age counts from the last stored
-     * time before it. So it may be up to CLOCK_RECORD_INTERVAL_MS younger than it appears. */
+    /* The log stores the time only periodically, and a record's age counts from the last time
+     * stored before that record. A record may therefore be up to CLOCK_RECORD_INTERVAL_MS younger
+     * than it appears. */
     int64_t age_ms = retention_limit(limit_ms);
     bool has_space =
         age_ms < INT64_MAX - CLOCK_RECORD_INTERVAL_MS && !MUTANT(expires_by_stamp_alone);
@@ -79,8 +80,8 @@ static bool has_only_clock_records(const struct partition *partition, int64_t of
            offset >= partition->clock_only_start;
 }
 
-/* Return the time, by the log's clock, at which a segment will next expire or roll by age, or
- * INT64_MAX if none will. */
+/* Return the time that must be recorded in the log for the next segment to expire or roll by age,
+ * or INT64_MAX if none will. Ages are measured against this recorded time, not the wall clock. */
 static int64_t next_expiry_ms(const struct partition *partition)
 {
     ASSERT(partition->offset_start <= partition->offset_end);
@@ -105,8 +106,8 @@ static int64_t next_expiry_ms(const struct partition *partition)
     }
     int64_t base = 0;
     int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
-    /* Consider rolling the segment only if all data has been written to it. Otherwise the pending
-     * write rolls it, or this check runs again after that write. */
+    /* Consider rolling the segment only if no appended data is still waiting to be written to it.
+     * Otherwise that write rolls the segment, or this check runs again after the write. */
     bool may_roll = partition->offset_written == partition->offset_end &&
                     !has_only_clock_records(partition, base);
     return may_roll && roll_ms < wanted_ms ? roll_ms : wanted_ms;
@@ -127,7 +128,7 @@ static void retention_advance_clock(struct partition *partition)
     if (clock_append_record(partition, NULL) == PYR_OK) {
         shard_kick(partition->shard);
         shard_wake_replica(partition);
-    } /* If appending the timestamp control batch failed, the next retention check retries it. */
+    } /* If the current time could not be recorded in the log, the next retention check retries. */
 }
 
 /* Return the log start offset that age and size retention call for, capped at @limit. */

@@ -153,7 +153,8 @@ static void pass_next(struct shard *shard)
     }
 }
 
-/* Return whether more important work needs the disk or the job slots. */
+/* Return whether the scrub (the background check for corruption) must pause, because more important
+ * work needs the disk or most of the shard's background jobs are in use. */
 static bool scrub_must_yield(const struct shard *shard)
 {
     uint32_t busy = 0;

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A deleted log is kept for a grace period. That is measured on the monotonic clock, plus the time
- * saved before the last restart (hints.h), so a wall clock jump never removes data early.
+ * A deleted log is kept for a grace period. The elapsed time is measured on the monotonic clock, so
+ * a wall clock jump never removes data early. It is saved to disk (hints.h), so that the count
+ * continues after a restart.
  */
 #include "partition/cleanup/trash.h"
 
@@ -29,8 +30,8 @@ enum {
     KEY_DIGITS = 8,
 };
 
-/* Max size of deleted.state: enough for the largest leader epoch table, the log's last disk block,
- * and a replica's uncommitted batches. */
+/* Max size of deleted.state, the file from which a deleted log can be restored. It must fit the
+ * largest leader epoch table, the log's last disk block, and a replica's uncommitted batches. */
 #define STATE_FILE_BYTES_MAX ((int64_t)(4 * MIB + UNCOMMITTED_BYTES_MAX + BATCH_BYTES_MAX))
 
 /* -- Names -- */
@@ -53,8 +54,8 @@ void deleted_name_format(const char *name, const struct log_id *id, char *ret_na
                    SHORT_NAME_BYTES, name, dir_shard_key(name), digits);
 }
 
-/* Return the hash that assigns the log @name to a shard. A name that was shortened on deletion
- * stores the hash after a '~'. */
+/* Return the hash of the log name @name, which selects the log's shard. Deleting a log renames its
+ * directory and may truncate a long name; the original hash is then stored after a '~'. */
 static uint32_t key_of(const char *name)
 {
     ASSERT(strlen(name) < LOG_NAME_BYTES_MAX);
@@ -123,7 +124,8 @@ enum pyr_err deleted_state_write(const struct partition *partition,
     size_t bytes = checkpoint_header_bytes() + checkpoint_entry_bytes(&state);
     uint8_t *data = io_alloc(io, bytes + CRC_BYTES, 1);
     if (!data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the state of '%s'", path);
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory while saving the metadata of deleted log '%s'", path);
     }
     checkpoint_header_encode(data, 1);
     size_t used = checkpoint_header_bytes() +
@@ -293,9 +295,10 @@ bool deleted_has(const struct shard *shard, const struct log_id *id)
     return false;
 }
 
-/* Replace the shortened @name with the full name from deleted.state. If that file is missing or
- * does not match, the log cannot be restored and @name is unchanged. A possibly transient read
- * error fails the startup. */
+/* A deleted log's directory name may hold only a shortened log name. Replace that @name with the
+ * full name from the file deleted.state. If the file is missing or does not match, @name is
+ * unchanged and the log cannot be restored. A read error that may be transient fails the
+ * startup. */
 static enum pyr_err name_complete(struct shard *shard,
                                   const char *entry,
                                   const char *path,
@@ -319,8 +322,9 @@ static enum pyr_err name_complete(struct shard *shard,
     return err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ? err : PYR_OK;
 }
 
-/* Register the directory @entry as the deleted log @name if it is empty or its metadata file has
- * the log id @id. Otherwise move it to quarantine/. */
+/* Register the directory @entry as belonging to the deleted log @name. The directory must be empty,
+ * or its metadata file must contain the log id @id. If neither holds, move the directory to
+ * quarantine/ instead. */
 static enum pyr_err deleted_register(struct shard *shard,
                                      const char *entry,
                                      char *name,

@@ -3,13 +3,14 @@
  * Directories of deleted logs: naming, the saved state, and removal after the grace period.
  *
  * A log is deleted by renaming its directory. By then its data is in synced segments, and the file
- * deleted.state holds its checkpoint entry (a one-entry checkpoint body, see
- * partition/datadir/checkpoint_format.h, followed by a CRC32C).
+ * deleted.state holds the state needed to reopen the log. That file has the format of a checkpoint
+ * body with one entry (partition/datadir/checkpoint_format.h), followed by a CRC32C.
  *
  *   orders-0/  <-->  orders-0.00112233445566778899aabbccddeeff-deleted/
  *
- * If that name would exceed 255 bytes, the log name is shortened and followed by '~' and its shard
- * key in hexadecimal. The full name is in deleted.state.
+ * The 32 hex digits are the log id. If the new name would exceed 255 bytes, the log name is
+ * shortened and followed by '~' and, in hexadecimal, the number that selects the log's shard. The
+ * full name is in deleted.state.
  *
  * Recovery ignores checkpoint and WAL entries for the log id in such a name. The directory is
  * therefore removed only after a checkpoint that started after the rename. Removal deletes
@@ -44,7 +45,8 @@ struct deleted {
     /* Distinguishes successive assignments of the partition to this node. Copied from the log when
      * it is deleted. */
     uint32_t assignment_epoch;
-    /* The original name, or the shortened one if deleted.state is missing. */
+    /* The log's name. If the file deleted.state, which stores it, is missing, the name is taken
+     * from the directory name and may be truncated. */
     char name[LOG_NAME_BYTES_MAX];
     /* When the log was deleted or, if that was in an earlier run, when this run started. */
     uint64_t since_ns;
@@ -68,18 +70,20 @@ void deleted_name_format(const char *name, const struct log_id *id, char *ret_na
 /** Parse a log id of 32 hexadecimal digits. Returns false if @text is invalid. */
 bool deleted_id_parse(const char *text, struct log_id *ret_id);
 
-/** Parse a deleted log's directory name. Returns false if @entry is not one. @ret_name may be a
- * shortened name. */
+/** Extract the log's name and id from @entry, the directory name of a deleted log. Returns false if
+ * @entry is not such a name. A very long log name comes back shortened, as it appears in @entry. */
 bool deleted_name_parse(const char *entry, char *ret_name, struct log_id *ret_id);
 
-/** Durably write deleted.state for the quiesced @partition into the directory @path. Blocks. */
+/** Durably save the state of @partition, which is being deleted and must be idle, to the file
+ * deleted.state in the directory @path. Blocks. */
 MUST_CHECK enum pyr_err deleted_state_write(const struct partition *partition,
                                             const char *path,
                                             struct pyr_error *reterr);
 
-/** Read deleted.state of the log @id from the directory @path. *@ret_state points into *@ret_body,
- * which the caller must free with io_free(). Blocks. Errors: PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT,
- * PYR_ERR_FOREIGN. */
+/** Read the file deleted.state, which saves a log's state at its deletion, from the directory
+ * @path. *@ret_state points into *@ret_body, which the caller must free with io_free(). Blocks.
+ * Errors: PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT, or PYR_ERR_FOREIGN if the file is not for the log
+ * @id. */
 MUST_CHECK enum pyr_err deleted_state_read(struct io *io,
                                            const char *path,
                                            const struct log_id *id,
@@ -87,20 +91,22 @@ MUST_CHECK enum pyr_err deleted_state_read(struct io *io,
                                            struct log_state *ret_state,
                                            struct pyr_error *reterr);
 
-/** Find the deleted logs of @shard, and quarantine directories whose contents do not match their
- * name. Blocks. */
+/** Scan the data directory for the deleted logs of @shard. If a log directory's contents do not
+ * match its name, move it into quarantine/. Blocks. */
 MUST_CHECK enum pyr_err deleted_find(struct shard *shard,
                                      struct shard_report *report,
                                      struct pyr_error *reterr);
 
-/** Add an entry for the deleted log @name with @id. Returns NULL if out of memory. */
+/** Add the log @name with @id to the shard's list of deleted logs. Returns NULL if out of
+ * memory. */
 struct deleted *deleted_add(struct shard *shard, const char *name, const struct log_id *id);
 
-/** Unlink and free @deleted. Its directory must not be in the middle of removal. */
+/** Remove the entry @deleted from the shard's list of deleted logs, and free it. That log's
+ * directory must not be in the middle of being removed from disk. */
 void deleted_remove(struct shard *shard, struct deleted *deleted);
 
-/** Record that @waited_ns of the grace period of log @id elapsed before this startup. Returns false
- * if no such log is deleted. */
+/** The files of a deleted log are kept for a grace period. Record that @waited_ns of that period
+ * had passed for log @id before this startup. Returns false if @id is not a deleted log. */
 bool deleted_set_waited(struct shard *shard, const struct log_id *id, uint64_t waited_ns);
 
 /** Return how much of the grace period of @deleted has elapsed at @now_ns. */
@@ -112,7 +118,8 @@ void deleted_free(struct shard *shard);
 /** Return whether the log with @id is deleted. */
 bool deleted_has(const struct shard *shard, const struct log_id *id);
 
-/** Start removing a directory whose grace period has expired, if any. */
+/** Start removing the directory of one deleted log, if any has been kept for its full grace
+ * period. */
 void shard_deleted_step(struct shard *shard);
 
 #endif /* CLEANUP_TRASH_H */

@@ -107,7 +107,7 @@ enum pyr_err checkpoint_header_decode(struct bytes body,
         body.count >= STATE_HEADER_BYTES && memcmp(body.data, state_magic, sizeof state_magic) == 0;
     if (!is_ours) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "the checkpoint body is not a state table (bad magic)");
+                       "the body of the checkpoint file has a bad magic number");
     }
     uint16_t version = get_le16(body.data + 4);
     if (version != STATE_VERSION) {
@@ -176,15 +176,16 @@ enum pyr_err checkpoint_entry_decode(struct bytes body,
     size_t left = body.count - *position;
     size_t bytes = left >= ROW_FIXED_BYTES ? get_le32(data) : 0;
     if (bytes < ROW_FIXED_BYTES || bytes > left) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "checkpoint state table is truncated at byte %zu",
-                       *position);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "the checkpoint's list of logs is truncated at byte %zu", *position);
     }
     struct log_state state = {0};
     row_fixed_get(data, &state);
     size_t epoch_bytes = (size_t)ROW_EPOCH_BYTES * state.epoch_count;
     if (epoch_bytes > bytes - ROW_FIXED_BYTES) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "checkpoint state table: invalid epochs in the entry at byte %zu",
+                       "the checkpoint entry at byte %zu is too short for the number of epochs "
+                       "that it declares",
                        *position);
     }
     const uint8_t *name = data + ROW_EPOCHS_POSITION + epoch_bytes;
@@ -199,7 +200,8 @@ enum pyr_err checkpoint_entry_decode(struct bytes body,
                     row_end_get((struct bytes){data + used, bytes - used}, &state);
     if (!is_valid || name_bytes == 0 || name_bytes >= LOG_NAME_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "checkpoint state table: invalid name or tail in the entry at byte %zu",
+                       "checkpoint entry at byte %zu has an invalid log name or an invalid copy of "
+                       "the log's last disk block",
                        *position);
     }
     memcpy(state.name, name + 2, name_bytes);
@@ -208,7 +210,8 @@ enum pyr_err checkpoint_entry_decode(struct bytes body,
                       state.segment_base >= 0 && state.segment_position >= tail_bytes;
     if (!is_bounded) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "checkpoint state table: invalid bounds for log '%s'", state.name);
+                       "checkpoint has an invalid offset or file position for log '%s'",
+                       state.name);
     }
     state.epoch_bytes = (struct bytes){data + ROW_EPOCHS_POSITION, epoch_bytes};
     *ret_state = state;

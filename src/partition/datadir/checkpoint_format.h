@@ -14,19 +14,20 @@
  *   36   8  recovery point: end offset of the synced segments
  *   44   8  base offset of the segment that holds the recovery point
  *   52   4  byte position of the recovery point in that segment
- *   56   8  running digest at the recovery point
- *   64   8  WAL entry number
- *   72   8  log clock, in milliseconds
+ *   56   8  running hash (digest) of the log's batches up to the recovery point
+ *   64   8  sequence number of the log's last WAL entry
+ *   72   8  newest wall-clock time recorded in the log, in milliseconds
  *   80   8  offset up to which the log is compacted
  *   88   4  epoch count, then for each: epoch (4), start offset (8)
  *    .   2  name size, then the name
- *    .   2  tail size, then the tail
+ *    .   2  tail size, then the tail (see below)
  *    .   4  flags: 1 replicated, 2 relaxed acks (partition/replica/relaxed_ack.c)
  *    .   4  size of the cached batches
  *    .   8  offset below which tombstones may have been purged
  *    .   4  size of the peer acknowledgements (partition/replica/peer_acks.c)
- *    .  12  epoch and end offset before a tail was lost (partition/log/lost_tail.c), or zeros
- *    .   8  log start as a record offset (partition/log/offsets.h)
+ *    .  12  epoch and end offset of the log before it lost a damaged last segment, or zeros
+ *           (partition/log/lost_tail.c)
+ *    .   8  log start offset, not counting internal entries (partition/log/offsets.h)
  *    .   8  number of internal entries before the recovery point
  *    .  16  only with flag 4: an offset, and the time when the tombstones below it were compacted
  *    .      the peer acknowledgements, then the cached batches
@@ -96,7 +97,8 @@ struct log_state {
         /* Where the log ended before damage cut off its last batches; see
          * partition/log/lost_tail.c. */
         previous_log_end;
-    /* When encoding: size of the batches that the caller appends to the entry. */
+    /* When encoding: bytes to leave after this encoded state for the log's uncommitted batches,
+     * which the caller copies there. */
     size_t cached_bytes;
     /* After decoding: the uncommitted batches stored in the entry. Borrowed. */
     struct bytes cached;
@@ -111,8 +113,9 @@ size_t checkpoint_header_bytes(void);
 /** Encode the header for @count entries at @data. */
 void checkpoint_header_encode(uint8_t *data, uint32_t count);
 
-/** Encode @state at @data and return its size, checkpoint_entry_bytes(). The caller must fill in
- * the last cached_bytes bytes. */
+/** Encode @state as a checkpoint entry at @data, and return the entry's size. The last
+ * state->cached_bytes bytes of the entry are left for the caller to fill with the log's uncommitted
+ * batches. */
 size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state);
 
 /** Decode the header of @body. Errors: PYR_ERR_CORRUPT, PYR_ERR_VERSION. */

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The marker file is plain text, so that a person who finds the directory can tell what it is. Its
- * lines are, in order: the format version, the storage id, the shard count, the WAL generation, the
- * state (`new` until the WALs exist, then `ready`), the creating version, and a CRC32C of the lines
+ * The file pyralog.store marks a directory as a data directory. It is plain text, so that a person
+ * can read it. Its lines are, in order: the format version, the directory's unique id, the shard
+ * count, the number that names the current set of WAL directories, the state (`new` until the WALs
+ * exist, then `ready`), the Pyralog version that created the directory, and a CRC32C of the lines
  * above. See marker_print().
  */
 #include "partition/datadir/datadir.h"
@@ -371,8 +372,8 @@ static enum pyr_err marker_read(struct dir *dir, struct pyr_error *reterr)
     }
     io_close(dir->io, file);
     if (error == 0) {
-        /* The process that wrote the marker file may have been killed before syncing the directory
-         * (FLD-4). */
+        /* The process that wrote the file just read may have been killed before it synced the
+         * directory, so sync the directory now (FLD-4). */
         error = io_sync_dir(dir->io, dir->path);
     }
     if (error != 0) {
@@ -392,7 +393,8 @@ enum pyr_err dir_init_store(struct dir *dir, uint32_t shards, struct pyr_error *
     return marker_write(dir, reterr);
 }
 
-/* Create wal/. This must follow the marker file, which identifies the directory as a store. */
+/* Create wal/. The marker file, which identifies the data directory as a Pyralog store, must be
+ * written first. */
 static enum pyr_err create_wal_dir(struct dir *dir, struct pyr_error *reterr)
 {
     ASSERT(dir->is_new);
@@ -441,7 +443,7 @@ enum pyr_err dir_open(struct io_loop *loop,
                        dir.path); /* FLD-1 */
     }
     if (content == CONTENT_EMPTY && options->must_exist) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "no Pyralog store in '%s'", dir.path);
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "no Pyralog data in '%s'", dir.path);
     }
     err = lock_acquire(&dir, loop, reterr);
     if (err != PYR_OK) {
@@ -548,7 +550,9 @@ static enum pyr_err find_quarantine_path(struct dir *dir,
         }
     }
     return err_set(reterr, PYR_ERR_IO,
-                   "cannot quarantine '%s': too many old copies in '%s'; remove some", name, to);
+                   "cannot quarantine '%s': too many quarantined copies of it are in '%s'; "
+                   "remove some",
+                   name, to);
 }
 
 /* Sync both directories after moving entries from @dir to @path. */
@@ -624,8 +628,8 @@ enum pyr_err dir_quarantine_store(struct dir *dir, char *ret_path, struct pyr_er
     }
     int error = store_move(dir, ret_path);
     if (error != 0) {
-        return err_set_errno(reterr, error, "cannot move the store '%s' to '%s'", dir->path,
-                             ret_path);
+        return err_set_errno(reterr, error, "cannot move the logs and WALs in '%s' to '%s'",
+                             dir->path, ret_path);
     }
     dir->quarantined++;
     return dir_init_store(dir, dir->shards, reterr);

@@ -8,9 +8,10 @@
  *   <data>/<topic>-<partition>/      one log
  *   <data>/quarantine/               unexpected files; never deleted automatically
  *
- * The marker file is replaced atomically. A non-empty directory without one is never modified.
+ * A directory with a marker file is called a store; any other non-empty directory is never
+ * modified. The marker file is replaced atomically. Resharding starts a new generation of WALs.
  *
- * A log's shard is (CRC32C of the topic + partition number) modulo the shard count, so a topic's
+ * A log's shard is (CRC32C(topic name) + partition number) modulo the shard count, so a topic's
  * partitions are spread round-robin from an arbitrary first shard. This rule is part of the on-disk
  * format.
  *
@@ -42,8 +43,9 @@ struct dir {
     struct io_file *lock;
     char path[PATH_BYTES_MAX];
     uint8_t storage_id[DIR_STORAGE_ID_BYTES];
-    uint32_t shards;         /* One WAL per shard. */
-    uint32_t wal_generation; /* The current WAL generation; raised when the shard count changes. */
+    uint32_t shards; /* One WAL per shard. */
+    /* Number in the names of the current WAL directories; raised when the shard count changes. */
+    uint32_t wal_generation;
     /* The store is new and not all of its WALs exist yet, so a missing one is not an error. */
     bool is_new;
     uint64_t quarantined; /* Entries quarantined since opening. */
@@ -73,15 +75,15 @@ MUST_CHECK enum pyr_err dir_open(struct io_loop *loop,
 /** Release the lock. Accepts a zeroed @dir. */
 void dir_close(struct dir *dir);
 
-/** Initialize the locked @dir, which has no marker file, as a new store with @shards shards (0
- * means 1) and a random storage id. Blocks. */
+/** Initialize @dir, which is locked and has no pyralog.store file yet, as a new data directory with
+ * @shards shards (0 means 1) and a random id. Blocks. */
 MUST_CHECK enum pyr_err dir_init_store(struct dir *dir, uint32_t shards, struct pyr_error *reterr);
 
 /** Record durably that all WALs exist. From then on a missing WAL counts as corruption. Blocks. */
 MUST_CHECK enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr);
 
-/** Store the shard count @shards and the WAL generation @wal_generation durably in the marker file.
- * Blocks. */
+/** Durably update the data directory's pyralog.store file with the shard count @shards and with
+ * @wal_generation, the number that names the current set of WAL directories. Blocks. */
 MUST_CHECK enum pyr_err dir_set_shards(struct dir *dir,
                                        uint32_t shards,
                                        uint32_t wal_generation,
@@ -90,8 +92,8 @@ MUST_CHECK enum pyr_err dir_set_shards(struct dir *dir,
 /** Write the path of @name inside @dir to @ret_path, which has PATH_BYTES_MAX bytes. */
 void dir_path(const struct dir *dir, const char *name, char *ret_path);
 
-/** Write the path of the WAL of shard @index in generation @wal_generation to @ret_path, as
- * dir_path() does. */
+/** Write the path of shard @index's WAL directory to @ret_path, as dir_path() does. @wal_generation
+ * is a number in the directory's name that is raised whenever the shard count changes. */
 void dir_wal_path(const struct dir *dir, uint32_t wal_generation, uint32_t index, char *ret_path);
 
 /** Return the shard key of the log @name. Its shard is the key modulo the shard count. */

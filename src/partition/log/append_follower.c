@@ -4,7 +4,8 @@
  *
  * partition_check_leader_batches() validates a whole message before anything acts on it: checksums,
  * contiguous offsets, and the declared epoch and end offset. Each appended batch must start at the
- * log end, with an epoch between the previous batch's and the promised epoch (PAR-8).
+ * log end. Its epoch must be at least that of the previous batch, and at most the follower's
+ * current epoch (PAR-8).
  *
  * Each batch gets its own WAL entry, so if space runs out, the earlier batches remain appended.
  *
@@ -38,8 +39,8 @@ static enum pyr_err check_next_batch(const struct partition *partition,
     if (ret_header->epoch > partition->epoch || ret_header->epoch < partition->epoch_last ||
         ret_header->epoch < 0) { /* PAR-8 */
         return err_set(reterr, PYR_ERR_CONDITION,
-                       "log '%s': epoch %" PRId32 " is not between that of the last batch, %" PRId32
-                       ", and the promised epoch %" PRId32,
+                       "log '%s': the new batch's epoch %" PRId32 " must be between %" PRId32
+                       " (the last batch's epoch) and %" PRId32 " (this replica's current epoch)",
                        partition->name, ret_header->epoch, partition->epoch_last, partition->epoch);
     }
     return PYR_OK;
@@ -70,8 +71,8 @@ enum pyr_err partition_check_leader_batches(const struct partition *partition,
         }
         if (header.base_offset != offset || header.epoch != range->epoch) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "log '%s': a leader's batch of epoch %" PRId32 " at offset %" PRId64
-                           " where epoch %" PRId32 " and offset %" PRId64 " were expected",
+                           "log '%s': a leader's batch has epoch %" PRId32 " and offset %" PRId64
+                           ", but epoch %" PRId32 " and offset %" PRId64 " were expected",
                            partition->name, header.epoch, header.base_offset, range->epoch, offset);
         }
         offset = batch_offset_end(&header);

@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The log's clock: time is stored as clock records. A replicated log holds them as internal entries
- * (record/control.h). An unreplicated log writes them only to the WAL, so they take no offset.
+ * The log's clock. A log keeps time with clock records, each of which holds a timestamp. A
+ * replicated log stores them as entries that consumers never see (record/control.h). An
+ * unreplicated log writes them only to the WAL, so they take no offset.
  *
  * Retention uses only this clock, never client timestamps or the raw wall clock. The clock is the
- * newest clock record and never goes backward. A record is written before an append if the newest
- * is over a second old, and on its own when that would expire or roll a segment. A log that holds
- * only clock records gets no more.
+ * newest clock record and never goes backward. A clock record is written before an append if the
+ * newest is over a second old. One is also written when advancing the clock would expire or roll a
+ * segment, unless the log holds nothing but clock records.
  *
- * A new record takes the wall clock's value, unless that is over an hour away from the last record
- * plus elapsed monotonic time; then the latter is used. A badly wrong wall clock therefore only
- * delays expiry. The operator can accept such a step when opening the store.
+ * The expected time is the last clock record plus the elapsed monotonic time. A new record uses the
+ * wall clock if it is within an hour of that, and the expected time otherwise. A badly wrong wall
+ * clock thus only delays expiry. The operator can accept a larger jump when opening the store.
  *
  * A log without time-based retention or rolling needs no clock records. Once it has one it keeps
  * getting them, because later batches would otherwise appear as old as that record.
@@ -25,7 +26,8 @@
 #include "record/control.h"
 
 /* Return whether the last segment, which ends at @end, holds just one clock record (a control batch
- * that sets the log's time). Such a segment fits entirely in partition->tail. */
+ * that sets the log's time). Such a segment is so small that it can be read from partition->tail,
+ * the in-memory copy of its last disk block. */
 static bool is_single_clock_record(const struct partition *partition, const struct segment_end *end)
 {
     ASSERT(partition->tail_bytes < BLOCK_BYTES);
@@ -58,7 +60,8 @@ void clock_start(struct partition *partition, bool accepts_step)
 
     clock_set_base(partition, accepts_step);
     /* Detect a last segment that holds only a clock record (a control batch that stores the time).
-     * If such a segment were treated as data, the only cost would be one extra clock record. */
+     * With no data to expire, it needs no further clock records. Failing to detect this is
+     * harmless: one more clock record is written. */
     struct segment_end end = segment_log_end(partition->segments);
     if (partition->clock_only_end == 0 && partition->clock_ms > 0 &&
         end.offset == partition->offset_end && is_single_clock_record(partition, &end)) {
@@ -136,7 +139,8 @@ enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *
     uint8_t *space = cache_reserve(&shard->cache, &partition->cached, CONTROL_BATCH_BYTES_MAX,
                                    &space_bytes, &err);
     if (!space) {
-        return err_set(reterr, err, "log '%s': no cache space for a clock record", partition->name);
+        return err_set(reterr, err, "log '%s': no cache space to record the time for retention",
+                       partition->name);
     }
 
     int64_t now_ms = clock_now_ms(partition);

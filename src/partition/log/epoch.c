@@ -3,8 +3,9 @@
  * Persists the promised epoch (Raft's currentTerm) of a replicated log.
  *
  * A replica must make its promise durable before it grants a vote or acknowledges batches of that
- * epoch. Promises, truncations and batches share one order in the WAL and in the shard's pending
- * queue, where each entry records the log end and promised epoch that become durable with it.
+ * epoch. Promises, truncations and batches are all written to the WAL, in the order they happen.
+ * For each WAL entry that is not synced yet, the shard remembers the log end and the promised epoch
+ * that become durable with that entry.
  *
  * At startup the promised epoch is the highest in the checkpoint and the WAL. A new log's first WAL
  * entry is an initial promise, which tells recovery that the log exists and is replicated.
@@ -56,7 +57,8 @@ enum pyr_err partition_promise(struct partition *partition, int32_t epoch, struc
     }
     if (epoch < partition->epoch) {
         return err_set(reterr, PYR_ERR_CONDITION,
-                       "log '%s': epoch %" PRId32 " is below the promised epoch %" PRId32,
+                       "log '%s': epoch %" PRId32
+                       " is stale: this replica is already in epoch %" PRId32,
                        partition->name, epoch, partition->epoch);
     }
     const struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,

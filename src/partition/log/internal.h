@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Log operations for use within src/partition: WAL entries, the clock, and lost-tail tracking.
+ * Log operations for use within src/partition: writing WAL entries, recording the time in a log for
+ * retention, and working out where a log ended before recovery dropped its damaged tail.
  *
  * Threads: only the thread that owns the shard.
  */
@@ -25,8 +26,8 @@ void lost_tail_on_append(struct partition *partition,
                          int64_t offset,
                          int64_t offset_end);
 
-/** Record a truncation at @offset seen in WAL replay, for computing the log's end before the
- * crash. */
+/** Note that WAL replay truncated the log at @offset. Used to compute where the log ended before
+ * recovery dropped a damaged segment. */
 void lost_tail_on_truncate(struct partition *partition, int64_t offset);
 
 /** Note that WAL replay reset the log to @position. Used to compute where the log ended before
@@ -50,16 +51,17 @@ struct wal_need append_durability(const struct partition *partition,
                                   int32_t epoch,
                                   uint64_t since_ns);
 
-/** Append a WAL entry that records a promised epoch or a truncation, and add it to the shard's
- * queue of entries that are not yet durable. @offset_end is the log end after the entry. On
- * PYR_ERR_BUSY, PYR_ERR_DISK_FULL or PYR_ERR_FAILED nothing has changed. */
+/** Append a WAL entry that records a truncation or a promise to reject older leader epochs, and add
+ * it to the shard's queue of entries that are not yet durable. @offset_end is the log end after the
+ * entry. On PYR_ERR_BUSY, PYR_ERR_DISK_FULL or PYR_ERR_FAILED nothing has changed. */
 MUST_CHECK enum pyr_err append_state_entry(struct partition *partition,
                                            const struct wal_entry *entry,
                                            int64_t offset_end,
                                            struct pyr_error *reterr);
 
-/** Truncate the cache of @partition, and all state derived from its end, to @offset. No data from
- * @offset onward may be in a segment or being flushed. */
+/** Truncate the write cache of @partition to @offset, and update the log's end offset, durable
+ * offset and last epoch to match. No data from @offset onward may be in a segment or being
+ * flushed. */
 void truncate_cache(struct partition *partition, int64_t offset);
 
 /** Replay a WAL entry written by partition_reset(). */
@@ -74,31 +76,33 @@ void clock_start(struct partition *partition, bool accepts_step);
 /** Return the time to store in the log now. It is never below the newest time stored there. */
 int64_t clock_now_ms(struct partition *partition);
 
-/** Return whether @partition stores the time in control records, for retention, and the newest is
- * over a second old. */
+/** Return whether to record the current time in @partition's log. That is due if the log needs
+ * timestamps (for retention, for example) and the last recorded time is over a second old. */
 bool clock_is_due(struct partition *partition);
 
-/** Append a control record that stores the current time. No cache space may be reserved for another
- * batch. Errors are those of partition_append(). */
+/** Append a control record that stores the current time. Must not be called while the log has write
+ * cache space reserved for another batch. Errors are those of partition_append(). */
 MUST_CHECK enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr);
 
-/** Note that the control batch just appended at @offset holds no user data. Otherwise an idle log
- * would keep appending clock records (control batches that store the time for retention). */
+/** Note that the control batch just appended at @offset holds no user data, so retention need not
+ * expire it. Otherwise an idle log would never stop writing: expiring one control batch appends
+ * another, which stores the current time. */
 void clock_note_idle(struct partition *partition, int64_t offset);
 
 /** Advance the log's clock to @clock_ms, a time that the leader recorded in the log. */
 void clock_follow(struct partition *partition, int64_t clock_ms);
 
-/** After a truncation, set the log's retention clock back to the newest time record that
- * remains. */
+/** After a truncation, set the clock by which retention measures ages back to the newest time that
+ * is still recorded in the log. */
 void clock_on_truncate(struct partition *partition);
 
-/** Set the log's retention clock back to @clock_ms, the newest time recorded in the log, if the
- * clock is ahead of it. That happens when the clock's value came from a segment that recovery
- * dropped (partition/log/lost_tail.c). */
+/** Set the time that retention uses as "now" for this log back to @clock_ms, the newest time
+ * recorded in the log, if "now" is later. That happens when "now" was taken from a segment that
+ * recovery dropped (partition/log/lost_tail.c). */
 void clock_rewind(struct partition *partition, int64_t clock_ms);
 
-/** Set the log's retention clock to @clock_ms, after the log was reset. */
+/** Set the time that retention uses as "now" for this log to @clock_ms. Call this after the log's
+ * contents were discarded by a reset. */
 void clock_reset(struct partition *partition, int64_t clock_ms);
 
 #endif /* LOG_INTERNAL_H */

@@ -3,14 +3,15 @@
  * Lets a replica start without its damaged newest segment, while remembering how long its log was.
  *
  * The segment is moved to quarantine/. Other replicas may have committed data based on this
- * replica's acknowledgements. Until the leader has replicated that much again, it does not campaign
+ * replica's acknowledgements. So until its log is as long as before, the replica does not campaign
  * or vote for a candidate with a shorter log, and it reports its previous log end to quorum reads
- * (replication/rollback_check.c). Its promised epoch is intact in the WAL and the checkpoint, so it
- * can keep its identity, unlike a disk that lost an unknown amount.
+ * (replication/rollback_check.c). The replica knows how much it lost, and its promised epoch is
+ * intact in the WAL and the checkpoint, so it need not rejoin as a new member.
  *
- * The previous log end is computed from the checkpoint and the WAL, including truncations, using a
- * separate epoch table during replay. It must be checkpointed before the replica participates
- * (config_open); otherwise a second restart would mix WAL entries of the old log and the new one.
+ * WAL replay computes the previous log end, starting from the checkpoint and applying the appends
+ * and truncations in the WAL. The result must be checkpointed before the replica takes part in
+ * replication (config_open). Otherwise, a second restart would compute it from WAL entries written
+ * both before and after the segment was dropped.
  */
 #include "partition/log/internal.h"
 #include "replication/epoch_cache.h"
@@ -57,7 +58,8 @@ void lost_tail_on_append(struct partition *partition,
     if (offset != epochs->offset_end || epoch < last) {
         return; /* Ignore a batch that does not continue the log as replayed so far. */
     }
-    /* If the epoch table is full, merge its two oldest rows, keeping the newer epoch. */
+    /* If there is no space for another epoch, merge the two oldest epochs into one offset range,
+     * labeled with the newer epoch. */
     if (epoch > last && !epochs_has_space(epochs)) {
         epochs->rows[0].epoch = epochs->rows[1].epoch;
         memmove(&epochs->rows[1], &epochs->rows[2], (ROWS - 2) * sizeof epochs->rows[0]);
@@ -71,8 +73,8 @@ void lost_tail_on_truncate(struct partition *partition, int64_t offset)
     ASSERT(partition->is_replicated);
     ASSERT(offset >= 0);
 
-    /* The leader that ordered the truncation had all committed data, so it no longer matters where
-     * the log ended before it lost its tail. */
+    /* If this replica lost the end of its log earlier, it can now forget how long the log was: the
+     * leader that ordered this truncation had all committed data. */
     if (!partition->lost_tail) {
         partition->previous_log_end = (struct quorum_position){0};
     } else if (offset > 0 && offset < partition->lost_tail->epochs.offset_end) {

@@ -10,14 +10,16 @@ struct target {
     bool is_record_offset;
 };
 
-/* Return whether the raw @offset is at or before @target. @internal_count is the number of internal
+/* Return whether @offset is at or before @target. @offset counts the control entries that users
+ * never see, such as leader changes, but @target may not. @internal_count is the number of those
  * entries before @offset. */
 static bool is_reached(struct target target, int64_t offset, int64_t internal_count)
 {
     return offset - (target.is_record_offset ? internal_count : 0) <= target.offset;
 }
 
-/* Count the internal entries before @target by scanning @chunk from its nearest index entry. */
+/* Count the log entries before @target that users do not see, such as leader changes. Scans @chunk
+ * from the last index entry at or before @target. */
 static int64_t chunk_internal_count(const struct cache_chunk *chunk, struct target target)
 {
     struct cache_mark from = {0};
@@ -44,7 +46,8 @@ static int64_t chunk_internal_count(const struct cache_chunk *chunk, struct targ
     return count;
 }
 
-/* Return the number of internal entries before @target, or -1 if it is below the cached range. */
+/* Return the number of internal entries (control records that users never see) before @target, or
+ * -1 if @target is older than the batches in the cache. */
 static int64_t cached_internal_count(const struct partition *partition, struct target target)
 {
     const struct cache_chunk *first = partition->cached.first;

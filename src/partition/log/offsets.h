@@ -12,8 +12,8 @@
  *      record offset            0   1           2           3
  *
  * A record offset is the raw offset minus the number of internal entries before it. There is no
- * translation table, because clients can cause any number of internal entries. Instead, the indexes
- * of the write cache and of the segments store the running count next to each raw offset.
+ * table of internal entries, because it could grow without bound. Instead, the indexes of the write
+ * cache and of the segments store, next to each raw offset, how many internal entries precede it.
  *
  * An unreplicated log has no internal entries, so its two kinds of offset are equal.
  *
@@ -41,17 +41,18 @@ struct record_bounds {
 struct record_bounds partition_record_bounds(const struct partition *partition);
 
 /**
- * Return the number of records before the raw @offset, without reading from disk.
+ * Return the number of user records before @offset, without reading from disk. @offset is a raw
+ * offset: it also counts internal entries, such as leader changes, that users never see.
  *
- * The result is exact in the write cache, which holds everything from the high watermark on, at
- * segment boundaries, and where a leader epoch starts. Elsewhere it may be too high by the number
- * of internal entries between the nearest of these points and @offset.
+ * The result is exact if @offset is at a segment boundary, at the start of a leader epoch, or in
+ * the write cache (which holds everything from the high watermark on). Elsewhere it may be too high
+ * by the number of internal entries between the nearest of these points and @offset.
  */
 int64_t partition_record_offset(const struct partition *partition, int64_t offset);
 
 /**
  * Return a raw offset from which a reader finds the record at @record_offset, which must be within
- * partition_record_bounds().
+ * partition_record_bounds(). Raw offsets also count control batches; record offsets do not.
  *
  * The result is the raw offset of that record if it is in the write cache. Otherwise the result is
  * in the record's segment, at or before the record.

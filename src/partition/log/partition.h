@@ -60,7 +60,7 @@ MUST_CHECK enum pyr_err partition_reserve(struct partition *partition,
 void partition_unreserve(struct partition *partition);
 
 /**
- * Append the sealed batch of @bytes that was built in the space from partition_reserve(): assign
+ * Append the finished batch of @bytes that was built in the space from partition_reserve(): assign
  * its offsets and epoch, and add it to the WAL. *@ret_offset receives its first offset.
  *
  * @since_ns is the monotonic arrival time of its first record (0 means now); the sync interval
@@ -76,8 +76,9 @@ MUST_CHECK enum pyr_err partition_append(struct partition *partition,
 /* -- Replicated logs -- */
 
 /**
- * Promise not to follow any epoch below @epoch. The promise is synced under every policy; see
- * partition_promise_durable(). Repeating the current promise does nothing.
+ * Promise to reject leaders with an epoch below @epoch, like raising currentTerm in Raft. The
+ * promise is fsynced whatever the log's sync policy is; partition_promise_durable() tells when that
+ * is done. Repeating the current promise does nothing.
  *
  * Errors, which change nothing: PYR_ERR_CONDITION (below the current promise), PYR_ERR_BUSY (run
  * the event loop and retry), PYR_ERR_DISK_FULL, PYR_ERR_FAILED, PYR_ERR_NOT_FOUND.
@@ -86,7 +87,8 @@ MUST_CHECK enum pyr_err partition_promise(struct partition *partition,
                                           int32_t epoch,
                                           struct pyr_error *reterr);
 
-/** Return the highest promised epoch that is on stable storage. */
+/** Return the highest epoch passed to partition_promise() that is on stable storage. Like Raft's
+ * current term, it obliges the replica to reject leaders of lower epochs. */
 int32_t partition_promise_durable(const struct partition *partition);
 
 /* An offset range written in one epoch. */
@@ -131,7 +133,8 @@ MUST_CHECK enum pyr_err partition_truncate(struct partition *partition,
                                            int64_t offset,
                                            struct pyr_error *reterr);
 
-/* The offset at which a reset log continues, and a summary of the batches before it. */
+/* The offset at which a log restarts after partition_reset() has emptied it, and a summary of the
+ * batches before that offset. */
 struct partition_reset_point {
     int64_t offset;
     int32_t epoch;          /* Epoch of the batch just before `offset`. */
@@ -140,27 +143,29 @@ struct partition_reset_point {
     int64_t internal_count; /* Internal entries before `offset`. */
 };
 
-/** Return PYR_OK if @partition can be reset now. Errors are those of partition_truncate(). */
+/** Return PYR_OK if partition_reset() can empty @partition now. Errors are those of
+ * partition_truncate(). */
 MUST_CHECK enum pyr_err partition_reset_check(struct partition *partition,
                                               struct pyr_error *reterr);
 
-/** Empty @partition and restart it at head->offset, which must be above its commit offset and
- * becomes the new one. Errors are those of partition_truncate() and change nothing. */
+/** Empty @partition and restart it at head->offset. That offset must be above the current commit
+ * offset, and becomes the new commit offset. Fails like partition_truncate(), changing nothing. */
 MUST_CHECK enum pyr_err partition_reset(struct partition *partition,
                                         const struct partition_reset_point *head,
                                         struct pyr_error *reterr);
 
 struct segment_install;
 
-/** Switch @partition to the committed segments of @install. If they reach past its commit offset,
- * they replace the whole log, as in partition_reset(). Errors are those of
- * segment_install_apply(); a permanent one fails the shard. */
+/** Switch @partition to the segment files that @install has copied and made durable. If they extend
+ * past the partition's commit offset, they replace the whole log, as in partition_reset(). Errors
+ * are those of segment_install_apply(); a permanent error puts the shard in the failed state. */
 MUST_CHECK enum pyr_err partition_install(struct partition *partition,
                                           struct segment_install *install,
                                           struct pyr_error *reterr);
 
-/** Advance the start offset of the replicated @partition to the committed offset @start, which
- * users see as @record_start. This is the replicated counterpart of partition_delete_before(). */
+/** Advance the start offset of the replicated @partition to @start, which must be committed.
+ * @record_start is the same position in the offsets that users see, which skip control batches.
+ * Unreplicated logs use partition_delete_before() instead. */
 void partition_advance_start(struct partition *partition, int64_t start, int64_t record_start);
 
 /** Return the offset up to which the log's current contents are on stable storage. */
@@ -190,8 +195,8 @@ struct partition_view {
 };
 
 /**
- * Acquire a view of @partition starting at @offset. The caller must release it with
- * partition_view_release().
+ * Fill @ret_view with a reference to the committed batches of @partition from @offset on, in the
+ * write cache or in a segment. The caller must release it with partition_view_release().
  *
  * @cursor is the reader's cursor, initially zeroed, which makes sequential cache reads fast.
  * Returns PYR_ERR_OUT_OF_RANGE below the log start or past the commit offset.
@@ -202,40 +207,44 @@ MUST_CHECK enum pyr_err partition_view_acquire(struct partition *partition,
                                                struct partition_view *ret_view,
                                                struct pyr_error *reterr);
 
-/** Release @view. Accepts a view of kind PARTITION_VIEW_NONE. */
+/** Release @view, a reader's reference to log data in the cache or in a segment. An empty view
+ * (PARTITION_VIEW_NONE) is allowed. */
 void partition_view_release(struct partition *partition, struct partition_view *view);
 
 /*
- * A reader must not miss the tombstone of a record that it has read (CMP-1). Every replica purges
- * tombstones on its own schedule, and a reader may move between replicas, so the reader carries its
- * own `cleaned_to`: every batch that it has read had been compacted up to that offset. A tombstone
- * below that offset deletes nothing that the reader has seen, so the reader does not need it.
+ * A reader must not miss the tombstone of a record that it has read (CMP-1). Each replica purges
+ * tombstones on its own schedule, and a reader may switch replicas. So the reader keeps an offset,
+ * `cleaned_to`, up to which compaction had run on all the batches that it has read. It may safely
+ * miss tombstones below that offset: the records that they delete were gone before it read.
  *
- * A reader sets its `cleaned_to` to INT64_MAX when it starts at the log start. If it starts
- * anywhere else, its earlier reads are unknown, and it uses 0.
+ * A reader that starts at the log start has read nothing, so its `cleaned_to` begins at INT64_MAX.
+ * One that starts elsewhere may have read anything before, so its `cleaned_to` begins at 0.
  */
 
 /* How far compaction had progressed for the batches that one read returns. */
 struct compaction_marks {
-    /* The batches hold no record that a newer one below this offset replaced. */
+    /* The batches are compacted up to this offset: a record has been removed if a newer record with
+     * the same key lies below this offset. */
     int64_t cleaned_to;
     int64_t purged_to; /* The batches may lack tombstones below this offset. */
 };
 
-/** Return the compaction progress that applies to a read from @segment. Call this right after
- * acquiring the segment view. */
+/** Return how far compaction had progressed for the batches read from @segment. Call this right
+ * after acquiring @segment, before compaction can progress further. */
 struct compaction_marks partition_compaction_marks(const struct partition *partition,
                                                    const struct segment_view *segment);
 
-/** Return whether a reader may accept batches read at @offset without missing a tombstone (CMP-1).
- * @marks says how far those batches were compacted. If so, update the reader's *@cleaned_to. */
+/** Return whether a reader can use the batches read at @offset without missing a tombstone that
+ * compaction removed (CMP-1). @marks says how far those batches were compacted. On success, update
+ * *@cleaned_to, the lowest compaction progress among the batches that the reader has used. */
 MUST_CHECK bool compaction_marks_accept(struct compaction_marks marks,
                                         int64_t offset,
                                         int64_t *cleaned_to);
 
-/** Like partition_view_acquire(), but also check and update the reader's *@cleaned_to. @cursor may
- * be NULL. Returns PYR_ERR_OUT_OF_RANGE if the reader may miss a tombstone; it must then restart at
- * the log start. */
+/** Like partition_view_acquire(), but return PYR_ERR_OUT_OF_RANGE if compaction may have removed a
+ * tombstone that the reader needs; the reader must then restart at the log start. Checks and
+ * updates *@cleaned_to, the offset up to which everything read so far had been compacted. @cursor
+ * may be NULL. */
 MUST_CHECK enum pyr_err partition_view_continue(struct partition *partition,
                                                 int64_t offset,
                                                 struct cache_cursor *cursor,

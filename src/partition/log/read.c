@@ -2,8 +2,9 @@
 /*
  * Locates an offset in the cache or, failing that, in a segment.
  *
- * The shard's thread acquires and releases a view; in between, the reader may use it on any thread.
- * A view never extends past the commit offset (PAR-2).
+ * The result is a view: a reference that keeps the batches at that offset readable. The shard's
+ * thread acquires and releases the view; in between, the reader may use it on any thread. A view
+ * never extends past the commit offset (PAR-2).
  */
 #include <inttypes.h>
 
@@ -84,8 +85,8 @@ bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int6
     if (marks.purged_to > offset && marks.purged_to > *cleaned_to) { /* CMP-1 */
         return false;
     }
-    /* Only a later record can supersede the one at @offset, so that record counts as compacted even
-     * if compaction has not reached it. */
+    /* Only a record at @offset + 1 or later can replace the record at @offset. The data read is
+     * therefore trivially compacted up to @offset + 1, even if compaction has not got that far. */
     int64_t clean = marks.cleaned_to > offset ? marks.cleaned_to : offset + 1;
     *cleaned_to = clean < *cleaned_to ? clean : *cleaned_to;
     return true;

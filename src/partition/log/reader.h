@@ -4,10 +4,10 @@
  * through here: fetches, follower catch-up, repair, compaction, state rebuilds and the embedded
  * reader.
  *
- * A log_reader owns the read buffer and grows it when a batch does not fit. Its calls block. A
- * log_read runs one such read on the job pool, so that a shard never waits for the disk.
+ * A struct log_reader owns the read buffer and grows it when a batch does not fit. Its calls block.
+ * A struct log_read runs one such read on the thread pool, so that a shard never waits for disk.
  *
- * The caller takes the segment view, and releases it after the read.
+ * The caller must hold a reference to the segment (struct segment_view) until the read has ended.
  *
  * Threads: one at a time per reader.
  */
@@ -27,9 +27,9 @@ struct log_reader {
     struct io *io;
 };
 
-/** Read the batches that @want describes from @view into reader->run. want.buffer is ignored.
- * Blocks. Returns PYR_ERR_NO_MEMORY or the errors of segment_view_read(), except that a batch
- * larger than the buffer is not an error. */
+/** Read the batches that @want describes into reader->run, from the segment that @view refers to.
+ * The reader uses its own buffer, not want.buffer, and grows it to fit a large batch. Blocks.
+ * Returns PYR_ERR_NO_MEMORY or the other errors of segment_view_read(). */
 MUST_CHECK enum pyr_err log_reader_read(struct log_reader *reader,
                                         struct segment_view *view,
                                         struct segment_read want,

@@ -9,8 +9,8 @@
  * Earlier WAL entries that are still unsynced no longer advance the log's durable offset. The
  * reset's own entry advances it to the new start.
  *
- * An install of copied segments resets the log too, but has its own commit point
- * (segment/install.h).
+ * Switching to segments copied from another replica resets the log too, but has its own commit
+ * point (segment/install.h).
  */
 #include <inttypes.h>
 
@@ -78,14 +78,15 @@ enum pyr_err partition_reset_check(struct partition *partition, struct pyr_error
         err = partition_check(partition, reterr);
     }
     if (err == PYR_OK && cache_is_reserved(&partition->cached)) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': a batch is being built", partition->name);
+        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way", partition->name);
     }
     return err == PYR_OK ? segment_log_reset_check(partition->segments, reterr) : err;
 }
 
-/* After a log reset, set the end offsets of @partition's unsynced WAL entries to @durable, so that
- * syncing them does not advance its durable offset. If @is_new, skip the last entry, which records
- * the reset itself. */
+/* Call when @partition's log is discarded to continue at a later offset. Its unsynced WAL entries
+ * are then obsolete, so set their end offsets to @durable, its new durable offset: syncing them
+ * must not advance that offset. If @is_new, skip the last entry, which records the discarding
+ * itself. */
 static void pending_set_offsets(struct partition *partition, int64_t durable, bool is_new)
 {
     struct shard *shard = partition->shard;
@@ -201,8 +202,8 @@ enum pyr_err reset_replay(struct partition *partition,
     struct bytes payload = entry->parts[0];
     if (payload.count != RESTART_BYTES || entry->offset < partition->offset_committed) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "log '%s': the WAL resets it to offset %" PRId64
-                       ", but it is committed up to %" PRId64,
+                       "log '%s': a WAL entry says to restart the log at offset %" PRId64
+                       ", but records are committed up to offset %" PRId64,
                        partition->name, entry->offset, partition->offset_committed);
     }
     enum pyr_err err = segment_log_reset_check(partition->segments, reterr);

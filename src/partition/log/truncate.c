@@ -3,7 +3,7 @@
  * Truncates the diverged tail of a replicated log.
  *
  * The truncation is written to the WAL and applied to the cache. The memory can be reused at once,
- * because no view extends past the commit offset.
+ * because readers hold references only to committed batches, which are never truncated.
  *
  * The shard keeps a log end offset for each WAL entry that is not yet durable. Those offsets are
  * lowered to the new end: later appends reuse the truncated offsets, and syncing the old entries
@@ -62,8 +62,8 @@ static bool is_batch_boundary(struct partition *partition, int64_t offset)
     return header.base_offset == offset;
 }
 
-/* After a truncation to @offset, lower to @offset any higher log end recorded for @partition in the
- * shard's queue of WAL entries that are not yet durable. */
+/* The shard's queue of WAL entries that are not yet durable records a log end offset for each
+ * entry. After @partition is truncated to @offset, cap its entries in that queue at @offset. */
 static void pending_clip(struct partition *partition, int64_t offset)
 {
     struct shard *shard = partition->shard;
@@ -93,8 +93,8 @@ void truncate_cache(struct partition *partition, int64_t offset)
     if (partition->offset_durable > offset) {
         partition->offset_durable = offset;
     }
-    /* The truncation cuts into the offset range known to hold only retention timestamps and no
-     * data. Forget that range; at worst one extra timestamp is appended. */
+    /* [clock_only_start, clock_only_end) holds only control batches that record the time. If it is
+     * truncated, forget the range; at worst one unneeded such batch is appended later. */
     if (partition->clock_only_end > offset) {
         partition->clock_only_start = 0;
         partition->clock_only_end = 0;
@@ -119,8 +119,8 @@ static enum pyr_err truncate_check(struct partition *partition,
     }
     if (offset > partition->offset_end) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "log '%s' ends at %" PRId64 ", not past %" PRId64, partition->name,
-                       partition->offset_end, offset);
+                       "log '%s' ends at %" PRId64 ", so it cannot be truncated to %" PRId64,
+                       partition->name, partition->offset_end, offset);
     }
     if (offset < partition->offset_committed) { /* PAR-9 */
         return err_set(reterr, PYR_ERR_CONDITION,
@@ -129,10 +129,11 @@ static enum pyr_err truncate_check(struct partition *partition,
                        partition->name, partition->offset_committed, offset);
     }
     if (cache_is_reserved(&partition->cached)) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s': a batch is being built", partition->name);
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way", partition->name);
     }
     if (!is_batch_boundary(partition, offset)) {
-        return err_set(reterr, PYR_ERR_INVALID, "log '%s': no batch begins at %" PRId64,
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "log '%s': cannot truncate at offset %" PRId64 ": no batch begins there",
                        partition->name, offset);
     }
     return PYR_OK;

@@ -23,8 +23,9 @@ static void report_add(struct shard_report *report, const struct segment_report 
     report->quarantined += found->quarantined;
 }
 
-/* Restore the segment's partly filled last disk block from the checkpoint's copy, since a later
- * append may have torn it. If the block was repaired after the checkpoint, leave it as it is. */
+/* Restore the segment's partly filled last disk block, which a later append may have torn, from the
+ * copy in the checkpoint file. In a replicated log, keep a block that differs from the copy but
+ * passes its checksums: it was repaired from a peer after the checkpoint. */
 static enum pyr_err partition_tail_restore(struct partition *partition,
                                            const struct log_state *state,
                                            struct pyr_error *reterr)
@@ -73,7 +74,7 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     }
     io_close(io, file);
     if (error != 0) {
-        return err_set_errno(reterr, error, "log '%s': cannot restore the end of '%s'",
+        return err_set_errno(reterr, error, "log '%s': cannot check or repair the end of '%s'",
                              partition->name, path);
     }
     return PYR_OK;
@@ -146,7 +147,7 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     partition->options = (struct partition_options){.is_cached = true};
     partition->is_replicated = state->is_replicated;
     partition->epoch = state->promised_epoch;
-    /* The promised epoch was read from stable storage. */
+    /* The replica's current epoch (Raft's currentTerm) was read from disk, so it is durable. */
     partition->epoch_durable = state->promised_epoch;
     partition->entry_number = state->entry_number;
     partition->entry_checkpointed = state->entry_number;
@@ -224,7 +225,8 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
         left = *state;
         left.offset_end = damaged;
     }
-    /* Discard the state of any earlier attempt, which may have dropped too few segments. */
+    /* An earlier attempt to open this log may have failed because it dropped too few damaged
+     * segments. Discard the state of that attempt. */
     lost_tail_free(partition);
     if (!lost_tail_start(partition, state)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s'", partition->name);
@@ -255,8 +257,8 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
     return partition_tail_read(partition, reterr);
 }
 
-/* Finish an interrupted install of segments (segment/install.h), and bring the checkpoint entry up
- * to date with it. Sets *@ret_is_found if an install was interrupted. */
+/* If a crash interrupted the switch to segments copied from other replicas (segment/install.h),
+ * finish it, update the log state that was read from the checkpoint, and set *@ret_is_found. */
 static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
 {
     struct log_state *state = &load->state;
@@ -332,8 +334,8 @@ static void load_run(struct log_load *load)
                                                 &load->error);
     } else if (load->err == PYR_OK &&
                segment_log_synced(partition->segments).segment != state->segment_base) {
-        /* Retention deleted the segment that the checkpoint refers to, so the checkpoint's copy of
-         * the log's last block is obsolete. Read the last block from disk. */
+        /* The checkpoint holds a copy of the last disk block of a segment that retention has since
+         * deleted. Ignore that copy, and read the log's current last block from disk. */
         load->err = partition_tail_read(partition, &load->error);
     }
     /* The .digest file (running hashes) of a compacted segment cannot be rebuilt. If it is corrupt,
@@ -431,7 +433,8 @@ enum pyr_err log_load_add_to_shard(struct log_load *load,
     if (err != PYR_OK) {
         return err;
     }
-    /* The batches just loaded into the cache came from the checkpoint, so they are durable. */
+    /* The batches just loaded into the cache were stored in the checkpoint file itself, so they are
+     * already durable. */
     partition->offset_durable = partition->offset_end;
     logs_add(shard, partition);
     load->partition = NULL;
@@ -462,7 +465,8 @@ enum pyr_err log_load_now(struct shard *shard,
 
 /* -- Parallel loading -- */
 
-/* Wait for the oldest job and add its log, or close it if an earlier job failed. */
+/* Wait for the oldest log that is being opened in the background, and pass it to on_loaded. After
+ * any error, close the log instead. */
 static void loader_finish_oldest(struct log_loader *loader)
 {
     ASSERT(loader->count > 0);

@@ -6,8 +6,8 @@
  * files, and truncates anything past the recovery point. Logs are independent, so startup opens
  * several at once on the thread pool and adds them to the shard in request order.
  *
- * For each log, call log_loader_next(), fill in the slot, and call log_loader_submit(). Finish with
- * log_loader_finish().
+ * For each log, call log_loader_next(), fill in the struct that it returns, and call
+ * log_loader_submit(). Finish with log_loader_finish().
  *
  * Only the first error is reported, and logs opened after it are closed again. They may already
  * have been truncated to their recovery points, which is harmless.
@@ -27,10 +27,11 @@
 /* One log being opened. */
 struct log_load {
     struct shard *shard;
-    /* The log's checkpoint entry. The memory of its `tail` field is borrowed. */
+    /* The log's state as saved in the checkpoint. This struct does not own the buffer that
+     * `state.tail` points to. */
     struct log_state state;
-    /* Optional callback, run on the thread pool before the log is opened. It may fill in the rest
-     * of `state`, and returns whether to open the log. */
+    /* Optional callback, run on the thread pool before the log is opened. It may set any fields of
+     * `state` that the caller left unset, and returns whether to open the log. */
     bool (*prepare)(struct log_load *load);
     void *ctx; /* For the caller. */
 
@@ -47,8 +48,8 @@ struct log_load {
 struct log_loader {
     struct shard *shard;
     struct shard_report *report;
-    /* Called on the shard's thread, in request order, for each successful job. It either adds the
-     * partition with log_load_add_to_shard() or leaves it to be closed. */
+    /* Called on the shard's thread for each log that opened successfully, in the order requested.
+     * To keep the log, call log_load_add_to_shard(); otherwise the loader closes it. */
     enum pyr_err (*on_loaded)(struct log_loader *loader,
                               struct log_load *load,
                               struct pyr_error *reterr);

@@ -50,8 +50,8 @@ static enum pyr_err dir_has_segments(struct io *io,
     return PYR_OK;
 }
 
-/* Check whether @path has a valid deleted.state file, which marks a log that was deleted and then
- * restored. */
+/* Check whether @path has a valid deleted.state file. Deleting a log writes this file, and it
+ * remains for a while if the deletion is undone, so it identifies a log that was just restored. */
 static enum pyr_err dir_has_state(struct io *io,
                                   const char *path,
                                   const struct log_id *id,
@@ -102,8 +102,8 @@ static bool orphan_inspect(struct log_load *load)
 }
 
 /* Handle a log directory that the checkpoint does not list: quarantine it or add it to the shard.
- * Directories with a deleted.state file are handled later, and those with segments are handled
- * during WAL replay. */
+ * Two cases are left for later: a log that was deleted and then restored (it has a deleted.state
+ * file), and any other log that has segments, which WAL replay handles. */
 static enum pyr_err orphan_on_loaded(struct log_loader *loader,
                                      struct log_load *load,
                                      struct pyr_error *reterr)
@@ -122,8 +122,9 @@ static enum pyr_err orphan_on_loaded(struct log_loader *loader,
     return partition ? log_load_add_to_shard(load, loader->report, reterr) : PYR_OK;
 }
 
-/* Open @orphan, a log directory that the checkpoint does not list, from its deleted.state file.
- * Quarantine it if it duplicates another log. */
+/* Open @orphan, a deleted log that was being restored when the node crashed, using the state saved
+ * in its deleted.state file. If another log has the same id, move the directory to quarantine
+ * instead. */
 static enum pyr_err orphan_restore(struct shard *shard,
                                    struct shard_orphan *orphan,
                                    struct shard_report *report,

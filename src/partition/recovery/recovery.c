@@ -14,14 +14,15 @@
  *   offset >  end                 a gap: reported as corruption
  *
  * A replicated log's segments are never truncated (PAR-9). For such a log, an append below the end
- * or with an older epoch is skipped, a truncation stops at the segments, and a reset is repeated
- * (partition/log/reset.c).
+ * or with an older epoch is skipped, and a truncation removes only cached batches. A WAL entry that
+ * emptied the log and restarted it at a later offset is applied again (partition/log/reset.c).
  *
  * Step 3 quarantines directories with data that neither the checkpoint nor the WAL mentions
  * (FLD-3).
  *
  * The work is proportional to the data since the checkpoint: a recovery point is verified from the
- * last digest entries, without reading the log. Keep step 2 in line with partition/log/append.c.
+ * last entries of the segment's checksum index, without reading the log. Keep step 2 in line with
+ * partition/log/append.c.
  */
 #include "partition/recovery/recovery.h"
 
@@ -40,9 +41,10 @@
 
 /* -- The cache -- */
 
-/* Reserve @bytes in the write cache, raising its limit if necessary. Uncommitted batches cannot be
- * flushed (PAR-9). They may exceed the limit if the cache was larger before the restart, or if the
- * WAL recorded their commit late. */
+/* Reserve @bytes in the write cache, raising its limit if necessary. Uncommitted batches must stay
+ * in the cache rather than move to segment files (PAR-9). During WAL replay they may exceed the
+ * limit, if the cache was larger before the restart or if their commit is recorded much later in
+ * the WAL. */
 static uint8_t *cache_reserve_forced(struct partition *partition,
                                      size_t bytes,
                                      enum pyr_err *ret_err)
@@ -136,8 +138,9 @@ enum pyr_err recovery_load_uncommitted(struct partition *partition,
         }
         if (!is_complete || header.base_offset != partition->offset_end) {
             return err_set(reterr, PYR_ERR_CORRUPT,
-                           "the state of log '%s' has no batch at offset %" PRId64, partition->name,
-                           partition->offset_end);
+                           "log '%s': the checkpoint file lacks the uncommitted batch at offset "
+                           "%" PRId64,
+                           partition->name, partition->offset_end);
         }
         uint8_t *space = cache_reserve_forced(partition, header.bytes, &err);
         if (!space) {
@@ -152,8 +155,8 @@ enum pyr_err recovery_load_uncommitted(struct partition *partition,
 
 /* -- Step 1: the checkpoint -- */
 
-/* Reject a checkpoint entry whose log belongs to another shard; otherwise two shards' WALs would
- * cover one log. */
+/* Fail if this shard's checkpoint lists a log that belongs to another shard. Otherwise both shards
+ * would write that log, each to its own WAL. */
 static enum pyr_err entry_check_shard(const struct shard *shard,
                                       const struct log_state *state,
                                       struct pyr_error *reterr)
@@ -161,8 +164,8 @@ static enum pyr_err entry_check_shard(const struct shard *shard,
     uint32_t owner = dir_shard_of(state->name, shard->dir->shards);
     if (owner != shard->options.index) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "the checkpoint of shard %" PRIu32 " names log '%s', which is shard %" PRIu32
-                       "'s",
+                       "the checkpoint of shard %" PRIu32
+                       " names log '%s', but that log belongs to shard %" PRIu32,
                        shard->options.index, state->name, owner); /* RSH-3 */
     }
     return PYR_OK;
@@ -231,7 +234,7 @@ static enum pyr_err recover_checkpoint(struct shard *shard,
     enum pyr_err end_err = log_loader_finish(&loader, reterr);
     /* The loader's error happened first, so it takes precedence. */
     err = end_err != PYR_OK ? end_err : err;
-    /* A log in the checkpoint that is missing or duplicated means corruption. */
+    /* Report corruption if the checkpoint lists a log that is not on disk, or lists a log twice. */
     bool is_broken = err == PYR_ERR_NOT_FOUND || err == PYR_ERR_EXISTS;
     return is_broken ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
 }
@@ -249,8 +252,8 @@ bool recovery_verify(void *ctx, const struct wal_replay_entry *entry)
     return batch_verify(batch, &header, NULL) == PYR_OK;
 }
 
-/* Find the log of a WAL entry, in the shard or among the log directories that the checkpoint does
- * not list. */
+/* Find the log that the WAL entry @entry belongs to. Search the shard's known logs first, then the
+ * log directories that exist on disk but are not listed in the checkpoint. */
 static enum pyr_err recover_log(struct shard *shard,
                                 const struct wal_replay_entry *entry,
                                 struct shard_report *report,
@@ -454,7 +457,8 @@ static enum pyr_err recover_entry(struct shard *shard,
         return recover_truncate(partition, entry->entry.offset, reterr);
     case WAL_ENTRY_APPEND_INDIRECT:
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "the WAL holds an indirect append, which this version does not support");
+                       "this version does not support WAL entries that refer to a batch stored in "
+                       "a segment");
     case WAL_ENTRY_COMMIT: /* recover_commit() has already applied the entry's commit offset. */
         peer_acks_store(partition, entry->entry.parts[0]);
         break;

@@ -17,9 +17,9 @@ MUST_CHECK enum pyr_err recovery_run(struct shard *shard,
 /** Return whether the payload of a WAL entry is an intact batch; see wal_verify_fn. */
 bool recovery_verify(void *ctx, const struct wal_replay_entry *entry);
 
-/** Inspect the log directories that the checkpoint does not list. Open a log that is empty or was
- * restored after deletion. Quarantine a directory that is not a log, and keep the rest for WAL
- * replay. Blocks. */
+/** Inspect the log directories that are missing from the list of logs in the shard's checkpoint
+ * file. Open those that hold an empty log, or one that was restored after deletion. Quarantine
+ * those that hold no log, and leave the rest for WAL replay. Blocks. */
 MUST_CHECK enum pyr_err orphans_find(struct shard *shard,
                                      struct shard_report *report,
                                      struct pyr_error *reterr);
@@ -43,8 +43,9 @@ MUST_CHECK enum pyr_err recovery_load_uncommitted(struct partition *partition,
                                                   struct bytes batches,
                                                   struct pyr_error *reterr);
 
-/** If recovery had to raise the cache limit, raise it a little further: a new leader must append a
- * batch before the cached ones can be committed and flushed. */
+/** If recovery had to raise the cache limit to fit uncommitted batches, raise it a little further.
+ * Those batches cannot be committed and flushed until a new leader appends a batch of its own,
+ * which needs cache space too. */
 void recovery_add_cache_headroom(struct shard *shard);
 
 #endif /* RECOVERY_RECOVERY_H */

@@ -2,13 +2,14 @@
 /*
  * Decides how far a replica may compact its own segments.
  *
- * The producer state and the configuration cannot be rebuilt from compacted batches, so a saved
- * snapshot must cover them first.
+ * The producer state and the list of voters cannot be rebuilt from compacted batches, so a batch
+ * may be compacted only after a snapshot that includes its effects has been saved.
  *
  * A follower that needs batches which its leader has compacted must copy all compacted segments.
- * The leader therefore does not compact past a follower that is catching up. It waits at most
- * START_WAIT_NS, so that a follower which never finishes cannot fill the disk. The wait doubles
- * each time that it expires, so that a follower with a long copy finishes eventually.
+ * The leader therefore delays compacting batches that a lagging follower has yet to receive. The
+ * delay has a time limit, so that a follower which never catches up cannot fill the disk. The limit
+ * starts at START_WAIT_NS and doubles each time that it is reached, so that a slow follower can
+ * finish eventually.
  *
  * Invariants:
  *   CMP-4  a replica compacts only batches that a saved snapshot of its state covers

@@ -1,23 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Carries out the effects that the consensus state machine returns, in order and before its next
- * step.
+ * Carries out the actions (effects) that the consensus state machine requests, in order and before
+ * it handles its next event.
  *
- * Promises, truncations, appends and epoch starts need space in the cache or the WAL. If there is
- * none, the remaining effects are deferred, with a copy of their batches:
+ * Persisting an epoch (a promise), truncating and appending all need space in the write cache or
+ * the WAL. If there is none, the remaining effects are deferred, with a copy of their batches:
  *
  *      step:  [promise] [truncate] [append a b c] [commit 70] [send]
  *                                            ^ no space for b: defer [append b c] [commit 70]
  *                                            [send]
  *
- * Only committed data can leave the cache. A deferred append therefore applies as much of the
- * following commit as it can, and also accepts commits from heartbeats; otherwise a lagging
- * follower would deadlock. The leader may fail before it sends that commit, so a deferred append is
+ * Only committed data can leave the cache. So while an append waits for space, the follower still
+ * advances its commit offset, using the deferred commit and the leader's heartbeats; otherwise it
+ * would deadlock. The leader may fail before it commits enough to free space, so the append is
  * abandoned after a timeout or when a newer epoch appears. The follower keeps the batches that it
  * has already appended, and the leader resends the rest.
  *
- * No commit is possible before the leader's epoch start batch, so the cache limit is raised for the
- * batches up to it (partition/shard/backpressure.c).
+ * A new leader can commit nothing until the first batch of its epoch is replicated, so the cache
+ * limit is raised for the batches up to that one (partition/shard/backpressure.c).
  */
 #include <inttypes.h>
 
@@ -85,7 +85,7 @@ static enum pyr_err run_append(struct replica *replica,
     if (header.base_offset != replica->partition->offset_end) {
         return err_set(reterr, PYR_ERR_FAILED,
                        "log '%s': the leader's batches of epoch %" PRId32
-                       " do not end at offset %" PRId64 " like the local ones",
+                       " have no boundary at offset %" PRId64 ", where this replica's log ends",
                        replica->partition->name, header.epoch, replica->partition->offset_end);
     }
     size_t taken = 0;
@@ -125,7 +125,7 @@ static enum pyr_err rollback_error(const struct replica *replica,
     if (effect->epoch > consensus->state_at_start.epoch) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "log '%s': this disk has lost acknowledged writes: node %" PRId32
-                       " saw it promise epoch %" PRId32 ", but it has only epoch %" PRId32,
+                       " saw this replica in epoch %" PRId32 ", but the disk has epoch %" PRId32,
                        name, node, effect->epoch, consensus->state_at_start.epoch);
     }
     return err_set(reterr, PYR_ERR_CORRUPT,
@@ -157,8 +157,8 @@ static enum pyr_err effect_run(struct replica *replica,
     case CONSENSUS_EFFECT_PERSIST_EPOCH:
         err = partition_promise(partition, effect->epoch, reterr);
         counts->promises += err == PYR_OK;
-        /* Notify the replica's owner of the new promised epoch before sending any message that
-         * depends on it. */
+        /* The replica has promised to reject lower epochs. Report that status change to the code
+         * that hosts the replica before sending any message that depends on it. */
         replica_notify_owner(replica);
         break;
     case CONSENSUS_EFFECT_TRUNCATE:
@@ -201,7 +201,8 @@ static enum pyr_err effect_run(struct replica *replica,
     case CONSENSUS_EFFECT_STOP:
         err = err_set(reterr, PYR_ERR_FAILED,
                       "log '%s' is committed up to %" PRId64 ", and the leader of epoch %" PRId32
-                      " wants it truncated to %" PRId64 ": one of the two has lost committed data",
+                      " wants it truncated to %" PRId64
+                      ": either this replica or that leader has lost committed data",
                       partition->name, partition->offset_committed, effect->epoch, effect->offset);
         break;
     case CONSENSUS_EFFECT_ROLLBACK_DETECTED:
@@ -214,7 +215,8 @@ static enum pyr_err effect_run(struct replica *replica,
 /* -- Deferred effects -- */
 
 /* If an append is waiting for space and a commit is queued behind it, apply the commit now, up to
- * the current log end. Committing frees space. */
+ * the current log end. Only committed batches can be flushed to segments, which frees cache and WAL
+ * space. */
 static void commit_early(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -401,8 +403,8 @@ void effects_abandon_append(struct replica *replica)
 
 bool effects_allow_durable(const struct replica *replica)
 {
-    /* MEM-2: a postponed append is harmless, but with a postponed truncation the log still holds
-     * data that must not be reported as durable. */
+    /* MEM-2: the log may be reported as durable while an append to it is postponed, but not while a
+     * truncation is: the log then still holds the records that are to be removed. */
     return !replica_has_deferred(replica) ||
            replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
 }

@@ -2,9 +2,9 @@
 /*
  * Builds and grows the epoch table of the consensus state machine (Kafka's leader epoch cache).
  *
- * The table is built from the segments' epoch table plus the batches in the cache. If the start of
- * the log has been deleted, the table also holds the epoch of the batch just before the first
- * remaining one, because peers ask about that position.
+ * The epochs come from the segments on disk and from the newer batches that are cached in memory.
+ * If the start of the log has been deleted, the table also holds the epoch of the batch just before
+ * the first remaining one, because peers ask about that position.
  */
 #include <inttypes.h>
 
@@ -48,7 +48,7 @@ bool replica_epochs_grow(struct replica *replica)
     if (table->count_max >= SEGMENT_EPOCHS_MAX && table->count_max - table->count < ROWS_SPARE) {
         struct pyr_error error;
         (void)err_set(&error, PYR_ERR_FAILED,
-                      "log '%s' has %" PRIu32 " leader epochs, which fills its epoch table",
+                      "log '%s' has %" PRIu32 " leader epochs and cannot track any more",
                       replica->partition->name, table->count);
         replica_fail(replica, &error);
         return false;

@@ -2,15 +2,16 @@
 /*
  * Replaces the compacted part of a log with a copy from other replicas.
  *
- * Appends and in-place repair need the original batches. Where those are gone, a replica copies
- * whatever batches remain into new segments, and switches to them atomically (segment/install.h):
+ * A replica normally catches up or repairs damage by fetching the batches as they were first
+ * written. Once compaction has rewritten them, it instead copies the compacted batches into new
+ * segments, and switches to those atomically (segment/install.h):
  *
- *   to catch up   The leader's INSTALL_SNAPSHOT carries a manifest of its segments, up to the last
+ *   to catch up   The leader's INSTALL_SNAPSHOT carries a list of its segments, up to the last
  *                 compacted one. The follower first stages (copies) those segments. Meanwhile it
  *                 hides the message from the consensus state machine, and votes and acknowledges
  *                 with its old log. When the leader repeats the message, the follower resets its
  *                 log to the staged segments.
- *   to repair     The manifest lists the replica's own segments, up to the damaged or the last
+ *   to repair     The replica replaces its own segments, up to the damaged or the last
  *                 compacted one. The rest of the log stays, and the replica keeps working.
  *
  * The batches are committed, so any replica may supply any range, including this one. Sources have
@@ -35,8 +36,9 @@ enum install_state {
     INSTALL_STARTING, /* Waiting for compaction to stop. */
     INSTALL_ASKING,   /* Waiting for batches. */
     INSTALL_WRITING,  /* Job: stage the batches. */
-    /* The segments are copied. A catch-up now waits for the leader to repeat INSTALL_SNAPSHOT; a
-     * repair waits for a checkpoint. */
+    /* The new segments are written but not yet in use. A follower that is catching up now waits for
+     * the leader to resend INSTALL_SNAPSHOT. A replica that is repairing corrupt data waits for a
+     * checkpoint. */
     INSTALL_STAGED,
     INSTALL_DISCARDING, /* Job: delete the staged files. */
     INSTALL_COMMITTING, /* Job: save the snapshot and install.state. */
@@ -53,11 +55,11 @@ struct replica_install {
     enum install_state state;
     bool is_running; /* The job has not finished yet. */
     bool is_repair;
-    bool is_canceled; /* Discard the install when the running job has finished. */
+    bool is_canceled; /* Abandon this download of segments once the running I/O job has finished. */
     enum pyr_err err; /* The result of the last job. */
     struct segment_install files;
     struct bytes_mut input; /* The batches or the snapshot that the job writes. */
-    /* Number of internal entries (record/control.h) in the log before the batches in `input`. */
+    /* Number of control batches (record/control.h) in the log before the batches in `input`. */
     int64_t internal_count;
     int64_t offset; /* The next offset to request. */
     struct replica_id leader;
@@ -106,7 +108,7 @@ static void job_done(struct io_job *job)
 
     install->is_running = false;
     install->replica->reads--;
-    /* Wait before a retry, in case the job has failed. */
+    /* If this background job failed, it is retried only after one election timeout. */
     install->due_ns = now_of(install->replica) + install->replica->consensus.timeout_ns;
     replica_schedule(install->replica);
 }
@@ -122,7 +124,8 @@ static void job_start(struct replica_install *install, enum install_state state)
     io_job_start(install->replica->partition->shard->loop, &install->job);
 }
 
-/* Copy @data for the next job. Returns false if out of memory. */
+/* Copy @data as the input of the next background job of @install. Returns false if out of
+ * memory. */
 static bool input_set(struct replica_install *install, struct bytes data)
 {
     io_free(install->io, install->input.data);
@@ -178,7 +181,8 @@ static void install_destroy(struct replica *replica)
     replica->partition->shard->needs_check = true;
 }
 
-/* Prepare to stage the segments of @manifest. Returns false if out of memory. */
+/* Prepare to copy the segments listed in @manifest from another replica into temporary files.
+ * Returns false if out of memory. */
 static bool staging_init(struct replica_install *install, const struct segment_manifest *manifest)
 {
     bool has_memory =
@@ -202,8 +206,9 @@ bool install_start_repair(struct replica *replica)
     return install != NULL;
 }
 
-/* Prepare @install to replace the local segments up to the damaged one or the last compacted one,
- * whichever is later. Returns false on failure. */
+/* Prepare @install to replace local segments with copies from another replica. It covers all
+ * segments up to the one with the damaged offset or the last compacted one, whichever is later.
+ * Returns false on failure. */
 static bool repair_init(struct replica_install *install)
 {
     struct replica *replica = install->replica;
@@ -242,8 +247,8 @@ void install_free(struct replica *replica)
     if (!install) {
         return;
     }
-    /* The log stays open and may change, so a later recovery must not switch it to the copied
-     * segments. */
+    /* Cancel the pending switch to the segments copied from a peer. The log stays open and may
+     * change, so recovery must not complete that switch after a restart. */
     if (install_is_committing(replica) &&
         segment_install_forget(install->io, install->dir, &error) != PYR_OK) {
         shard_fail(replica->partition->shard, &error);
@@ -253,7 +258,8 @@ void install_free(struct replica *replica)
 
 /* -- Copying -- */
 
-/* Return the replica to ask: first the leader, if it sent the manifest, then each peer in turn. */
+/* Return the replica to copy segments from. A follower that is catching up tries the leader first,
+ * then each peer in turn. A replica that is repairing corruption just tries each peer in turn. */
 static const struct replica_id *source_of(const struct replica_install *install)
 {
     const struct consensus *consensus = &install->replica->consensus;
@@ -279,7 +285,8 @@ static void request_send(struct replica_install *install)
         (struct consensus_repair){.offset = install->offset, .offset_end = end, .is_copy = true});
 }
 
-/* The replica that was asked has not supplied the batches, so ask the next replica. */
+/* A request to copy batches from another replica has failed. Ask the next replica, or give up after
+ * too many failures. */
 static void request_retry(struct replica_install *install)
 {
     uint32_t sources = (uint32_t)install->replica->consensus.peer_count + 1;
@@ -328,7 +335,8 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
 
 /* -- Catching up -- */
 
-/* Return whether the log lacks the committed position @end, and so must be reset to reach it. */
+/* Return whether the local log lacks the batch that ends at the committed position @end (an offset
+ * and an epoch). If so, the log must be reset to reach that position. */
 static bool log_lacks(const struct replica *replica, const struct digest_entry *end)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -337,8 +345,9 @@ static bool log_lacks(const struct replica *replica, const struct digest_entry *
            epochs_before(&consensus->epochs, end->offset) != end->epoch;
 }
 
-/* Return whether the segment copy @install is still worth finishing: this log must lack its end
- * position, and the leader must still have it. @offered is the leader's latest list of segments. */
+/* Return whether @install, a copy of the leader's segments, is still worth finishing. It is if the
+ * last batch to be copied is missing from the local log and is still in the leader's log. @offered
+ * is the leader's latest list of segments. */
 static bool is_useful(const struct replica_install *install, const struct segment_manifest *offered)
 {
     const struct digest_entry *end = &install->files.manifest.end;
@@ -370,8 +379,8 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
     }
     install->leader = msg->envelope.from;
     install->is_canceled |= !is_useful(install, &offered);
-    /* Wait for any in-place repair (repair.c): it is using a segment, which would block the switch
-     * to the copied segments. */
+    /* Wait until any repair of a damaged local segment (repair.c) has finished. While it uses that
+     * segment, the local segments cannot be replaced with those copied from the leader. */
     if (install->is_canceled || install->state != INSTALL_STAGED || replica->repair) {
         return false; /* CMP-2 */
     }
@@ -417,7 +426,8 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
     if (err == PYR_ERR_BUSY || err == PYR_ERR_NO_MEMORY) {
         return err;
     }
-    install->state = INSTALL_APPLIED; /* Even on error: recovery will finish the switch. */
+    /* Set even on error: recovery at the next start will finish switching to the new segments. */
+    install->state = INSTALL_APPLIED;
     if (err != PYR_OK) {
         return err;
     }
@@ -456,7 +466,8 @@ static bool is_needed(const struct replica_install *install)
     return log_lacks(replica, end);
 }
 
-/* Advance a segment copy whose new segments are not committed on disk yet. */
+/* Take the next step in copying segments from other replicas. The log has not switched to the new
+ * segments yet, so the copy can still be abandoned. */
 static void staging_step(struct replica_install *install, bool is_due)
 {
     struct replica *replica = install->replica;
@@ -483,8 +494,8 @@ static void staging_step(struct replica_install *install, bool is_due)
     }
 }
 
-/* Advance a segment copy that has begun to commit its new segments. The copy can no longer be
- * abandoned, so a failed job is retried. */
+/* Take the next step in switching the log to segments copied from other replicas. The switch has
+ * begun on disk and cannot be abandoned, so a disk job that failed is retried. */
 static void switching_step(struct replica_install *install, bool is_due)
 {
     struct replica *replica = install->replica;
@@ -502,8 +513,8 @@ static void switching_step(struct replica_install *install, bool is_due)
             job_start(install, INSTALL_FINISHING);
         }
     } else {
-        /* A repair switches to the new segments now. A follower that is catching up switches later,
-         * when its deferred log reset calls install_apply(). */
+        /* When repairing corrupt data, switch to the copied segments now. A follower that copied
+         * them to catch up switches later, when it resets its log and calls install_apply(). */
         install->state = INSTALL_COMMITTED;
         if (install->is_repair) {
             (void)!install_apply(replica, &error);

@@ -2,21 +2,21 @@
 /*
  * Resets a follower that needs data the leader has already deleted (Raft's InstallSnapshot).
  *
- * The leader sends its first segment offset, the digest there, and a state snapshot as of its
- * commit offset. The follower empties its log, restarts at that first offset, and then replicates
- * normally.
+ * The leader sends the base offset of its first segment, the running hash of the log up to there,
+ * and a snapshot of the partition's state as of its commit offset. The follower empties its log,
+ * restarts it at that base offset, and then replicates normally.
  *
  * The snapshot is needed because the producer state, fencing token, configuration and log start
  * cannot be rebuilt from the remaining log. It stays on disk until the log reaches its offset;
  * until then the replica lacks committed data and cannot lead (decisions/0010). Its configuration
  * applies at once, because removed voters of an older one could elect this replica.
  *
- * The follower first replaces its snapshot file and then writes the WAL entry, which is the commit
- * point. After a crash in between, the old log remains, and waits for the snapshot's offset unless
- * it can be replayed from 0.
+ * The follower first replaces its snapshot file and then records the reset in the WAL. After a
+ * crash in between, it still has its old log. It then rebuilds the state from that log if the log
+ * starts at offset 0, and otherwise waits until the log reaches the snapshot's offset.
  *
- * If the leader has compacted segments, the message also lists them, and its position is their end.
- * The follower's log is then reset to a copy of those segments (install_segments.c).
+ * If the leader has compacted segments, the message also lists them. The follower then replaces its
+ * log with a copy of those segments, and replicates from their end (install_segments.c).
  */
 #include <inttypes.h>
 
@@ -65,8 +65,9 @@ void install_snapshot_send(struct replica *replica,
     }
 }
 
-/* If *@payload starts with a segment manifest, decode it and advance *@payload to the snapshot that
- * follows. Returns whether there was a manifest. */
+/* If *@payload starts with a manifest (a description of the segments to copy from the leader),
+ * decode it and advance *@payload to the snapshot that follows. Returns whether there was a
+ * manifest. */
 static bool manifest_take(struct bytes *payload, struct segment_manifest *ret_manifest)
 {
     if (!segment_manifest_decode(*payload, ret_manifest)) {
@@ -97,7 +98,7 @@ enum pyr_err install_snapshot_check(const struct replica *replica,
     }
     return err_set(reterr, err == PYR_OK ? PYR_ERR_INVALID : err,
                    "log '%s': the leader's snapshot for offset %" PRId64
-                   " is damaged or does not match",
+                   " is damaged or is inconsistent with that offset",
                    replica->partition->name, head->position.end);
 }
 
@@ -136,12 +137,14 @@ static enum pyr_err reset_check(struct replica *replica,
 
     replica_unreserve(replica);
     enum pyr_err err = partition_reset_check(partition, reterr);
-    /* Copied segments bypass the WAL. They must not have an epoch above the durable promised epoch
-     * (PAR-8), so wait until the current promise is durable. */
+    /* Segments copied from peers bypass the WAL. They must not hold an epoch above the highest one
+     * that this replica has durably recorded (PAR-8), so wait until its current epoch is on
+     * disk. */
     bool is_busy = !replica_snapshot_is_idle(replica) || install_is_committing(replica) ||
                    (has_segments && partition_promise_durable(partition) < partition->epoch);
     if (err == PYR_OK && is_busy) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': its state is being saved; retry",
+        err = err_set(reterr, PYR_ERR_BUSY,
+                      "log '%s': cannot install a snapshot until pending writes finish; retry",
                       partition->name);
     }
     return err;

@@ -22,7 +22,8 @@ enum { REPLICA_DEFERRED_MAX = 8 };
 
 /* Replication state for one follower; see replicator.c. */
 struct follower_stream {
-    /* Identifies the follower when a reconfiguration changes the peer numbers. */
+    /* The follower that this state belongs to. Its index in the array of peers cannot identify it,
+     * because indexes change with the membership. */
     struct replica_id owner;
     struct cache_cursor cursor; /* Cache position of the last batches sent. */
     /* Batches were sent but not yet reported to the consensus state machine; the next three fields
@@ -72,8 +73,8 @@ struct replica {
     uint64_t configured;
     int64_t catch_up_end; /* The offset that learners must reach to become voters. */
     uint64_t
-        /* Time at which catch_up_end was set as the offset that learners must reach; 0 if no
-         * learner is catching up. See reconfigure.c. */
+        /* When the leader chose catch_up_end, the offset that learners must reach to become voters.
+         * 0 if no learner is catching up. */
         catch_up_ns;
     struct io_timer timer;
     /* The replica's status as last reported to the code that opened it. */
@@ -103,20 +104,21 @@ struct replica {
     struct partition_state state;      /* State derived by applying the log. */
     struct snapshot_write *saving;     /* A running or finished snapshot write. */
     int64_t snapshot_offset;           /* Log offset of the last saved state snapshot. */
-    /* The log position of a saved snapshot that is ahead of the log, and cannot be loaded until the
-     * log reaches it. Its end is 0 if there is none. */
+    /* The log position of a saved snapshot that is ahead of the log. The snapshot cannot be loaded
+     * until the log catches up. `snapshot_awaited.end` is 0 if there is no such snapshot. */
     struct quorum_position snapshot_awaited;
     enum pyr_err state_failure; /* Why `state` could not be rebuilt from the log. */
     uint32_t state_failures;    /* Consecutive failures. */
     uint64_t state_retry_ns;
-    struct replica_install *install; /* See install_segments.c; NULL if there is none. */
-    /* The configuration is unreadable because of damage. The replica does not participate until it
-     * is repaired. */
+    struct replica_install *install; /* Copying of segments from peers, or NULL if not running. */
+    /* Corruption has made the membership configuration unreadable. The replica takes no part in
+     * consensus until the corrupt data is repaired. */
     bool is_config_unknown;
-    /* True if the membership configuration is unreadable because the snapshot is corrupt, rather
-     * than the log. */
+    /* True if the snapshot is corrupt, and the membership configuration is unreadable as a result.
+     * False if the corruption is in the log. */
     bool lacks_snapshot;
-    /* The peer that sent batches while this replica's membership configuration was unreadable. */
+    /* The last peer that sent batches while this replica's membership configuration was unreadable.
+     * It is assumed to be the leader, so it can be asked for data to repair the log. */
     struct replica_id presumed_leader;
     int64_t damage;     /* Offset of corrupt log data that needs repair, or -1. */
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
@@ -126,8 +128,9 @@ struct replica {
     /* On the leader: when it began waiting for the slowest voter in order to advance the log start
      * offset; 0 if it is not waiting. */
     uint64_t start_waits_ns;
-    /* On the leader: when compaction began waiting for a follower, or 0 if it is not waiting. The
-     * next field counts how many such waits in a row have timed out. */
+    /* On the leader: when compaction began waiting for a lagging follower to replicate the records
+     * to be compacted, or 0 if it is not waiting. The next field counts how many such waits in a
+     * row have timed out. */
     uint64_t compaction_waits_ns;
     uint32_t compaction_waits_expired;
 };
@@ -141,7 +144,8 @@ void replica_dispatch(struct replica *replica, struct consensus_event event, str
 /** Report the leader's log end and the newest configuration to the consensus state machine. */
 void replica_sync_core(struct replica *replica);
 
-/** After a consensus step, schedule @replica and report status changes to its owner. */
+/** Call after the consensus state machine has handled an event. Queues @replica to run again and,
+ * if its status has changed, invokes its `changed` callback. */
 void replica_after_event(struct replica *replica);
 
 /** Stop participating permanently because of @error. */
@@ -175,7 +179,8 @@ static inline bool replica_accepts_events(const struct replica *replica)
 
 /* -- peer_acks.c -- */
 
-/** Store in @partition the encoded log positions that its peers have acknowledged, @peer_acks. */
+/** Store a copy of @peer_acks in @partition. @peer_acks is the encoded list of log positions that
+ * the partition's other replicas have acknowledged. */
 void peer_acks_store(struct partition *partition, struct bytes peer_acks);
 
 /** Copy the log positions that peers have acknowledged to @replica into its struct partition, to be
@@ -188,7 +193,7 @@ void peer_acks_restore(struct replica *replica);
 
 /* -- epoch_cache.c -- */
 
-/** Return the initial capacity of the epoch table of @partition. */
+/** Return how many entries to allocate at first for the leader epoch cache of @partition. */
 uint32_t replica_epochs_count(const struct partition *partition);
 
 /** Return the position at which the retained segments of @partition start. Everything before it is
@@ -198,8 +203,9 @@ struct quorum_position replica_first_position(const struct partition *partition)
 /** Fill @table with the epochs of @partition. Its capacity must be replica_epochs_count(). */
 void replica_epochs_fill(const struct partition *partition, struct epoch_table *table);
 
-/** Grow the epoch table for the next consensus step. Returns false, and fails @replica, if it is at
- * its maximum size. If memory is short, the replica rejects appends and does not campaign. */
+/** Make space for more leader epochs in @replica's table of epochs, before the next consensus step.
+ * If the table is full and at its maximum size, fail @replica and return false. If memory is short,
+ * return true; the replica rejects appends and does not campaign until the table has space. */
 bool replica_epochs_grow(struct replica *replica);
 
 /** Make space in the epoch table for the @count epochs of new segments. Returns false if out of
@@ -208,12 +214,13 @@ bool replica_epochs_reserve(struct replica *replica, uint32_t count);
 
 /* -- reconfigure.c -- */
 
-/** Adopt the membership configuration found by applying the log. If repairable corruption makes it
- * unreadable, set is_config_unknown instead. Errors are those of replica_open(). */
+/** Start using the membership configuration that was read from the log at startup. If corruption
+ * made it unreadable and another voter could repair that, set is_config_unknown instead. Errors are
+ * those of replica_open(). */
 MUST_CHECK enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr);
 
-/** Allocate space for the configurations in the received @batches. Returns PYR_ERR_BUSY on
- * failure. */
+/** Allocate memory for the membership configurations (voters and learners) in the received
+ * @batches. Returns PYR_ERR_BUSY on failure. */
 MUST_CHECK enum pyr_err config_admit(struct replica *replica,
                                      struct bytes batches,
                                      struct pyr_error *reterr);
@@ -230,8 +237,8 @@ struct consensus_event config_event(struct replica *replica);
  * consensus state machine asks again. */
 void config_finish_change(struct replica *replica);
 
-/** Allocate space for the membership configuration in the snapshot described by @cursor, before
- * resetting the log to it. Returns PYR_ERR_BUSY if out of memory. */
+/** Allocate memory for the membership configuration of the snapshot @cursor. Call this before
+ * emptying the log to install that snapshot. Returns PYR_ERR_BUSY if out of memory. */
 MUST_CHECK enum pyr_err config_reset_check(struct replica *replica,
                                            const struct snapshot_info *cursor,
                                            struct pyr_error *reterr);
@@ -242,15 +249,16 @@ void config_reset(struct replica *replica, const struct snapshot_info *cursor);
 
 /* -- effects.c -- */
 
-/** Carry out the actions that the consensus state machine's last step requested, deferring those
- * that lack space. */
+/** Carry out the actions that the consensus state machine's last step requested. If the write cache
+ * or the WAL has no space for an action, defer that action. */
 void effects_run(struct replica *replica, struct bytes batches);
 
 /** Retry the deferred effects. */
 void effects_resume(struct replica *replica);
 
 /** Apply the commit offset @committed from a heartbeat of peer @number, the leader of @epoch, while
- * log writes are postponed for lack of space. Committing frees that space. */
+ * an append is waiting for write cache or WAL space. Advancing the commit offset lets that space be
+ * freed. */
 void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int64_t committed);
 
 /** Return when to give up on the consensus actions that were deferred for lack of space. */
@@ -281,14 +289,16 @@ void replica_send(struct replica *replica,
 
 /* -- replicator.c -- */
 
-/** Queue the batches that @effect requests, to be sent at the end of this loop iteration. */
+/** Queue the batches that the consensus state machine asks for in @effect. They are sent to the
+ * follower at the end of this event loop iteration. */
 void replicator_queue(struct replica *replica, const struct replica_effect *effect);
 
 /** Send pending batches to one follower and tell the consensus state machine. Returns false if
  * nothing is pending. */
 bool replicator_send(struct replica *replica);
 
-/** Sample the leader's commit latency, which drives the shard's catch-up throttle. */
+/** Sample the leader's commit latency. The shard uses the samples to throttle sends to followers
+ * that are catching up. */
 void replicator_sample_latency(struct replica *replica);
 
 /** Return when the next throttled follower may be sent more, or UINT64_MAX. */
@@ -302,7 +312,8 @@ void replicator_free_orphaned_reads(struct replica *replica);
 
 /* -- read_index.c -- */
 
-/** Pass @msg to the quorum reads in progress, if it is a response to one. */
+/** If @msg is a voter's reply about where its log ends, pass it to the linearizable reads that are
+ * waiting for such replies. */
 void replica_read_on_response(struct replica *replica, const struct peer_msg *msg);
 
 /* -- propose.c -- */
@@ -334,8 +345,9 @@ MUST_CHECK enum pyr_err propose_check(const struct replica *replica, struct pyr_
  * replica_reserve() set aside for its next batch. Otherwise release that space. */
 MUST_CHECK enum pyr_err propose_reserved(struct replica *replica, struct pyr_error *reterr);
 
-/** Build the control batch for @control in the cache space reserved for the next append, and append
- * it like replica_append(). On error the previous contents of that space are restored. */
+/** Encode @control as a control batch and append it like replica_append(). The caller must have
+ * reserved write cache space for one batch. The control batch overwrites that space; on error, the
+ * previous contents are restored. */
 MUST_CHECK enum pyr_err propose_control(struct replica *replica,
                                         const struct control *control,
                                         struct replica_proposal *ret_proposal,
@@ -369,8 +381,9 @@ MUST_CHECK enum pyr_err install_snapshot_check(const struct replica *replica,
                                                const struct peer_msg *msg,
                                                struct pyr_error *reterr);
 
-/** Save the snapshot @payload, which passed install_snapshot_check(), and reset the log to @head.
- * Blocks for a write. Errors are those of partition_reset(). */
+/** Save the snapshot @payload, which passed install_snapshot_check(), and reset the log to the
+ * offset and epoch in @head, the leader's INSTALL_SNAPSHOT message. Blocks while it writes to disk.
+ * Errors are those of partition_reset(). */
 MUST_CHECK enum pyr_err install_snapshot_apply(struct replica *replica,
                                                const struct consensus_install_snapshot *head,
                                                struct bytes payload,
@@ -383,27 +396,28 @@ MUST_CHECK enum pyr_err install_snapshot_apply(struct replica *replica,
  * case, the position in @msg is set to the end of the copied segments. */
 bool install_on_offer(struct replica *replica, struct peer_msg *msg);
 
-/** Start replacing the damaged segment, and all compacted segments, with copies from other
- * replicas. Returns false if that is not possible now. */
+/** Start repairing a damaged segment by copying from other replicas. The copy replaces all segments
+ * up to the damaged one or the last compacted one, whichever is later. Returns false if the repair
+ * cannot start now. */
 bool install_start_repair(struct replica *replica);
 
 /** Handle a peer's response to a segment copy request: write the batches in @msg to the new
  * segments. */
 void install_on_batches(struct replica *replica, const struct peer_msg *msg);
 
-/** Start a job that saves @snapshot and commits the segments copied from peers. Returns false if
- * out of memory. */
+/** Start a background job that saves @snapshot and durably records that the log must switch to the
+ * segments copied from peers. Returns false if out of memory. */
 bool install_commit(struct replica *replica, struct bytes snapshot);
 
-/** Switch the log to the copied segments, after install_commit(). Returns PYR_ERR_BUSY until that
- * is possible. Other errors are those of partition_install(). */
+/** Make the log use the segments that were copied from peers. Call this after install_commit().
+ * Returns PYR_ERR_BUSY if the switch is not possible yet, or an error from partition_install(). */
 MUST_CHECK enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr);
 
 /** Return whether segments copied from peers are being written or committed. */
 bool install_is_copying(const struct replica *replica);
 
-/** Return whether copied segments may already be committed on disk, although the open log has not
- * switched to them yet. */
+/** Return whether segments copied from peers may already have durably replaced the log's own
+ * segments, although the log's in-memory state has not switched to them yet. */
 bool install_is_committing(const struct replica *replica);
 
 /** Advance the install, if there is one. */
@@ -419,14 +433,14 @@ void install_free(struct replica *replica);
 
 /* -- repair.c -- */
 
-/** Ask the replica @to for the batches of @range. When whole segments are being copied
- * (install_segments.c), @to may be this replica. */
+/** Ask the replica @to for the batches of @range. While whole segments are being copied
+ * (install_segments.c), @to may be this replica, which then reads the batches from its own log. */
 void repair_send_request(struct replica *replica,
                          const struct replica_id *to,
                          struct consensus_repair range);
 
-/** Record that the segments below @offset_end were replaced with copies, so any damage in them is
- * gone. */
+/** Record that the segments below @offset_end were replaced with freshly written ones, so
+ * corruption in that range no longer needs repair. */
 void repair_on_install(struct replica *replica, int64_t offset_end);
 
 /** Handle a peer's response with the batches for a damaged range. */
@@ -435,7 +449,8 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg);
 /** Handle a peer's repair request by starting to read the range. */
 void repair_on_request(struct replica *replica, const struct peer_msg *msg);
 
-/** Advance this replica's repair and any repair request that it is serving. */
+/** Continue replacing this replica's corrupt batches with copies from a peer, and continue serving
+ * any peer that has asked this replica for such copies. */
 void repair_step(struct replica *replica);
 
 /** Return when repair_step() is next due. */

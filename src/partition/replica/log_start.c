@@ -3,15 +3,16 @@
  * Advances the start offset of a replicated log.
  *
  * The leader appends a control batch with the new start offset. Once that is committed, each
- * replica saves a snapshot, rejects reads below the offset, checkpoints it, and deletes segments.
+ * replica saves a snapshot, rejects reads below the offset, stores the offset in a checkpoint, and
+ * deletes segments.
  *
- * An uncommitted start offset could be truncated, so replicas wait for the commit (STR-1). The
- * remaining log cannot reproduce the producer state and fencing token of the deleted part, so the
- * snapshot comes first (STR-2).
+ * An uncommitted control batch could be truncated, so replicas wait for the commit (STR-1). State
+ * derived from the deleted batches, such as producer state, cannot be rebuilt from the remaining
+ * log, so the snapshot comes first (STR-2).
  *
- * A follower that needs deleted data must be reset (install_snapshot.c), which copies the whole
- * log. The leader therefore waits for the slowest voter, but at most START_WAIT_NS, so that a dead
- * node cannot fill the other disks.
+ * A follower that needs deleted data must discard its log and copy the leader's whole log
+ * (install_snapshot.c). The leader therefore waits for the slowest voter, but at most
+ * START_WAIT_NS, so that a dead node cannot stop deletion until the other nodes' disks fill up.
  *
  * Each replica deletes whole segments, whose boundaries differ between replicas. Replication starts
  * at the first offset of the segment that holds the log start (replica_first_position()).
@@ -85,7 +86,7 @@ static enum pyr_err start_check(struct replica *replica,
     }
     if (err == PYR_OK && (offset < 0 || offset > committed)) {
         err = err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                      "log '%s': offset %" PRId64 " is past the committed end %" PRId64, name,
+                      "log '%s': offset %" PRId64 " is past the high watermark %" PRId64, name,
                       offset, committed);
     }
     return err;
@@ -154,8 +155,8 @@ static void report_first_offset(struct replica *replica)
     const struct partition *partition = replica->partition;
     struct consensus *consensus = &replica->consensus;
     ASSERT(partition->offset_start <= partition->offset_committed);
-    /* While a log reset is waiting to run, the consensus state machine already has the new log
-     * start. */
+    /* The log start known to the consensus state machine can exceed the committed offset only while
+     * the action that empties the log and restarts it there is still waiting to run. */
     ASSERT(replica_has_deferred(replica) ||
            consensus->log_start.end <= partition->offset_committed);
 

@@ -3,9 +3,10 @@
  * Persists the positions that peers have acknowledged, to detect a rolled-back disk.
  *
  * At startup a replica asks its peers what it had acknowledged to them
- * (replication/rollback_check.c). If they kept that only in memory, a cluster-wide power failure
- * would hide one disk's lost writes. The positions are added to the WAL commit entry that
- * accompanies a flush, at most once a second per log (commit_write_entry), and to checkpoints.
+ * (replication/rollback_check.c). If its log now has less, its disk has lost writes. The peers must
+ * remember these positions even after a cluster-wide power failure, so each peer saves them in its
+ * checkpoints and, at most once a second per log, in the WAL entry that records the commit offset
+ * (commit_write_entry).
  *
  * The saved positions can be a second or two old. That detects a restored backup or a larger loss;
  * more recent losses are detected from the peers' own logs (see `furthest` in
@@ -14,8 +15,8 @@
  * The positions are valid only under the configuration in which they were saved, because a replica
  * may since have been removed, wiped and added again.
  *
- * Encoding: the configuration's end offset (8 bytes), then for each peer: node id (4), promised
- * epoch (4), end offset (8), storage id (16).
+ * Encoding: the configuration's end offset (8 bytes), then for each peer: node id (4), the highest
+ * epoch it has entered (4), end offset (8), the id of its data directory (16).
  */
 #include "base/endian.h"
 #include "partition/replica/internal.h"
@@ -39,7 +40,8 @@ void peer_acks_store(struct partition *partition, struct bytes peer_acks)
         partition->peer_acks = is_ours ? io_alloc(io, peer_acks.count, 1) : NULL;
         partition->peer_acks_bytes = partition->peer_acks ? (uint32_t)peer_acks.count : 0;
     }
-    /* The saved peer acknowledgements are optional, so a failed allocation is harmless. */
+    /* Skip the copy if the allocation failed. That is tolerable: these saved positions only help a
+     * peer to detect that its disk has lost writes. */
     if (partition->peer_acks_bytes > 0) {
         memcpy(partition->peer_acks, peer_acks.data, partition->peer_acks_bytes);
     }

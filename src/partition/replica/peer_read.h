@@ -19,8 +19,9 @@ struct peer_read {
     struct consensus_message message;
     /* The replica that requested this read to repair its log; otherwise unset. */
     struct replica_id to;
-    uint64_t send_ns;       /* For a repair: when the catch-up throttle allows the response. */
-    struct peer_read *next; /* Link in a list of repair reads, or of reads for removed followers. */
+    uint64_t send_ns; /* For a repair: when the catch-up throttle allows the response. */
+    /* Link in the list of reads for peers under repair, or for followers since removed. */
+    struct peer_read *next;
     bool is_done;
 };
 
@@ -35,7 +36,7 @@ struct peer_read *peer_read_create(struct replica *replica,
 /** Start @read. It must not be freed until is_done is set. */
 void peer_read_start(struct peer_read *read);
 
-/** Free @read, with its data and its segment view. */
+/** Free @read and its data, and release its reference to the segment. */
 void peer_read_free(struct peer_read *read);
 
 #endif /* REPLICA_PEER_READ_H */

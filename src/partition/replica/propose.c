@@ -3,8 +3,9 @@
  * Appends on the leader, and their commit status.
  *
  * An append goes to the local WAL and, at the end of the event loop iteration, to the followers. It
- * is committed once W replicas have it on stable storage. No per-append state is kept: a proposal
- * is an epoch and an offset range, which the epoch table can check at any time.
+ * is committed once a write quorum of W replicas has it on stable storage. No per-append state is
+ * kept. The caller gets a proposal: the append's epoch and offset range. The leader epoch cache
+ * tells at any time whether that range is still in the log.
  *
  *      still in the log?  commit offset       status of the proposal
  *      yes                at or past its end  committed
@@ -13,7 +14,7 @@
  *      no                 in a newer epoch    lost: it can no longer commit
  *      no                 otherwise           pending: truncated, but a later leader may have it
  *
- * The status of a proposal before the start of the table, as after a log reset
+ * The status of a proposal that is older than the leader epoch cache, as after a log reset
  * (install_snapshot.c), is unknown.
  */
 #include <inttypes.h>
@@ -32,8 +33,8 @@ enum pyr_err propose_check(const struct replica *replica, struct pyr_error *rete
     uint32_t awaited = consensus_awaited_voters(&replica->consensus);
     if (awaited != 0) {
         return err_set(reterr, PYR_ERR_NOT_LEADER,
-                       "log '%s' is not led by this node: after a crash it waits for node %" PRId32
-                       " to report which unsynced writes were acknowledged",
+                       "log '%s' is not led by this node: this node crashed, may have lost "
+                       "acknowledged writes, and needs node %" PRId32 " to respond first",
                        replica->partition->name,
                        replica->consensus.set.members[__builtin_ctz(awaited)].node.value);
     }
@@ -54,8 +55,8 @@ enum pyr_err replica_reserve(struct replica *replica,
     ASSERT(!replica->has_reserved);
     ASSERT(bytes > 0);
 
-    /* If the append's condition fails, a control batch is written in its place, so reserve at least
-     * that much. */
+    /* A conditional append that is refused (wrong expected offset or stale fencing token) is
+     * replaced by a control batch, so reserve at least enough for one. */
     size_t least = CONTROL_BATCH_BYTES_MAX;
     enum pyr_err err = propose_check(replica, reterr);
     if (err == PYR_OK) {

@@ -3,15 +3,16 @@
  * Linearizable reads on a replica.
  *
  * A quorum read asks all voters for their log ends, retrying those that do not respond, and then
- * waits until the local commit offset reaches the resulting target (replication/quorum_read.h).
- * Each response is offered to every read in progress. A read restarts if the configuration changes.
- * The consensus state machine can learn of a commit before the log has applied it (effects.c), so a
- * read also waits for the log.
+ * waits until this replica has committed up to the highest log end that a read quorum reported
+ * (replication/quorum_read.h). Each response is passed to every read in progress. A read restarts
+ * if the membership changes. The consensus state machine can learn of a commit before the local
+ * log's commit offset advances (effects.c), so a read waits for that offset too.
  */
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-/* Return whether the log's commit offset has caught up with that of the consensus state machine. */
+/* Return whether every commit that the consensus state machine knows of has been applied to the
+ * local log's commit offset. */
 static bool log_is_caught_up(const struct replica *replica)
 {
     return replica->partition->offset_committed >= replica->consensus.committed;
@@ -42,9 +43,9 @@ static void read_send_requests(struct replica *replica, struct replica_read *rea
     }
 }
 
-/* Return whether this replica is in its own configuration. A replica that is being added starts
- * with a guess at the voters, who may all be as empty as it is, so it cannot use them as a
- * quorum. */
+/* Return whether this replica is a voter in the configuration that it holds. A replica that is
+ * being added is not, and must not serve quorum reads: its initial list of voters is only a guess,
+ * and may name only other new replicas whose logs are still empty. */
 static bool is_member(const struct replica *replica)
 {
     return replica->consensus.number != QUORUM_NO_MEMBER;
@@ -82,7 +83,7 @@ enum quorum_read_state replica_read_step(struct replica *replica, struct replica
     /* The configuration may have changed since the read started. */
     bool is_allowed = quorum_set_reads_allowed(&replica->consensus.set) && is_member(replica);
     if (replica->failure.code != PYR_OK || replica->is_stopping || !is_allowed) {
-        /* This replica cannot complete the quorum read; report it as still in progress. */
+        /* This replica cannot serve the read now. Keep the caller waiting. */
         return QUORUM_READ_ASKING;
     }
     enum quorum_read_state state = quorum_read_state(&read->inner, &replica->consensus);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Validates peer messages and routes them to repair (repair.c), quorum reads (read_index.c) and the
- * consensus state machine.
+ * Validates messages from other replicas and routes each to the consensus state machine, to the
+ * repair of corrupt segments (repair.c), or to quorum reads (read_index.c).
  */
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
@@ -13,7 +13,9 @@ static enum pyr_err msg_check(const struct replica *replica,
 {
     const struct consensus_batches *declared = &msg->message.as.batches;
     if (msg->message.kind == CONSENSUS_REPAIR_RESPONSE) {
-        return PYR_OK; /* Repair data is verified later, against the segment's stored digests. */
+        /* Batches sent to repair corruption are verified later, against hashes in the segment
+         * index. */
+        return PYR_OK;
     }
     if (msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
         return install_snapshot_check(replica, msg, reterr);
@@ -70,8 +72,9 @@ static enum pyr_err msg_dispatch(struct replica *replica,
                                  const struct peer_msg *msg,
                                  struct pyr_error *reterr)
 {
-    /* Reserve memory for any membership configurations among the batches. Snapshots and repair data
-     * add none, so skip them. */
+    /* Reserve memory for any membership configurations in the message's batches. Skip this for
+     * INSTALL_SNAPSHOT and REPAIR_RESPONSE, whose payloads append no new configuration to the
+     * log. */
     bool has_own = msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT ||
                    msg->message.kind == CONSENSUS_REPAIR_RESPONSE;
     enum pyr_err err = has_own ? PYR_OK : config_admit(replica, msg->batches, reterr);

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Passes the log's configurations to the consensus state machine (MEM-6), and drives
- * reconfiguration on the leader.
+ * Passes the membership configurations stored in the log to the consensus state machine (MEM-6),
+ * and drives membership changes on the leader.
  *
- * All progress of a change is in the log. Each call advances it by one step, so a new leader can
- * continue it. Only learner catch-up is tracked in memory, in rounds: a learner must reach the log
- * end as of the start of the round, and is caught up once a round takes at most an election
- * timeout. Promoting it earlier could stall commits until it had copied the whole log.
+ * Each replica_reconfigure() call advances a change by one step. The steps are recorded in the log,
+ * so a new leader can continue the change. Only learner catch-up is tracked in memory, in rounds: a
+ * learner must reach the log end as of the start of the round, and is caught up once a round takes
+ * at most an election timeout. Promoting it earlier could stall commits until it had copied the
+ * whole log.
  *
  * Memory for a configuration is allocated before its batch is appended, so that adopting it cannot
  * fail.
@@ -59,7 +60,8 @@ static enum pyr_err peers_reserve(struct replica *replica, int32_t count)
     return PYR_OK;
 }
 
-/* Allocate space for the configuration @row in the history and in the per-peer arrays. */
+/* Allocate space for the new membership configuration @row in the replica's list of configurations
+ * and in its per-peer arrays. */
 static enum pyr_err row_reserve(struct replica *replica, const struct membership_row *row)
 {
     ASSERT(replica->consensus.role == CONSENSUS_LEADER);
@@ -99,9 +101,10 @@ enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct 
 
 /* -- Reporting to the consensus state machine -- */
 
-/* @row is the newest configuration. If a voter that @row removed may still be the leader, return
- * the joint configuration before @row; otherwise return NULL. A removed voter is known not to lead
- * once @row is committed and a remaining voter leads. */
+/* @row is the newest membership configuration. If it ended joint consensus and removed a voter that
+ * may still be the leader, return the preceding joint configuration; otherwise return NULL. A
+ * removed voter is known not to be the leader once @row is committed and one of the remaining
+ * voters leads. */
 static const struct membership_row *unsettled_joint_config(const struct replica *replica,
                                                            const struct membership_row *row)
 {
@@ -122,7 +125,8 @@ static const struct membership_row *unsettled_joint_config(const struct replica 
     return is_over || MUTANT(rollback_check_skips_leavers) ? NULL : joint;
 }
 
-/* Return whether @config assigns the storage id of @self to another node. */
+/* Return whether @config lists the data directory of @self (identified by its storage id) under a
+ * different node id. */
 static bool assigns_storage_to_other(const struct quorum_config *config,
                                      const struct replica_id *self)
 {
@@ -222,8 +226,8 @@ void config_reset(struct replica *replica, const struct snapshot_info *cursor)
                      cursor->position.end);
 }
 
-/* How many times per election timeout a replica checks whether a checkpoint has recorded that its
- * corrupt log tail was dropped. */
+/* A replica that has dropped a corrupt log tail must wait until a checkpoint records the loss. It
+ * checks for that checkpoint this many times per election timeout. */
 enum { POLLS_PER_TIMEOUT = 8 };
 
 enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
@@ -231,14 +235,15 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     struct membership *membership = &replica->membership;
     ASSERT(!membership->is_known);
 
-    /* If the snapshot is ahead of the log, its membership configuration is adopted once the log
-     * catches up. */
+    /* The saved snapshot of this replica's state may be for an offset past the log end. If so, the
+     * membership configuration is taken from that snapshot once the log reaches the offset. */
     bool is_awaited = replica->snapshot_awaited.end > 0;
     replica->is_config_unknown = replica->state_failure == PYR_ERR_CORRUPT && !is_awaited &&
                                  replica->config.rules.voter_count > 1;
     replica->lacks_snapshot = replica->is_config_unknown && replica->damage < 0;
-    /* Report damage at the log start offset, so that a peer sends a snapshot. Any snapshot past
-     * that offset contains the membership configuration (BLD-1). */
+    /* The membership configuration is unknown. Mark the log as corrupt at its start offset, so that
+     * the repair fetches a snapshot from a peer. Any snapshot past that offset contains the
+     * configuration (BLD-1). */
     if (replica->lacks_snapshot) {
         replica->damage = replica->partition->offset_start;
     }
@@ -258,8 +263,8 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     ASSERT(is_awaited || membership->offset_end == replica->partition->offset_end); /* MBS-1 */
     membership->is_known = true;
     replica->configured = membership->changes;
-    /* Reserve peers for every configuration in the history: a truncation may make any of them
-     * current again. */
+    /* Allocate enough per-peer state for past membership configurations too: truncating the log may
+     * make one of them current again. */
     for (uint32_t index = 0; index < membership->count; index++) {
         if (peers_reserve(replica, peer_count_of(&membership->rows[index])) != PYR_OK) {
             return err_set(reterr, PYR_ERR_NO_MEMORY,
@@ -305,7 +310,8 @@ enum pyr_err replica_force_reconfigure(struct replica *replica,
 
 /* -- Reconfiguration on the leader -- */
 
-/* Append the configuration @row. Returns PYR_ERR_BUSY if it must be retried. */
+/* Append the replica configuration @row to the log. Returns PYR_ERR_BUSY if the caller must
+ * retry. */
 static enum pyr_err row_append(struct replica *replica,
                                const struct membership_row *row,
                                struct pyr_error *reterr)
@@ -314,7 +320,7 @@ static enum pyr_err row_append(struct replica *replica,
     ASSERT(replica->consensus.role == CONSENSUS_LEADER);
 
     if (replica->has_reserved) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s': a batch is being built", partition->name);
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way", partition->name);
     }
     if (row_reserve(replica, row) != PYR_OK) {
         return err_set(reterr, PYR_ERR_BUSY,
@@ -431,8 +437,8 @@ static bool learners_admit(const struct quorum_config *now,
     return is_other;
 }
 
-/* Return PYR_OK if all new voters of @wanted have caught up, and enough voters overall to commit
- * and elect (MEM-7). */
+/* Return PYR_OK if every voter that @wanted adds has caught up with the leader, and the caught-up
+ * voters of @wanted are enough for both a write quorum and an election quorum (MEM-7). */
 static enum pyr_err catch_up_check(struct replica *replica,
                                    const struct quorum_config *wanted,
                                    struct pyr_error *reterr)
@@ -476,10 +482,12 @@ static enum pyr_err catch_up_check(struct replica *replica,
     /* If the learners took longer than an election timeout to catch up, start another catch-up
      * round. */
     replica->catch_up_ns = is_soon ? replica->catch_up_ns : 0;
-    return is_soon ? PYR_OK
-                   : err_set(reterr, PYR_ERR_BUSY,
-                             "log '%s': its future voters are still catching up; retry",
-                             replica->partition->name);
+    return is_soon
+               ? PYR_OK
+               : err_set(
+                     reterr, PYR_ERR_BUSY,
+                     "log '%s': the replicas that will become voters are still catching up; retry",
+                     replica->partition->name);
 }
 
 /* Append the next configuration on the way from the committed @now to @wanted. */
@@ -573,7 +581,8 @@ enum pyr_err replica_reconfigure(struct replica *replica,
     }
     if (expected_end >= 0 && expected_end != now.offset_end) {
         return err_set(reterr, PYR_ERR_CONDITION,
-                       "log '%s': its configuration ends at offset %" PRId64 ", not at %" PRId64,
+                       "log '%s': the latest membership record ends at offset %" PRId64
+                       ", not at the expected %" PRId64,
                        replica->partition->name, now.offset_end, expected_end);
     }
     if (is_present || !consensus_can_reconfigure(&replica->consensus)) {

@@ -1,15 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Relaxed acknowledgement: with sync policy `batch`, the leader acknowledges a write as soon as W
- * voters hold it in memory.
+ * Relaxed acknowledgement: with sync policy `batch`, the leader acknowledges a write as soon as a
+ * write quorum of voters holds it in memory.
  *
  * Only the acknowledgement is early. The commit offset still advances after fsync, so a crash never
  * takes back a record that a reader has seen.
  *
  * A replica that crashes may have acknowledged writes that it no longer has
- * (replication/recovering.c). To detect this at startup, it durably sets a flag in its checkpoint
- * entry before its first relaxed acknowledgement. The flag is cleared on a policy change or a clean
- * shutdown, unless the replica is still recovering.
+ * (replication/recovering.c). To detect this at startup, it sets a flag before its first relaxed
+ * acknowledgement. The flag is stored in the checkpoint, the file from which crash recovery starts.
+ * It is cleared when the sync policy changes or on a clean shutdown, unless the replica is still
+ * recovering lost writes.
  *
  * Invariants:
  *   HST-1  before a replica acknowledges any write that it has not synced, every checkpoint that
@@ -22,7 +23,7 @@
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-/* Return whether the log may still lack writes that it acknowledged before a crash. */
+/* Return whether @replica may still lack writes that it acknowledged before a crash. */
 static bool may_be_recovering(const struct replica *replica)
 {
     bool is_sure = replica_accepts_events(replica) && !replica->consensus.is_checking_rollback;

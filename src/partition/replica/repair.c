@@ -2,16 +2,17 @@
 /*
  * Repairs damaged ranges of a replica's segments with data from its peers.
  *
- * When the scrub, a read or the replicator reports a damaged offset, a repair goes through four
- * states:
+ * A segment's sparse index stores digests: running checksums of the log up to each entry. When the
+ * scrub (the background checksum scan), a read or replication finds a damaged offset, a repair goes
+ * through four states:
  *
  *   SEEKING   a job scans for the damaged batch, as the scrub does
- *   FINDING   a job finds the digest entries on either side of it
+ *   FINDING   a job finds the index entries on either side of that batch
  *   ASKING    the range between them is requested from one peer after another
  *   WRITING   a job verifies the data against the digests and writes it (segment/repair.h)
  *
- * It then seeks again from the start of the range. That verifies the write and finds the next
- * damaged range, since one lost write often damages many.
+ * The repair then scans again from the start of the range. That verifies the write and finds the
+ * next damaged range, since one lost write often damages many.
  *
  * The log stays available, except for reads of the damaged range. Segments hold only committed data
  * (PAR-9) and the digests prove a response correct, so any peer may respond, regardless of epoch.
@@ -21,7 +22,7 @@
  *
  * A replica repairs one range at a time, and serves one request per peer. If no peer supplies the
  * range, it retries later. If all peers have deleted the range, the damage goes away when the local
- * log start advances, unless it makes the membership configuration unreadable (see below).
+ * log start advances, unless it makes the membership configuration unreadable.
  *
  * Threads: the shard's thread; jobs run on the thread pool.
  */
@@ -39,7 +40,8 @@
 
 enum {
     REQUESTS_PER_PEER = 3,
-    SEEK_BYTES = 8 << 20,        /* Bytes to scan for damage; more than any single read covers. */
+    /* Bytes to scan to locate the damage that a failed read hit. No single read is this large. */
+    SEEK_BYTES = 8 << 20,
     RESPONSE_BYTES = 256 * 1024, /* Maximum response size, unless a single batch is larger. */
 };
 
@@ -80,12 +82,12 @@ static uint64_t now_of(const struct replica *replica)
  * A replica whose membership configuration is unreadable must not participate: under an older
  * configuration, voters that have since been removed could elect it.
  *
- * The replica requests the damaged range from each peer of its initial configuration, and from any
- * peer that sends it batches. A peer returns the range or, if it has deleted the range, a
- * snapshot as of its commit offset. Committed state is the same everywhere, so one response
- * suffices. The snapshot is accepted only if it extends past the damage, so that its configuration
- * is at least as new as any unreadable one (BLD-1). A damaged local snapshot is replaced in the
- * same way.
+ * Configurations are stored in the log, so the replica requests the corrupt range of its log. It
+ * asks the members of the log's first configuration, and any peer that sends it batches. A peer
+ * returns the range or, if it has deleted the range, a snapshot as of its commit offset. Committed
+ * state is the same everywhere, so one response suffices. The snapshot is accepted only if it
+ * extends past the damage, so that its configuration is at least as new as any unreadable one
+ * (BLD-1). A damaged local snapshot is replaced in the same way.
  *
  * The log is not reset here, because other replicas may rely on its tail. The replica keeps its
  * promised epoch and log end and rejoins as after any outage; its leader decides whether it needs a
@@ -130,8 +132,9 @@ static bool send_snapshot_for_config(struct replica *replica, const struct peer_
     return true;
 }
 
-/* Save the untrusted @payload as the snapshot if it is valid and extends past the damage. Returns
- * whether it was saved, in which case the state must be rebuilt. Blocks for a write. */
+/* Save @payload, an untrusted state snapshot from a peer, if it is valid and ends past the corrupt
+ * part of the local log. Return whether it was saved; if so, the caller must rebuild the
+ * partition's state from it. Blocks for a write. */
 static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
 {
     struct partition *partition = replica->partition;
@@ -227,15 +230,17 @@ static void repair_release_buffers(struct replica *replica)
     replica->repair = NULL;
 }
 
-/* Stop repairing in place. Replace whole segments if that can help; otherwise give up until the
- * retry time, and notify the owner. */
+/* Stop trying to overwrite the corrupt batches with copies from peers. If the range was compacted,
+ * try to replace whole segments instead. Failing that, schedule a retry and call the replica's
+ * `changed` callback. */
 static void repair_give_up(struct replica *replica)
 {
     const struct replica_repair *repair = replica->repair;
     ASSERT(replica->damage >= 0);
 
     if (repair->is_written && !replica->partition->works[WORK_APPEND]) {
-        /* The damage may be in the last block, which can be rewritten only in a closed segment. */
+        /* The damage may be in the active segment's last disk block, which a repair does not
+         * rewrite. Roll the segment, so that the next repair can rewrite that block. */
         (void)segment_log_close_at(replica->partition->segments, repair->offset);
     }
     bool is_replaced =
@@ -343,9 +348,9 @@ static void repair_on_seek_done(struct replica *replica)
     repair_start_job(repair, REPAIR_FINDING);
 }
 
-/* Return how many repair requests to send before giving up. A replica that cannot read its
- * membership configuration also asks its presumed leader, because its original peers may all be
- * gone. */
+/* Return how many repair requests to send before giving up. If corruption has made the current list
+ * of voters unreadable, the peers that the replica knows may all have left. It then asks one more
+ * node: the one that it believes to be the leader. */
 static uint32_t requests_max(const struct replica *replica)
 {
     ASSERT(replica->consensus.peer_count <= CONSENSUS_PEERS_MAX);
@@ -611,8 +616,9 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
         return true;
     }
     if (read->log.err == PYR_ERR_CORRUPT && read->log.want.bytes_max > 1) {
-        /* Retry with only the first batch, which may be intact. This replica may be its only
-         * source, because all the others may be damaged near this offset too. */
+        /* The read hit corrupt data. Retry with only the first batch, which may be intact. The
+         * requester may be unable to get that batch elsewhere, because the other replicas may be
+         * damaged near this offset too. */
         partition_report_damage(partition, read->log.want.offset);
         read->log.want.bytes_max = 1;
         read->is_done = false;

@@ -3,10 +3,10 @@
  * Opens, steps and closes a replica.
  *
  * A step first retries the consensus effects (actions such as appends) that were deferred for lack
- * of space. It then reports events to the consensus state machine until none is left: local
- * appends, durable progress, sent batches and timeouts. Durable progress is reported even while
- * effects are deferred, because the leader may need that acknowledgement to commit, which in turn
- * frees space here.
+ * of cache space. It then reports events to the consensus state machine until none is left: local
+ * appends, completed fsyncs, sent batches and timeouts. Completed fsyncs are reported even while
+ * effects are deferred: the leader may be waiting for this replica to acknowledge the synced
+ * batches, and their cache space is freed only after the leader commits them.
  */
 #include "partition/replica/replica.h"
 

@@ -5,11 +5,11 @@
  *
  * The core makes decisions and does no I/O; the partition does I/O and makes no decisions. The
  * replica passes peer messages, timeouts and I/O completions to the core as events, and carries out
- * the resulting effects in order.
+ * the actions that the core requests (effects) in order.
  *
- * If the cache or the WAL has no space for an effect, the remaining effects are deferred. Until
- * they complete, the core receives only durability events. At most one step's effects and one
- * message's batches are deferred.
+ * If the cache or the WAL has no space for an effect, that effect and the later ones wait.
+ * Meanwhile the core is told only that writes have become durable. So the backlog never exceeds the
+ * effects of one event and the batches of one message.
  *
  * Call replica_open(), then shard_replicas_step() after each shard_step(), and replica_close()
  * before closing the shard. A replica fails permanently if an effect does, or if a leader asks it
@@ -46,9 +46,9 @@
 struct replica;
 struct partition_state;
 
-/* Default for how long the leader waits for the slowest voter before it advances the log start
- * offset. That is long enough to restart, repair or replace a node by hand, and short enough for a
- * disk with an hour of space left. */
+/* Default time for which the leader delays advancing the log start offset while a lagging voter
+ * still needs the old records. These 15 minutes are enough to restart, repair or replace a node by
+ * hand, and the delay does not fill a disk that has space for another hour of writes. */
 #define START_WAIT_NS UINT64_C(900000000000)
 
 /* A message between replicas. Its contents are valid only until the function that receives it
@@ -60,8 +60,8 @@ struct peer_msg {
 };
 
 struct replica_options {
-    /* The log's initial configuration, identical on all replicas including those added later. It
-     * applies until the log contains another. Copied. */
+    /* The log's initial membership, identical on all replicas including those added later. It
+     * applies until a membership change is appended to the log. The replica makes its own copy. */
     const struct quorum_config *config;
     struct replica_id self;
     uint64_t incarnation; /* The node's incarnation. */
@@ -72,8 +72,9 @@ struct replica_options {
      * means START_WAIT_NS. */
     uint64_t start_wait_ns;
     uint64_t snapshot_interval_bytes; /* Bytes appended between snapshots; 0 means the default. */
-    /* True if the cluster has other nodes. The log may then have replicas that the data on this
-     * disk does not list (replication/rollback_check.c). */
+    /* True if the cluster has other nodes. They may hold replicas of this log even if the local
+     * disk lists none, since the disk may have been restored from an old backup
+     * (replication/rollback_check.c). */
     bool has_peers;
     /** Send @msg to @to; delivery is not guaranteed. Must not call back into any replica of this
      * shard. */
@@ -83,8 +84,8 @@ struct replica_options {
     /* The next three callbacks are optional and, like send, must not call into any replica of this
      * shard. See "Heartbeats" below. */
 
-    /** Return the local time of the latest heartbeat in which @leader claimed this log in @epoch,
-     * or 0. */
+    /** Return the local time of the latest heartbeat in which @leader said that it leads this log
+     * in @epoch, or 0 if there was none. */
     uint64_t (*last_heartbeat_ns)(void *ctx, const struct replica_id *leader, int32_t epoch);
     /** Return the local send time of the latest heartbeat that @voter confirmed for this log and
      * @epoch, or 0. */
@@ -92,8 +93,9 @@ struct replica_options {
     /** Called when replica_leads(), replica_follows(), replica_health() or the commit offset
      * changes, so that the owner need not poll every replica. */
     void (*changed)(void *ctx);
-    /** Optional. Return true if the replica's owner will wake it as soon as a peer node's
-     * heartbeats stop. An idle replica then uses much longer timers. */
+    /** Optional. Return true if the code that hosts this replica will wake it as soon as a peer
+     * node's heartbeats stop. An idle replica then need not check for failed peers often, and uses
+     * much longer timers. */
     bool (*is_watched)(void *ctx);
 };
 
@@ -103,7 +105,7 @@ struct replica_counts {
     uint64_t promises;
     uint64_t truncations;
     uint64_t
-        /* Records quarantined after an unclean election; see quarantine_tail.c. */
+        /* Records that an unclean election truncated, and that were saved to a separate file. */
         records_quarantined;
     uint64_t starts;         /* Times that the log start offset advanced. */
     uint64_t snapshots_sent; /* Snapshots sent to followers. */
@@ -122,7 +124,7 @@ struct replica_counts {
     uint64_t segment_reads;
     uint64_t segment_read_errors;
     uint64_t forced_reconfigurations; /* Forced reconfigurations. */
-    /* Number of records known to be lost when an operator forced a quorum without lost voters. */
+    /* Records known to have been lost when an operator forcibly removed failed voters. */
     uint64_t missing;
     uint64_t repairs;           /* Damaged ranges repaired. */
     uint64_t configs_recovered; /* Configurations recovered from a peer's snapshot. */
@@ -158,9 +160,10 @@ enum pyr_err replica_health(const struct replica *replica, struct pyr_error *ret
 /**
  * Handle the untrusted peer message @msg.
  *
- * Returns PYR_ERR_BUSY if the log has no space (retry after a step, or drop the message),
- * PYR_ERR_CORRUPT or PYR_ERR_INVALID if its batches do not match it (nothing is appended), or the
- * error of replica_health().
+ * Returns PYR_ERR_BUSY if the log has no space: drop the message, or retry after shard_step().
+ * Returns PYR_ERR_CORRUPT or PYR_ERR_INVALID, and appends nothing, if the batches in @msg are
+ * damaged or disagree with its other fields. If @replica has failed, returns the error of
+ * replica_health().
  */
 MUST_CHECK enum pyr_err replica_receive(struct replica *replica,
                                         const struct peer_msg *msg,
@@ -171,17 +174,17 @@ MUST_CHECK enum pyr_err replica_receive(struct replica *replica,
  *
  * Call after each shard_step() and again after any later appends, then call shard_kick(). A
  * leader's new appends are sent here, in one message per follower. A replica has pending work after
- * a message, an append, a completed I/O or a timer, and while it has deferred effects. Timers run
- * on the shard's event loop and are coalesced, so they may fire up to a sixteenth of the election
- * timeout late.
+ * a message, an append, a completed I/O or a timer, and while its writes wait for cache or WAL
+ * space. Timers run on the shard's event loop and are coalesced, so they may fire up to a sixteenth
+ * of the election timeout late.
  */
 void shard_replicas_step(struct shard *shard);
 
-/** Step @replica, whether or not it is scheduled. */
+/** Do the pending work of @replica now, even if it is not queued for shard_replicas_step(). */
 void replica_step(struct replica *replica);
 
-/** Force a quorum without the permanently lost voters listed in @order; see
- * consensus_force_reconfigure(). */
+/** Unsafe recovery: stop counting the permanently lost voters listed in @order, so that the
+ * remaining voters can form a quorum. See consensus_force_reconfigure(). */
 MUST_CHECK enum pyr_err replica_force_reconfigure(struct replica *replica,
                                                   const struct consensus_force_request *order,
                                                   int64_t *ret_missing,
@@ -244,7 +247,8 @@ MUST_CHECK enum pyr_err replica_delete_before(struct replica *replica,
                                               struct replica_proposal *ret_proposal,
                                               struct pyr_error *reterr);
 
-/** Like replica_delete_before(), but takes a record offset (partition/log/offsets.h). */
+/** Like replica_delete_before(), but takes an offset as clients see it, which counts only records
+ * and skips the log's internal control batches (partition/log/offsets.h). */
 MUST_CHECK enum pyr_err replica_delete_records(struct replica *replica,
                                                int64_t record_offset,
                                                struct replica_proposal *ret_proposal,
@@ -284,10 +288,11 @@ struct replica_request {
         /* Append only if the log has no data batch at or after this offset. CONDITION_NONE skips
          * the check. */
         expected_end;
-    /* Arrival time of the first record, as for partition_append(); 0 means now. */
+    /* Monotonic time at which the first record arrived, or 0 for now. The topic's fsync interval
+     * counts from this time. */
     uint64_t since_ns;
-    /* True to apply the strict duplicate and ordering checks. For this field and the next, see
-     * struct producer_batch. */
+    /* If is_strict is true, a batch from a producer that the log does not know is refused if it
+     * could be a duplicate or out of order. For resume_position, see struct producer_batch. */
     bool is_strict;
     int64_t resume_position;
 };
@@ -295,8 +300,8 @@ struct replica_request {
 enum replica_append_result {
     REPLICA_APPENDED,
     REPLICA_REPEATED, /* A duplicate; the response has the original offsets. */
-    /* The fencing token or the expected end offset did not match. The producer's sequence numbers
-     * are still consumed. */
+    /* A conditional append failed: its fencing token or expected end offset did not match the
+     * log's. The batch still uses up its producer sequence numbers. */
     REPLICA_REFUSED,
     /* The producer's sequence number is too old. This value and those below match enum
      * producer_result. */
@@ -309,11 +314,14 @@ enum replica_append_result {
 
 struct replica_response {
     enum replica_append_result result;
-    enum condition_reason reason; /* For a refused append: which condition failed. */
-    /* Log position of the appended batch. For a refused append, the position of the control batch
-     * that records the refusal. The offset is -1 if nothing was written. */
+    /* Why a conditional append was refused: its fencing token or its expected end offset. */
+    enum condition_reason reason;
+    /* Log position of the appended batch. If a conditional append failed its condition, the
+     * position of the control batch that logs this failure. The offset is -1 if nothing was
+     * written. */
     struct replica_proposal proposal;
-    /* proposal.offset as users see it (partition/log/offsets.h); -1 if nothing was written. */
+    /* proposal.offset converted to the offsets that clients see, which do not count control batches
+     * (partition/log/offsets.h); -1 if nothing was written. */
     int64_t record_offset;
 
     /* The remaining fields determine when the response may be sent; see
@@ -328,8 +336,8 @@ struct replica_response {
 };
 
 /**
- * Append the reserved batch of @bytes if @request and its producer's state allow it. The batch must
- * pass batch_verify().
+ * Append the batch of @bytes that the caller built in space from replica_reserve(), if it meets the
+ * conditions in @request and passes the idempotent producer checks. It must pass batch_verify().
  *
  * On PYR_OK, *@ret_response holds the outcome and the reservation is consumed. PYR_ERR_NOT_LEADER
  * is as for replica_append(). After any other error nothing has changed and the reservation
@@ -347,8 +355,9 @@ MUST_CHECK enum pyr_err replica_append_if(struct replica *replica,
 /**
  * Raise the log's fencing token to @token, so that appends with lower tokens are refused.
  *
- * The result is APPENDED, REPEATED (the token is already equal) or REFUSED (it is higher). Errors
- * are those of replica_append_if(), plus PYR_ERR_BUSY while a batch is being built.
+ * The result is APPENDED if the token was raised, REPEATED if the log's token already equals
+ * @token, or REFUSED if the log's token is higher. Errors are those of replica_append_if(), plus
+ * PYR_ERR_BUSY while a batch is being built.
  */
 MUST_CHECK enum pyr_err replica_raise_token(struct replica *replica,
                                             int64_t token,
@@ -364,13 +373,13 @@ enum replica_commit_status replica_response_status(struct replica *replica,
  * -- Heartbeats --
  *
  * A follower trusts its leader while it receives heartbeats, and a leader keeps its role and lease
- * while enough voters confirm them. With few logs, the owner reports each heartbeat:
- * replica_on_heartbeat() on the follower, and replica_on_heartbeat_confirmed() on the leader when
- * the response arrives.
+ * while enough voters confirm them. With few logs, the node reports each heartbeat to its replica:
+ * it calls replica_on_heartbeat() on the follower, and replica_on_heartbeat_confirmed() on the
+ * leader when the response arrives.
  *
  * With thousands of logs, one heartbeat between two nodes covers them all, and a call per log would
  * be too expensive. Replicas then poll the last_heartbeat_ns and confirmed_ns callbacks on a
- * timeout, before a vote, and for a lease. For each log in a heartbeat, the owner does nothing if
+ * timeout, before a vote, and for a lease. For each log in a heartbeat, the node does nothing if
  * replica_follows() is true and the commit offset is unchanged. Otherwise it calls
  * replica_on_heartbeat(), and if that returns false, lists the log as unconfirmed in its response.
  *
@@ -383,7 +392,8 @@ enum replica_commit_status replica_response_status(struct replica *replica,
  * epoch. */
 bool replica_leads(const struct replica *replica, int32_t *ret_epoch);
 
-/** Return whether @replica follows @leader in @epoch and can confirm its heartbeats. */
+/** Return whether @replica is a follower of @leader in @epoch, so that this node may acknowledge
+ * that leader's heartbeats on its behalf. */
 bool replica_follows(const struct replica *replica, const struct replica_id *leader, int32_t epoch);
 
 /** Handle a heartbeat from @from, the leader of @epoch, with commit offset @committed. Returns
@@ -426,8 +436,8 @@ struct replica_config {
     int64_t offset_end;
 };
 
-/** Set *@ret_config to the newest membership configuration in the log of @replica. The
- * configuration must be readable, not hidden by corruption. */
+/** Set *@ret_config to the newest membership configuration in the log of @replica. Do not call this
+ * while corruption makes that configuration unreadable. */
 void replica_config(const struct replica *replica, struct replica_config *ret_config);
 
 /** Return whether the newest membership configuration is @wanted and committed. Returns false while
@@ -439,10 +449,10 @@ bool replica_has_config(const struct replica *replica, const struct quorum_confi
 bool replica_has_lagging_learner(const struct replica *replica);
 
 /**
- * Advance the log one step toward the configuration @wanted. The current configuration's batch must
- * end at @expected_end, unless that is -1.
+ * Start or continue a membership change to the configuration @wanted. Unless @expected_end is -1,
+ * the log entry that holds the current configuration must end at that offset.
  *
- * Returns PYR_OK once @wanted is committed. PYR_ERR_BUSY means call again after a step; its message
+ * Returns PYR_OK once @wanted is committed. PYR_ERR_BUSY means call again later; the error message
  * gives the reason. Other errors: PYR_ERR_NOT_LEADER, PYR_ERR_CONDITION (@expected_end does not
  * match), PYR_ERR_INVALID (invalid configuration).
  */
@@ -456,15 +466,16 @@ MUST_CHECK enum pyr_err replica_reconfigure(struct replica *replica,
  *
  * There are three ways to ensure that a read sees everything committed before it started: the
  * leader's lease, checked again after the read; a barrier, which is a heartbeat round that the
- * leader sends after the read started; or a quorum read, in which any replica asks R voters. The
- * log is then read as usual, up to the commit offset.
+ * leader sends after the read started; or a quorum read, in which any replica asks a read quorum of
+ * voters where their logs end. The log is then read as usual, up to the commit offset.
  */
 
 /** Return whether a quorum has confirmed this leader through heartbeats sent at or after @since_ns
  * (as in Raft's ReadIndex). If so, it has everything that was committed before then. */
 bool replica_barrier_holds(struct replica *replica, uint64_t since_ns);
 
-/* A quorum read. The caller owns it and must not move it while it is in progress. */
+/* A linearizable read in which this replica first asks a quorum of voters where their logs end. The
+ * caller owns the struct and must not move it while the read is in progress. */
 struct replica_read {
     struct quorum_read inner;
     struct replica_read *next; /* In the replica's list of reads. */
@@ -496,13 +507,13 @@ const struct partition_state *replica_partition_state(const struct replica *repl
 /** Return the counters of @replica. */
 const struct replica_counts *replica_counts(const struct replica *replica);
 
-/** Return the offset, at most the committed offset @wanted, up to which the log of @replica may be
- * compacted now; 0 if @replica is NULL. Call only when about to compact. If the result is below
- * @wanted, the shard repeats its maintenance check soon. */
+/** Return the offset up to which the log of @replica may be compacted now, or 0 if @replica is
+ * NULL. The result is at most @wanted, which must be committed. Call only when about to compact,
+ * because a result below @wanted makes the shard check for compaction work again soon. */
 int64_t replica_compaction_limit(struct replica *replica, int64_t wanted);
 
-/** Report that @offset of @partition is unreadable. If the log has a replica, it repairs the range
- * from its peers. */
+/** Report that @offset of @partition is unreadable. If the log is replicated, the local replica
+ * fetches the damaged batches again from other replicas. */
 void partition_report_damage(struct partition *partition, int64_t offset);
 
 #endif /* REPLICA_REPLICA_H */

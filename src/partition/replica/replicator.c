@@ -245,8 +245,8 @@ static void send_read_result(struct replica *replica, int32_t number)
     /* Send the batches only if this replica still leads in the epoch in which it began reading
      * them. */
     bool is_wanted = is_led && !replica->is_stopping;
-    /* If the segment was compacted just before the read, the follower gets INSTALL_SNAPSHOT
-     * next. */
+    /* Compacted batches must not be sent as appends. If the segment was compacted just before the
+     * read, send nothing now; the follower will get INSTALL_SNAPSHOT instead. */
     bool is_original = !read->log.view.info.is_cleaned;
     if (is_wanted && is_original && read->log.err == PYR_OK && run->data.count > 0) {
         send_batches(replica, number, message, run->data, run->offset_next);
@@ -380,8 +380,9 @@ static bool stream_poll(struct replica *replica, int32_t number)
     return stream->is_sent;
 }
 
-/* Add peer @number to the SENT event @sent, if the peer was sent the same range of batches as the
- * peers already in it. */
+/* @sent is an event that tells the consensus state machine which peers were sent one range of
+ * batches. Add peer @number to it if the event has no peers yet or this peer was sent that
+ * range. */
 static void sent_join(struct replica *replica, int32_t number, struct consensus_event *sent)
 {
     struct follower_stream *stream = &replica->streams[number];

@@ -5,9 +5,10 @@
  * Most logs are idle, so neither an event loop iteration nor a heartbeat may do work for every log.
  * A replica is stepped only when an event has put it in the shard's schedule list.
  *
- * The owner records only when each node's last heartbeat arrived. A follower polls that time when
- * its election timer fires, which has the same effect as handling every heartbeat. It also polls
- * before voting, because its leader's lease relies on it not voting.
+ * When a heartbeat arrives from a node, only its arrival time is recorded. A follower looks up that
+ * time when its election timer fires, which has the same effect as handling every heartbeat. It
+ * also looks before voting: the leader's lease is safe only if followers that have recently heard
+ * from the leader refuse to vote.
  */
 #include "base/mutant.h"
 #include "partition/replica/internal.h"
@@ -166,7 +167,8 @@ bool replica_on_heartbeat(struct replica *replica,
     ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
 
     if (replica->failure.code == PYR_OK && epoch > replica->consensus.promised_epoch) {
-        /* A leader with a newer epoch supersedes any deferred append. */
+        /* The sender leads a newer epoch, so drop any append from an earlier leader that is still
+         * waiting for cache or WAL space. */
         effects_abandon_append(replica);
     }
     if (replica_has_deferred(replica)) {

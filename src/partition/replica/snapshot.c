@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Builds a replica's state from its snapshot and log, and saves snapshots in the background.
+ * Builds the state that a replica derives from its log, such as producer sequence numbers, from a
+ * snapshot and the batches after it. Also saves snapshots in the background.
  *
- * The state is built at open, and rebuilt after a truncation deeper than its undo history or after
- * running out of memory. Building blocks. A failed build is retried with backoff; meanwhile
+ * The state is built at open, and rebuilt after a truncation too long to undo or after running out
+ * of memory. A build blocks the thread. A failed build is retried with backoff; meanwhile
  * idempotent and conditional appends fail, but the log keeps working.
  *
  * A job saves a snapshot as of the commit offset after every 16 MiB of batches. While the log
@@ -11,8 +12,8 @@
  * ignored (FOL-2). Saving only when the committed data is locally durable makes that rare.
  *
  * Once the log start has advanced (log_start.c) or the log is compacted (compaction_limit.c), the
- * snapshot is the only record of that part. If it is ahead of the log, the replica waits: its
- * offset is committed, so the log will reach it.
+ * snapshot is the only record of the removed batches. If it is ahead of the log, the replica waits:
+ * the snapshot's offset is committed, so the log will reach it.
  */
 #include "io/full_io.h"
 #include "partition/log/internal.h"
@@ -100,8 +101,8 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
                     !log_contains(replica, position.position);
     struct membership *membership = &replica->membership;
     if (is_ahead && !membership->is_known) {
-        /* Up to the snapshot's position, the local log may differ from its peers'. Track membership
-         * changes only from that position or the local log end, whichever is later. */
+        /* The snapshot is ahead of the local log, so membership changes in the log may be stale.
+         * Track only those after both the snapshot's offset and the current log end. */
         int64_t end = replica->consensus.epochs.offset_end;
         end = position.position.end > end ? position.position.end : end;
         bool has_members = position.has_members && !MUTANT(unknown_config_uses_initial); /* BLD-1 */
@@ -116,9 +117,10 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
     return is_ahead ? PYR_ERR_BUSY : PYR_ERR_CORRUPT;
 }
 
-/* Initialize the replica's log-derived state. Use the snapshot if the log contains the snapshot's
- * position. Failing that, start empty if the log still has every batch. Otherwise wait for the log
- * to reach the snapshot. */
+/* Initialize the state that the replica builds by applying its log. Load the snapshot if the log
+ * contains the offset at which it was taken. Otherwise, if the log can be replayed from offset 0,
+ * start with an empty state. Failing both, wait until replication extends the log to the
+ * snapshot. */
 static enum pyr_err snapshot_load(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -134,8 +136,8 @@ static enum pyr_err snapshot_load(struct replica *replica)
                                      &replica->consensus.epochs, partition->offset_committed);
     }
     if (err == PYR_OK && replica->state.conditions.offset_end < replica_replay_start(replica)) {
-        /* The snapshot ends before the log's first replayable batch. That happens only if it was
-         * copied here by hand (STR-2, CMP-4). */
+        /* Batches that follow the snapshot have been deleted or compacted, so they cannot be
+         * replayed. That happens only if the snapshot file was copied by hand (STR-2, CMP-4). */
         partition_state_clear(&replica->state);
         err = PYR_ERR_CORRUPT;
     }
@@ -204,8 +206,8 @@ static enum pyr_err apply_segment(struct replica *replica,
     return err;
 }
 
-/* Bring the replica's derived state up to date by applying the batches that it does not cover
- * yet. */
+/* Bring the state that the replica derives from its log, such as producer sequence numbers, up to
+ * date by applying the batches that have not been applied yet. */
 static enum pyr_err apply_log(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -233,8 +235,9 @@ static enum pyr_err apply_log(struct replica *replica)
     return err;
 }
 
-/* Build the state derived from the log: load the snapshot, then replay later batches. If a batch is
- * corrupt and the saved snapshot is ahead of the log, wait for the log to catch up (repair.c). */
+/* Build the replica's in-memory state: load the snapshot, then replay later batches. If replay hits
+ * a corrupt batch and the snapshot is ahead of the local log, wait until replication extends the
+ * log to the snapshot, which then makes that replay unnecessary (repair.c). */
 static enum pyr_err load_state(struct replica *replica)
 {
     ASSERT(!replica->state.is_known);
@@ -290,8 +293,8 @@ void replica_snapshot_await(struct replica *replica, struct quorum_position curs
     replica->state_failure = PYR_ERR_BUSY;
 }
 
-/* Return whether the log has caught up to the snapshot that is waiting to be loaded, or there is no
- * such snapshot. */
+/* A snapshot that is ahead of the log's end cannot be loaded until the log reaches its offset.
+ * Return whether the log has reached it, or true if no snapshot is waiting. */
 static bool has_reached_snapshot(const struct replica *replica)
 {
     ASSERT(!replica->state.is_known);

@@ -3,18 +3,19 @@
  * Validates idempotent and conditional appends on the leader.
  *
  * A duplicate gets its original offsets. A batch whose fencing token or expected end offset does
- * not match is refused, and if it has a producer id, a control batch consumes its sequence numbers.
- * Other batches are appended. The batch's cache space is reserved first, which blocks other appends
- * between validation and append.
+ * not match is refused. If it has a producer id, a control batch is appended in its place to use up
+ * its sequence numbers. Other batches are appended. Cache space for a batch is reserved before
+ * validation, and the reservation keeps other appends out until the batch is appended.
  *
- * Validation also uses uncommitted batches, so each response names a batch that must be committed
- * before it is sent (PRD-4); the epoch table shows whether that batch survived (EPT-2).
+ * A result may depend on an uncommitted batch, so the response is held until that batch is
+ * committed (PRD-4). The log's leader epoch history shows whether the batch was truncated in the
+ * meantime (EPT-2).
  *
  * A response that reports something missing, such as a sequence gap, could be wrong if it came from
  * a deposed leader. It is sent only after a heartbeat round has confirmed leadership.
  *
- * A leader starts validating once its epoch start batch is committed. Any earlier response would
- * have to wait for that anyway.
+ * A leader starts validating once the first batch of its epoch is committed. Any earlier response
+ * would have to wait for that anyway.
  */
 #include <inttypes.h>
 
@@ -126,8 +127,8 @@ static struct replica_response response_of(const struct replica *replica,
     return response;
 }
 
-/* Build the response for @proposal: the client's batch, or the control batch that records its
- * refusal. */
+/* Build the response to an append. @proposal is the log position of the client's batch or, if the
+ * append was refused for @reason, of a control batch that records the refusal. */
 static struct replica_response response_appended(const struct replica *replica,
                                                  const struct replica_proposal *proposal,
                                                  enum condition_reason reason)
@@ -144,8 +145,9 @@ static struct replica_response response_appended(const struct replica *replica,
         .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
 }
 
-/* Record that the append condition of @batch failed, by appending a control batch that uses up its
- * producer sequence numbers. */
+/* Record that @batch was rejected because its expected end offset or fencing token was wrong. This
+ * appends a control batch that uses up the producer sequence numbers of @batch, so that the
+ * producer's next batch leaves no gap. */
 static enum pyr_err append_refusal(struct replica *replica,
                                    const struct producer_batch *batch,
                                    enum condition_reason reason,
@@ -168,7 +170,8 @@ static enum pyr_err append_refusal(struct replica *replica,
     return err;
 }
 
-/* Parse the reserved batch of @bytes and check that a client may append it. */
+/* Parse the batch, @bytes long, that was written into the space reserved at the end of the log's
+ * cache. Check that a client may append it. */
 static enum pyr_err batch_read(const struct replica *replica,
                                size_t bytes,
                                struct producer_batch *ret_batch,
@@ -261,8 +264,8 @@ enum pyr_err replica_append_if(struct replica *replica,
     case CONDITION_RESPONSE:
         replica_unreserve(replica);
         *ret_response = response_of(replica, &result);
-        /* Reserving space for the batch may have appended a timestamp control record, which must
-         * still be replicated. */
+        /* The batch is not appended, but reserving space for it may have appended a control record
+         * with the current time (for retention). That record must be replicated. */
         replica_schedule(replica);
         return PYR_OK;
     case CONDITION_REFUSE:
@@ -288,7 +291,7 @@ enum pyr_err replica_raise_token(struct replica *replica,
                       replica->partition->name);
     }
     if (err == PYR_OK && replica->has_reserved) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': a batch is being built",
+        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way",
                       replica->partition->name);
     }
     if (err != PYR_OK) {

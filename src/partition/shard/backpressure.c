@@ -14,10 +14,10 @@
  * Such old-epoch batches also get three times the usual limit. Otherwise, after a network
  * partition, two nodes could each be full of data that cannot commit until the other accepts it.
  *
- * Many logs could still fill that space, each with too little of its backlog to commit. The second
- * half of the space therefore goes to one log at a time, until it has caught up. All nodes pick the
- * waiting log with the lowest id, so they work on the same one. A log loses its turn if it stops
- * requesting space.
+ * Many logs together could still reach that higher limit before any of them has received all of its
+ * old-epoch batches, so none could commit. Once half of the limit is used, only one log at a time
+ * may therefore add more, until it has caught up. All nodes pick the waiting log with the lowest
+ * id, so they work on the same one. A log loses its turn if it stops requesting space.
  */
 #include <string.h>
 
@@ -25,8 +25,9 @@
 #include "base/mutant.h"
 #include "partition/shard/internal.h"
 
-/* Claim the extra cache space that lets a lagging log reach its leader's epoch. Only one log at a
- * time may use it. Returns false if a log with a lower id holds the claim. */
+/* Claim the extra cache space in which a lagging follower holds batches of earlier epochs until
+ * they can commit. Only one log at a time may use that space. Returns false if a log with a lower
+ * id holds the claim. */
 static bool claim_catch_up_turn(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -68,8 +69,8 @@ enum pyr_err uncommitted_check(struct partition *partition,
     uint64_t most = share < UNCOMMITTED_BYTES_MAX ? share : UNCOMMITTED_BYTES_MAX;
     uint64_t log_max = most / UNCOMMITTED_LOG_SHARE * slack;
     bool is_old = slack > 1 && partition->epoch_last != partition->epoch;
-    /* Batches of earlier leader epochs get a higher cache limit, because nothing can commit until
-     * the log has all of them. */
+    /* While the log is catching up on earlier leader epochs, allow more uncommitted bytes in the
+     * write cache: nothing can commit until the log has all batches of those epochs. */
     if (is_old) {
         most = share < UNCOMMITTED_OLD_BYTES_MAX ? share : UNCOMMITTED_OLD_BYTES_MAX;
     }
@@ -104,8 +105,8 @@ bool uncommitted_grow_cache(struct partition *partition, size_t bytes)
     uint64_t wanted = align_up(UNCOMMITTED_SHARE * waiting + 1, BLOCK_BYTES);
     uint64_t held = cache->bytes + cache_chunk_needed(bytes);
     if (!cache->evictable_first && held > wanted) {
-        /* Mostly empty chunks have used up the cache's memory. Base the new limit on the bytes
-         * allocated rather than on the size of the data. */
+        /* The cache's memory is used up by buffers that are mostly empty. Raise the cache's size
+         * limit to the bytes allocated, which is more than the size of the data would call for. */
         wanted = held;
     }
     uint64_t most = shard->options.cache_bytes_max + CACHE_GROWTH_BYTES_MAX;
@@ -130,8 +131,9 @@ void uncommitted_shrink_cache(struct shard *shard)
     }
     while (cache->bytes > bytes_max && cache_evict_one(cache)) {
     }
-    /* CCH-1: lower the cache's limit to the configured size only if its contents fit. Readers may
-     * still hold cache memory; if so, retry after the next flush to segments. */
+    /* CCH-1: restore the cache's configured size limit only if the contents now fit. They may not,
+     * because batches that readers are using cannot be evicted. In that case this function runs
+     * again after the next flush to segments. */
     if (cache->bytes <= bytes_max) {
         cache->bytes_max = bytes_max;
     }

@@ -2,10 +2,11 @@
 /*
  * Takes checkpoints, which let the WAL discard old entries.
  *
- * A checkpoint notes the WAL position and the end of every log. In FLUSHING, each log is flushed
- * and synced up to that target, a few at a time, while appends continue. In WRITING, the WAL
- * durably stores one entry per log, and can then recycle its files before the noted position. An
- * entry refers only to synced segments (SHD-1), and replay skips anything that it already covers.
+ * A checkpoint first notes the WAL position and every log's end offset. In the FLUSHING state, the
+ * logs are written to their segments and synced up to those offsets, a few at a time, while appends
+ * continue. In the WRITING state, the checkpoint is stored durably, with one checkpoint entry per
+ * log. The WAL can then recycle its files before the noted position. A checkpoint entry refers only
+ * to synced segments (SHD-1), and WAL replay skips the data that those segments already hold.
  *
  * Uncommitted batches cannot be flushed (PAR-9). Waiting for them would let one unavailable quorum
  * fill the WAL for all logs, so they are copied into the log's checkpoint entry instead.
@@ -44,8 +45,8 @@ static void checkpoint_start(struct shard *shard)
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
 
     shard->is_checkpoint_requested = false;
-    /* The checkpoint can cover the whole WAL, since only bookkeeping entries follow the last
-     * append. */
+    /* The checkpoint can cover the whole WAL: anything after the shard's last append was written by
+     * the WAL for its own use and changes no log. */
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
     shard->checkpoint_position =
@@ -106,8 +107,8 @@ static bool checkpoint_flush(struct shard *shard)
 {
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING);
 
-    /* Skip the logs that are ready for the checkpoint. A later commit can make one unready again,
-     * so all are rechecked on reaching the end of the list. */
+    /* Skip the logs that are already synced far enough for the checkpoint. A later commit can give
+     * a skipped log more data to sync, so recheck all logs on reaching the end of the list. */
     while (shard->checkpoint_next && log_is_ready(shard->checkpoint_next)) {
         shard->checkpoint_next = shard->checkpoint_next->next;
     }
@@ -219,7 +220,8 @@ int64_t checkpoint_purge_offset(const struct partition *partition)
 }
 
 /* Fill @state with the log's checkpoint entry, as of the end of its synced data. For a replicated
- * log, the saved time is also as of that offset; later times are in the log's control batches. */
+ * log, the time used for retention is also saved as of that point, because later times can be
+ * recovered from the log's control batches. */
 void checkpoint_entry_fill(const struct partition *partition, struct log_state *state)
 {
     ASSERT(partition->offset_written <= partition->offset_end);

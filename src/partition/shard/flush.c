@@ -2,8 +2,8 @@
 /*
  * Flushes the write cache to segments in large writes.
  *
- * A log with unflushed bytes is in the shard's dirty list. It is flushed when its oldest byte
- * reaches the buffer time, when enough has accumulated, when an append needs cache space, or for a
+ * A log with unflushed bytes is in the shard's dirty list. It is flushed when its oldest byte has
+ * waited buffer_time_ns, when enough has accumulated, when an append needs cache space, or for a
  * checkpoint. Flushed data stays cached for readers until it is evicted.
  *
  * During a burst of appends, a size-triggered flush is postponed while the cache has space, so that
@@ -166,12 +166,12 @@ static struct bytes span_of(const struct partition *partition, const struct cach
 }
 
 /*
- * Return the size of the part of @span before its first clock record (a control batch that sets the
- * log's time). If @takes_first, a leading clock record is included.
+ * Return the size of the part of @span before its first clock record (a control batch that records
+ * the current time). If @takes_first, a clock record at the very start is counted, not stopped at.
  *
- * Each segment stores the log's time at its end (segment/log.h). A write passes a single time and
- * may be cut short by a segment roll, so in a replicated log a clock record must be the first batch
- * of its write.
+ * Each segment stores the latest time recorded in it (segment/log.h). A segment write is given only
+ * one time for all of its batches, and may stop early when the segment fills up. For that time to
+ * be right wherever the write stops, a clock record must be the first batch of its write.
  */
 static size_t clock_record_position(struct bytes span, bool takes_first)
 {
@@ -227,8 +227,9 @@ static void parts_acquire(struct partition *partition, struct work_parts *parts)
     ASSERT(parts->count > 0);
 }
 
-/* Return the retention timestamp to store with the batches in @parts. For a replicated log it comes
- * from those batches, because the log's current time may come from uncommitted records. */
+/* Return the time from which retention measures the age of the batches in @parts. A replicated log
+ * records its time in control batches. Use the newest such time up to @parts, because the log's
+ * latest time may come from a batch that is not committed yet. */
 static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
 {
     ASSERT(partition->clock_written_ms <= partition->clock_ms);
@@ -240,7 +241,8 @@ static int64_t parts_clock(const struct partition *partition, const struct work_
     struct batch_header header;
     enum pyr_err err = batch_header_read(first, &header, NULL);
     ASSERT(err == PYR_OK);
-    /* Look only at the first batch: parts_acquire() starts a new write at every clock record. */
+    /* Only the first batch can be a control record that stores the time, because parts_acquire()
+     * starts a new write at every such record. */
     first.count = header.bytes;
     return clock_after_batches(first, partition->clock_written_ms);
 }
@@ -264,7 +266,8 @@ int64_t flush_end(const struct partition *partition)
     return partition->is_replicated ? partition->offset_committed : partition->offset_end;
 }
 
-/* Handle an error from planning a segment job. Running out of memory schedules a retry. */
+/* Handle an error from preparing a background job on a log's segments. If memory ran out, schedule
+ * a retry. */
 static void on_plan_error(struct shard *shard, enum pyr_err err, const struct pyr_error *error)
 {
     ASSERT(err != PYR_OK);
@@ -276,7 +279,7 @@ static void on_plan_error(struct shard *shard, enum pyr_err err, const struct py
     }
 }
 
-/* Plan a segment write of the batches in work->parts. */
+/* Prepare @work as a job that writes the batches in work->parts to the log's segments. */
 static bool plan_write(struct partition *partition, struct work *work)
 {
     work->parts.clock_ms = parts_clock(partition, &work->parts);
@@ -320,8 +323,9 @@ void flush_roll_idle(struct partition *partition)
     }
     int64_t base = 0;
     bool is_due = segment_roll_due_ms(partition->segments, &base) <= partition->clock_ms;
-    /* A segment written before the log first recorded the time has no timestamp, so retention uses
-     * the start time of the next segment. Roll now to create that next segment. */
+    /* Retention needs to know a segment's age. If the segment was written before the log stored any
+     * wall-clock time, retention uses the start time of the next segment, so roll now to create
+     * one. */
     is_due |= partition->clock_ms > 0 && segment_log_clock(partition->segments) == 0 &&
               segment_log_end(partition->segments).bytes > 0;
     work->parts.count = 0;
@@ -418,8 +422,8 @@ static void append_apply(struct partition *partition, struct work *work)
     cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
-    /* Record the segment's retention timestamp only if data was written. Otherwise the timestamp
-     * belongs to the next segment. */
+    /* Update the time that retention uses for the written data only if this job wrote something.
+     * Otherwise its batches, and their time, will go into the next segment. */
     if (bytes > 0) {
         partition->clock_written_ms = work->parts.clock_ms;
     }
@@ -484,8 +488,9 @@ static void sync_apply(struct partition *partition, struct work *work)
     shard_flush_timer(shard);
 }
 
-/* Finish removing segments. The background job only renamed their files, so run the job again, on
- * this thread, to delete them. Reopening the log would also delete them. */
+/* Finish removing segments, which takes two runs of @work. The first run, in the background,
+ * renamed their files. The second, here on this thread, deletes the renamed files. Any that remain
+ * are deleted when the log is reopened. */
 static void removal_apply(struct partition *partition, struct work *work)
 {
     enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, NULL);
@@ -628,8 +633,9 @@ static void flush_finish(struct shard *shard, struct work *work)
     ASSERT(work->partition->shard == shard);
 
     struct partition *partition = work->partition;
-    /* Start no further job for this log after a scrub step or a preallocation. A failed
-     * preallocation would otherwise be retried in a loop. */
+    /* A finished job may be followed by an fsync or a preallocation for the same log. Skip this
+     * after a scrub, which only checks data, and after a preallocation, which would be retried in a
+     * loop if it failed. */
     bool is_followed = work->kind != WORK_PREPARE && work->kind != WORK_SCRUB;
     flush_apply(work);
     if (is_followed && shard->failure.code == PYR_OK) {
@@ -637,9 +643,9 @@ static void flush_finish(struct shard *shard, struct work *work)
     }
 }
 
-/* Process the results of finished background jobs. Segment syncs come last, and wait for any
- * running write to the same log: the kernel reports a writeback error only once, and that write may
- * have received it. */
+/* Process the results of finished background jobs. The result of a segment fsync is processed last,
+ * and only once no write to the same log is running. The kernel reports a writeback error only
+ * once, so the fsync may have succeeded only because such a write received the error. */
 static void flush_finish_all(struct shard *shard)
 {
     for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {

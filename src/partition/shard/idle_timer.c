@@ -5,13 +5,14 @@
  * Work starts only from shard_step(), so an idle shard needs a timer. Checks are at least a second
  * apart, and the timer runs only when there is a reason:
  *
- *      activity since the last check              -> at the next allowed check
- *      a segment will expire or roll              -> at that time, but within a minute
- *      a compaction waits, a flush lacked memory  -> at the next allowed check
- *      a checkpoint is pending                    -> likewise, but not before its retry time
- *      none of these                              -> never
+ *      activity since the last check        -> at the next allowed check
+ *      a segment will expire or roll        -> at that time, or in a minute if that is sooner
+ *      a compaction is in progress          -> at the next allowed check
+ *      a flush failed for lack of memory    -> at the next allowed check
+ *      a checkpoint is pending              -> likewise, but not before its retry time
+ *      none of these                        -> never
  *
- * The one-minute cap exists because the log's clock follows the wall clock, which may jump forward
+ * The one-minute cap exists because segment age follows the wall clock, which may jump forward
  * while the monotonic timer runs.
  */
 #include "base/assert.h"
@@ -79,8 +80,8 @@ void shard_idle_step(struct shard *shard)
         shard->idle_progress = shard->progress;
         shard_check_soon(shard);
     }
-    /* Keep a timer set while a checkpoint is pending; if it fails, nothing else wakes the shard to
-     * retry. */
+    /* Keep a timer set while a checkpoint is pending. If the checkpoint fails, nothing else wakes
+     * the shard to retry. */
     if (shard->is_checkpoint_requested || shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
         bool is_later = shard->checkpoint_retry_ns > shard->retention_due_ns;
         idle_wake(shard, is_later ? shard->checkpoint_retry_ns : shard->retention_due_ns);

@@ -39,7 +39,7 @@ struct shard_orphans {
     size_t count;
 };
 
-/* The background scrub; see partition/cleanup/scrub.c. */
+/* State of the scrub, a background scan of the stored logs for corruption. */
 struct shard_scrub {
     struct segment_scrub inner;
     struct partition *partition; /* The log being scrubbed, during a pass. */
@@ -58,17 +58,18 @@ struct scrub_position {
     int64_t offset; /* The next offset for the scrub to verify. */
 };
 
-/* State of the hints file, which saves the scrub position and the elapsed grace periods of deleted
- * logs; see partition/cleanup/hints.h. */
+/* State of the hints file (partition/cleanup/hints.h). It saves two things across restarts: how far
+ * the background corruption scan has got, and how long each deleted log has waited for removal. */
 struct shard_hints {
     bool may_exist; /* The file may exist. */
     /* The file that saves the scrub position and the deletion timers needs rewriting. */
     bool is_stale;
-    /* True if the hints file may still list a log as deleted that has since been restored or
-     * removed. */
+    /* True if the file that saves the timers of deleted logs may still list a log that has since
+     * been restored or removed for good. */
     bool may_list_live_logs;
     bool is_running; /* A job is saving the scrub position and deletion timers. */
-    /* When to next save the scrub position and deletion timers; 0 if there is nothing to save. */
+    /* When to next save the progress of the background corruption scan and the timers for removing
+     * deleted logs; 0 if there is nothing to save. */
     uint64_t due_ns;
     struct io_timer timer;
 
@@ -140,7 +141,7 @@ struct shard {
 
     /* Output array of the consensus state machine, shared by all replicas; allocated lazily. */
     struct replica_effect *effects;
-    struct list scheduled;    /* Replicas waiting for a step; see partition/replica/scheduler.c. */
+    struct list scheduled;    /* Replicas that have events to process. */
     struct throttle throttle; /* Throttles followers that are catching up. */
 
     struct deleted
@@ -160,8 +161,8 @@ struct shard {
 
     uint64_t disk_full_ns; /* When the disk became full. */
     struct log_id
-        /* The one log that may use the extra cache allowance to catch up; see
-         * partition/shard/backpressure.c. */
+        /* Only one log at a time may exceed the cache limit in order to catch up with its leader.
+         * This is that log. */
         catch_up_log;
     /* When the lagging replica `catch_up_log` last asked to exceed the cache limit; 0 if there is
      * no such replica. */
@@ -207,15 +208,15 @@ void dirty_unlink(struct partition *partition);
 int64_t flush_end(const struct partition *partition);
 
 /** Return PYR_ERR_BUSY if @bytes more would exceed the limits on replicated data not yet in
- * segments. @slack is 1 for a leader and higher for a follower, which must be able to accept
- * everything its leader holds. */
+ * segments. @slack scales those limits: it is 1 for a leader and higher for a follower, which must
+ * be able to accept everything its leader holds. */
 MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
                                           size_t bytes,
                                           uint64_t slack,
                                           struct pyr_error *reterr);
 
-/** Let another log use the extra cache space reserved for catching up, now that @partition has
- * reached its leader's epoch. */
+/** Let another log use the extra cache space that only one lagging log at a time may use to catch
+ * up. Call this once @partition has caught up to its leader's epoch. */
 void uncommitted_release_turn(struct partition *partition);
 
 /** Raise the cache limit to fit a batch of @bytes that @partition needs in order to commit. Returns
@@ -227,8 +228,9 @@ bool uncommitted_grow_cache(struct partition *partition, size_t bytes);
  * fits. */
 void uncommitted_shrink_cache(struct shard *shard);
 
-/** Record in the WAL that the replicated @partition is committed up to the end of its segments.
- * This bounds the uncommitted data that recovery must keep in memory. */
+/** Record in the WAL that everything in the segment files of the replicated @partition is
+ * committed. Recovery must keep data in memory until it knows that the data is committed, so this
+ * limits the memory that recovery needs. */
 void commit_write_entry(struct partition *partition);
 
 /** Request an immediate flush, because an append is waiting for cache space. */
@@ -237,7 +239,8 @@ void shard_flush_request(struct shard *shard);
 /** Request a checkpoint if @err indicates that the WAL is full. */
 void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err);
 
-/** Return a free slot for background work, or NULL. */
+/** Return an unused entry of the shard's fixed array of background jobs, or NULL if all are
+ * busy. */
 struct work *shard_work_free(struct shard *shard);
 
 /** Schedule the shard's first retention and compaction check. */
@@ -265,8 +268,9 @@ int64_t checkpoint_purge_offset(const struct partition *partition);
  * checkpoint requires. @state points into @partition. */
 void checkpoint_entry_fill(const struct partition *partition, struct log_state *state);
 
-/** Encode @state, from checkpoint_entry_fill(), and its cached batches at @data. Returns the size,
- * which equals checkpoint_entry_bytes(). */
+/** Encode @state, from checkpoint_entry_fill(), at @data. Append the batches of @partition that the
+ * checkpoint must store because they are not yet in synced segments. Returns the size, which equals
+ * checkpoint_entry_bytes(). */
 size_t checkpoint_entry_write(const struct partition *partition,
                               const struct log_state *state,
                               uint8_t *data);
@@ -300,10 +304,10 @@ bool flush_plan_append(struct partition *partition, struct work *work);
 bool flush_plan_sync(struct partition *partition, struct work *work);
 
 /** Start a new segment in the idle, unreplicated @partition if the active one is too old. A
- * replicated log needs no such call: it rolls when it writes a clock record. */
+ * replicated log needs no such call: it rolls when it appends an entry that records the time. */
 void flush_roll_idle(struct partition *partition);
 
-/** Apply the result of the finished background job @work, and free its slot. */
+/** Apply the result of the finished background job @work, and mark @work as free for reuse. */
 void flush_apply(struct work *work);
 
 /** Write the cached batches of @partition to segments now, without running the event loop. */

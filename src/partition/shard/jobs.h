@@ -46,8 +46,9 @@ struct work_parts {
     struct cache_chunk *chunks[FLUSH_PARTS_MAX];
     struct bytes spans[FLUSH_PARTS_MAX];
     size_t count;
-    int64_t clock_ms; /* The log's retention clock at the end of the flushed or synced data. */
-    /* The data stops just before a control batch that sets the log's time. */
+    /* The newest time that the log had recorded at the end of this data; used for retention. */
+    int64_t clock_ms;
+    /* The data stops just before a control batch that stores the current time for retention. */
     bool ends_at_clock_record;
 };
 
@@ -82,7 +83,8 @@ struct work {
     uint32_t tail_bytes;
     int tail_error; /* The errno from reading the segment's last partial block into `tail`, or 0. */
 
-    /* Callbacks for the kinds of job that cleanup/ implements. */
+    /* The next two callbacks are set only for cleanup jobs (see partition/cleanup/). */
+
     /* Runs on a pool thread to remove a deleted log (WORK_CLEAR) or to save scrub and deletion
      * progress (WORK_HINTS). */
     void (*run)(struct work *work);

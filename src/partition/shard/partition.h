@@ -19,33 +19,36 @@ struct shard;
 struct partition_state;
 struct replica;
 
-/* The sync policy: where an append is when it is acknowledged. */
+/* The sync policy: how durable an append must be before it is acknowledged. */
 enum partition_policy {
     PARTITION_POLICY_ALWAYS, /* On stable storage. */
     PARTITION_POLICY_BATCH,  /* Acknowledge once in memory; sync within interval_ns. */
-    /* Acknowledge once in memory; write to the kernel within interval_ns, or at once with
-     * write_through. */
+    /* Acknowledge once the append is in memory, and write it to the kernel's page cache within
+     * interval_ns. If the option write_through is set, write it there before acknowledging. */
     PARTITION_POLICY_OS,
 };
 
 struct partition_options {
     enum partition_policy policy;
     uint64_t interval_ns; /* The interval for policies `batch` and `os`. */
-    bool write_through;   /* Policy `os`: write to the kernel before the append returns. */
-    bool sync_on_write;   /* If is_cached is false: sync the segment before committing an append. */
-    bool is_cached;       /* If false, every append is flushed to its segment at once. */
-    bool use_mmap;        /* Read segments with mmap. */
-    bool is_compacted;    /* Keep the newest record of each key. */
-    bool is_replicated;   /* A replica sets the commit offset; see commit.c. */
+    /* With PARTITION_POLICY_OS: write to the kernel before the append returns. */
+    bool write_through;
+    /* In a log that is not cached: fsync the segment before committing an append. */
+    bool sync_on_write;
+    bool is_cached;     /* If false, every append is flushed to its segment at once. */
+    bool use_mmap;      /* Read segments with mmap. */
+    bool is_compacted;  /* Keep the newest record of each key. */
+    bool is_replicated; /* Consensus decides the commit offset; see commit.c. */
     /* The codec with which a node compresses batches that arrive uncompressed. */
     enum batch_codec compression;
     struct log_id id; /* Replicated: the log id that all replicas share. */
     /* Replicated logs only: distinguishes successive assignments of the partition to this node.
      * Used when creating the log. */
     uint32_t assignment_epoch;
-    uint64_t segment_bytes;   /* Roll a segment at this size. */
-    uint64_t segment_age_ms;  /* Roll at this age; 0: never. */
-    uint64_t retention_ms;    /* Delete data older than this by the log's clock; 0: never. */
+    uint64_t segment_bytes;  /* Roll a segment at this size. */
+    uint64_t segment_age_ms; /* Roll at this age; 0: never. */
+    /* Delete data older than this, measured by the times recorded in the log; 0: never. */
+    uint64_t retention_ms;
     uint64_t retention_bytes; /* Delete the oldest data above this size; 0: never. */
     struct pyr_compaction compaction;
 };
@@ -54,13 +57,13 @@ struct partition_options {
 MUST_CHECK enum pyr_err compaction_settings_check(const struct pyr_compaction *settings,
                                                   struct pyr_error *reterr);
 
-/* A WAL entry that has been appended but is not durable yet: a batch, a log truncation or a newly
- * promised epoch. */
+/* A WAL entry that has been appended but is not durable yet. It holds a batch, a log truncation or
+ * the replica's new epoch (like persisting currentTerm in Raft). */
 struct partition_pending {
     struct partition *partition;
     uint64_t position; /* The entry is durable once the WAL is synced up to here. */
     int64_t offset_end;
-    int32_t promised_epoch; /* The log's promised epoch when this WAL entry was appended. */
+    int32_t promised_epoch; /* The replica's epoch (Raft's currentTerm) at append time. */
     uint64_t since_ns;      /* When the WAL entry was appended, if latency is being measured. */
 };
 
@@ -75,14 +78,14 @@ struct partition_scrub {
     int64_t damage_offset;
 };
 
-/* State of the checkpoint flag that allows acknowledging before fsync; see
- * partition/replica/relaxed_ack.c. */
+/* A replica must record in a checkpoint that it may acknowledge writes before fsync, so that it
+ * knows after a crash that it may have lost some. This struct tracks the saving of that flag. */
 struct partition_relaxed_ack {
-    /* The replica may acknowledge before fsync, or is recovering from a crash that may have lost
-     * such writes. */
+    /* True if the next checkpoint must record that this replica may acknowledge writes before
+     * fsync. Also true while the replica recovers from a crash that may have lost such writes. */
     bool is_wanted;
-    /* Whether acknowledging before fsync was allowed (`is_wanted`) when the newest checkpoint
-     * started. */
+    /* The value that `is_wanted` (this replica may acknowledge writes before fsync) had when the
+     * newest checkpoint started. */
     bool was_wanted;
     /* True if the newest checkpoint, durable or not, records that this replica may acknowledge
      * before fsync. */
@@ -93,7 +96,7 @@ struct partition_relaxed_ack {
 
 /* The only calls from the storage layers up to a replica. replica_open installs them. */
 struct partition_hooks {
-    /* Schedule a step of @replica: its log has changed, or the shard has failed. */
+    /* Schedule @replica to run, because its log has changed or its shard has failed. */
     void (*wake)(struct replica *replica);
 
     /* Encode the positions that peers have acknowledged into partition->peer_acks, which is about
@@ -116,13 +119,15 @@ struct partition {
     bool is_open;     /* A caller holds an open handle to this log. */
     bool is_deleting; /* All calls fail with PYR_ERR_NOT_FOUND. */
     bool is_deleted;  /* Removed from the shard but still open; see partition/delete.c. */
-    /* The log was undeleted; its deleted.state marker file must stay until the next checkpoint. */
+    /* The log's directory may still have a deleted.state file, from a deletion that failed or was
+     * undone. That file is removed only after the next checkpoint. */
     bool has_state_file;
 
     /* Log start offset. For this and the offsets below, see the diagram in log/partition.h. */
     int64_t offset_start;
-    /* The log start that users see, as a record offset (log/offsets.h). After a trim in the middle
-     * of a segment, offset_start may lie a little before that record. */
+    /* The log start offset in the numbering that users see, which counts only records and skips
+     * internal entries (log/offsets.h). After a deletion up to the middle of a segment,
+     * offset_start may lie a little before this record. */
     int64_t record_start;
     int64_t offset_end;
     int64_t offset_committed;
@@ -145,13 +150,16 @@ struct partition {
     uint64_t entry_checkpointed;
     uint64_t position_end; /* WAL position after this log's last append since startup. */
 
-    /* Retention measures age by the times that the log has recorded; see log/clock.c. */
-    int64_t clock_ms; /* The newest clock record. */
-    /* Replicated logs only: the time in the newest timestamp control batch written to a segment. */
+    /* The log periodically stores the current time, and retention measures age by these stored
+     * times (log/clock.c). This is the newest one. */
+    int64_t clock_ms;
+    /* Replicated logs only. Control batches record the wall-clock time for retention; this is the
+     * newest such time that has been written to a segment. */
     int64_t clock_written_ms;
-    /* Replicated logs only: the newest time recorded in the log below `offset_synced`. */
+    /* Replicated logs only: the newest wall-clock time that a control batch below `offset_synced`
+     * stores for retention. */
     int64_t clock_synced_ms;
-    int64_t clock_base_ms;  /* The log's time when the monotonic clock read clock_mono_ns. */
+    int64_t clock_base_ms;  /* Time used for retention, as of monotonic time clock_mono_ns. */
     uint64_t clock_mono_ns; /* Monotonic time. */
     /* [clock_only_start, clock_only_end) is the newest offset range with no data, only control
      * batches that store the time. */
@@ -164,15 +172,18 @@ struct partition {
     struct segment_compact *compact; /* The compaction in progress, or NULL. */
     /* The replica is replacing segments, so a running compaction must end and none may start. */
     bool is_compaction_paused;
-    bool has_install_file; /* The directory holds install.state; see segment/install.h. */
-    int64_t cleaned_to;    /* The log is compacted below this offset. */
+    /* The file install.state exists: a switch to segments copied from peers is unfinished. */
+    bool has_install_file;
+    int64_t cleaned_to; /* The log is compacted below this offset. */
     int64_t thinned_to; /* Compactions since startup may have dropped records below this offset. */
-    /* Base offset of the segment that held the end of the synced data at the newest checkpoint. */
+    /* Base offset of the segment in which crash recovery would start, according to the newest
+     * checkpoint, which may not be durable yet. */
     int64_t recovery_segment_written;
-    /* Base offset of the segment that holds the newest durable checkpoint's recovery point. */
+    /* Base offset of the segment in which crash recovery would start, according to the newest
+     * durable checkpoint. */
     int64_t recovery_segment_durable;
     uint64_t compaction_due_ns;   /* When the log began to wait for a compaction, or 0. */
-    int64_t compaction_failed_ms; /* The log's time when a compaction last failed, or 0. */
+    int64_t compaction_failed_ms; /* When a compaction last failed, by clock_now_ms(), or 0. */
     /* Bytes of the running compaction already charged to the compaction rate limit. */
     uint64_t compaction_charged;
     uint64_t records_compacted; /* Records dropped by compaction. */
@@ -197,21 +208,21 @@ struct partition {
     /* The persisted log start offset; see partition/cleanup/retention.c. */
     int64_t start_written; /* The log start offset in the newest checkpoint. */
     int64_t start_durable; /* The log start offset in the newest durable checkpoint. */
-    bool has_removal;      /* There may be segments below start_durable to remove. */
+    bool has_removal;      /* Segments below the durable log start offset may await deletion. */
 
     /* Replicated logs: the positions that peers have acknowledged, encoded for the WAL; see
      * partition/replica/peer_acks.c. */
     uint8_t *peer_acks;
     uint32_t peer_acks_bytes;
 
-    /* Replicated: the log end before recovery dropped a damaged segment, or zero; see
-     * partition/log/lost_tail.c. */
+    /* Replicated logs only: if recovery dropped a damaged segment, where the log ended before the
+     * drop; otherwise zero. See partition/log/lost_tail.c. */
     struct quorum_position previous_log_end;
-    /* Recovery dropped a damaged segment, and no durable checkpoint records the earlier log end
-     * yet. */
+    /* Recovery dropped a damaged segment, and the log end from before the drop (previous_log_end)
+     * is not yet in a durable checkpoint. */
     bool is_previous_end_unsaved;
-    /* The checkpoint being written records where the log ended before recovery dropped a damaged
-     * segment. */
+    /* True if the checkpoint now being written includes previous_log_end, the log end from before
+     * recovery dropped a damaged segment. */
     bool is_previous_end_written;
     struct lost_tail *lost_tail; /* Used only during recovery. */
 
@@ -241,8 +252,9 @@ struct partition {
     bool flush_continues;
 
     /* What the checkpoint in progress must cover for this log. */
-    int64_t checkpoint_target;  /* The checkpoint needs the log synced up to this offset. */
-    uint64_t checkpoint_number; /* The log's WAL entry number when the checkpoint started. */
+    int64_t checkpoint_target; /* The checkpoint needs the log synced up to this offset. */
+    /* Sequence number of this log's last WAL entry when the checkpoint started. */
+    uint64_t checkpoint_number;
 
     struct partition_scrub scrub;
 

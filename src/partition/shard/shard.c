@@ -51,7 +51,7 @@ void pending_pop_durable(struct shard *shard)
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     uint64_t durable = wal_durable_position(shard->wal);
-    /* A newly durable WAL write frees its buffer, which counts as progress. */
+    /* Count a newly durable WAL write as shard activity: it frees a buffer for new appends. */
     shard->progress += durable != shard->durable_seen;
     shard->durable_seen = durable;
     uint32_t count = shard->pending_count;

@@ -2,13 +2,13 @@
 /*
  * A shard: one event loop, one WAL, and the logs that share them.
  *
- * The owner drives the shard by calling io_loop_wait() (with no lock held), io_loop_dispatch() and
+ * One thread drives the shard by calling io_loop_wait() (with no lock held), io_loop_dispatch() and
  * shard_step(). A step processes completed WAL writes and background jobs, and starts new work.
  * Only opening and closing block.
  *
- * partition_append() adds an entry to the WAL and to the pending queue, and shard_kick() submits
- * the write. Once it is durable, shard_step() advances the commit offset. Cached data is later
- * flushed to segments, and a checkpoint is taken when the WAL is half full.
+ * partition_append() caches a batch and queues it for the WAL, and shard_kick() submits the write.
+ * Once the write is durable, shard_step() advances the commit offset. Cached data is later flushed
+ * to segments, and a checkpoint is taken when the WAL is half full.
  *
  * A failed WAL write or fsync fails the shard permanently: appends are rejected, but reads
  * continue. On a full disk, appends fail with PYR_ERR_DISK_FULL until a retry succeeds.
@@ -17,7 +17,7 @@
  *   SHD-1  a checkpoint's recovery points cover only synced segment data
  *   SHD-2  pending appends become durable in WAL order
  *
- * Threads: one owner at a time. All queues are bounded; see base/limits.h.
+ * Threads: one thread at a time. All queues are bounded; see base/limits.h.
  */
 #ifndef SHARD_SHARD_H
 #define SHARD_SHARD_H

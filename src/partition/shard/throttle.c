@@ -9,18 +9,20 @@ enum {
      * value. */
     STEP_PARTS = 512,
     LATE_STEPS = 99,
-    /* A very slow commit counts as several late commits, but at most this many, so that a single
-     * disk stall does not throttle followers for long. */
+    /* Each slow commit lengthens the delay between sends to lagging followers. A very slow commit
+     * counts as several, but at most this many, so that one disk stall does not throttle followers
+     * for long. */
     LATE_COMMITS_MAX = 8,
     STEPS_MAX = STEP_PARTS / 2,
-    /* The baseline commit latency adapts this many times more slowly than the pause between
-     * sends. */
+    /* The estimate of normal commit latency is adjusted in steps this many times smaller than those
+     * of the delay between sends to lagging followers. */
     BASELINE_SLOWDOWN = 4,
     /* A throttled follower is sent at least this many records per record appended, so that it
      * catches up. */
     GAIN = 2,
-    /* A throttled follower must be sent GAIN records per record appended. The leader may owe it at
-     * most this many messages' worth of records, and owes that much at the start. */
+    /* For each record appended, the leader owes a throttled follower GAIN records of catch-up data.
+     * This debt is capped at the records that fit in this many messages, and it starts at the
+     * cap. */
     DEBT_PIECES = 16,
 };
 
@@ -32,8 +34,8 @@ enum {
  * lower value it would rise too slowly. */
 #define PAUSE_NS_MIN UINT64_C(100000)
 
-/* Return @value_ns raised by the fraction LATE_STEPS / @parts if a commit was slow (@is_late), or
- * else lowered by @steps / @parts. */
+/* Move @value_ns, a delay or latency estimate, one step. If a commit was slow (@is_late), raise it
+ * by the fraction LATE_STEPS / @parts; otherwise lower it by the fraction @steps / @parts. */
 static uint64_t adjust_estimate(uint64_t value_ns, bool is_late, uint64_t steps, uint64_t parts)
 {
     ASSERT(steps < parts);
@@ -56,7 +58,8 @@ static bool is_catching_up(const struct throttle *pace, uint64_t now_ns)
 }
 
 /* Return the new delay between messages to a lagging follower, after a commit that took @spent_ns.
- * Commit latency is sampled, so a very slow commit counts as several. */
+ * A slow commit lengthens the delay. A very slow one counts as several slow commits, because only
+ * some commits are timed. */
 static uint64_t next_pause(const struct throttle *pace, uint64_t spent_ns, uint64_t steps)
 {
     uint64_t late_ns = pace->baseline_ns + pace->baseline_ns / 4;

@@ -3,16 +3,15 @@
  * Adaptive throttle for followers that are catching up.
  *
  * Unthrottled catch-up saturates disks and links and delays client appends, and no fixed rate suits
- * all loads. The shard therefore learns its p99 commit latency while no follower is behind, and
- * pauses between catch-up messages for as long as it takes to preserve that latency. A commit more
- * than 25% above the baseline lengthens the pause, and any other shortens it.
+ * all loads. The shard therefore learns a baseline, its p99 commit latency while no follower is
+ * behind, and pauses between catch-up messages for as long as it takes to preserve that latency. A
+ * commit more than 25% slower than the baseline lengthens the pause, and any other shortens it.
  *
- * The baseline and the pause are estimated in the same way: one late commit weighs as much as 99
- * timely ones, so each estimate settles where 1% of commits are late. For the pause, a late commit
- * counts once per millisecond of lateness. When commits are rare, a timely commit counts once per
- * millisecond since the previous commit. Without commits there is no pause.
+ * Both the baseline and the pause rise 99 steps after a slow commit and fall one step after a fast
+ * one, so each settles where 1% of commits are slow. The pause moves further after a very slow
+ * commit, and after a fast one when commits are rare. Without commits there is no pause.
  *
- * The log is under-replicated meanwhile, so throttling is bounded: the pause is at most
+ * The log is under-replicated during catch-up, so throttling is bounded: the pause is at most
  * THROTTLE_PAUSE_NS_MAX, and each follower is sent at least two records per record appended (struct
  * throttle_debt).
  *
@@ -39,8 +38,8 @@ struct throttle {
     uint64_t scheduled_ns; /* Send time of the last scheduled message. */
 };
 
-/* Tracks the records sent to a throttled follower, so that it gets at least two per record appended
- * and eventually catches up. */
+/* Counts the records sent to a throttled follower. The leader sends it at least two records for
+ * each new record appended to the log, so that it eventually catches up. */
 struct throttle_debt {
     int64_t paid;
 };

@@ -8,11 +8,12 @@
 
 #include "record/batch.h"
 
-/** Return whether @batch is a control batch that stores the log's time, and if so store that time
- * in *@ret_ms. */
+/** Return whether @batch is a control batch in which the leader recorded the current time. If so,
+ * store that time in *@ret_ms. */
 bool clock_read(struct bytes batch, const struct batch_header *header, int64_t *ret_ms);
 
-/** Return the log's clock after @batches, given that it was @clock_ms before them. */
+/** Control batches record the wall-clock time in the log. Return the latest time recorded in
+ * @batches, or @clock_ms if that is later. */
 int64_t clock_after_batches(struct bytes batches, int64_t clock_ms);
 
 #endif /* STATE_CLOCK_RECORD_H */

@@ -2,14 +2,15 @@
 /*
  * Conditional appends: the expected end offset and the fencing token.
  *
- * An expected end holds if only control batches, which readers never see, lie between it and the
- * log end. A token is refused once a control batch has raised the log's token above it.
+ * An append may carry a fencing token, and is refused if a control batch has set a higher one for
+ * the log. It may also state where it expects the log to end. That check passes if only control
+ * batches, which readers never see, lie between the expected offset and the actual log end:
  *
- *      | data 0..9 | control 10 | control 11 |       expected end 10, 11 or 12 holds; 9 or 13 fails
+ *      | data 0..9 | control 10 | control 11 |       expecting 10, 11 or 12 passes; 9 or 13 fails
  *
- * The checks run in the order duplicate, token, expected end. A retry gets the same result as the
- * first attempt, so a refusal is recorded too: a control batch consumes its sequence numbers, and
- * the producer's next batch leaves no gap.
+ * An append is checked for being a duplicate, then for its token, then for its expected end. A
+ * retry must get the same result as the first attempt, so a refusal is logged as a control batch.
+ * That batch uses up the refused sequence numbers, so the producer's next batch leaves no gap.
  *
  * This state is derived from the log and rolled back on truncation, like that of producers.h. It
  * also tracks the log start offset, which control batches raise in the same way as the token.
@@ -28,7 +29,8 @@
 
 #include "partition/state/producers.h"
 
-/* Marks an absent token, expected end or start offset. */
+/* Means "not set" for a fencing token, a log start offset, or the log end offset that a conditional
+ * append expects. */
 enum { CONDITION_NONE = -1 };
 
 /* Undo record: the state before one batch. */
@@ -47,7 +49,7 @@ struct conditions {
     uint32_t undo_count_max;
     uint32_t undo_first;
     uint32_t undo_count;
-    int64_t undo_start; /* A truncation below this offset cannot be undone. */
+    int64_t undo_start; /* This struct can be rolled back no further than this log offset. */
     int64_t offset_end; /* The log end. */
     int64_t committed;
     int64_t last_data_offset; /* End offset of the last data batch. */
@@ -85,8 +87,9 @@ struct condition_response {
     struct producer_response producer;
 };
 
-/** Initialize @conditions to apply a log from @offset_start. It borrows @undos, which needs one
- * entry per uncommitted batch and may start empty. */
+/** Initialize @conditions, the state that conditional appends are checked against, to apply a log
+ * from @offset_start. It borrows the array @undos, whose entries undo batches on truncation. The
+ * array needs one entry per uncommitted batch, and may start empty. */
 void conditions_init(struct conditions *conditions,
                      struct condition_undo *undos,
                      uint32_t undo_count,
@@ -98,7 +101,8 @@ void conditions_move_undos(struct conditions *conditions,
                            struct condition_undo *undos,
                            uint32_t undo_count);
 
-/** Decide how to handle an append of @batch under @request. A batch without a producer has the id
+/** Decide whether to append @batch, given its producer sequence numbers and the conditions in
+ * @request (fencing token, expected log end). A batch without a producer has the producer id
  * PRODUCER_NO_ID. */
 struct condition_response conditions_validate(const struct conditions *conditions,
                                               const struct producers *producers,
@@ -120,15 +124,17 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
 /** Return the committed log start offset, or 0 if it cannot be determined. */
 int64_t conditions_start(const struct conditions *conditions);
 
-/** Like conditions_start(), but return a record offset: the offset that users see
- * (partition/log/offsets.h). */
+/** Return the committed log start offset as users see it, that is, not counting internal entries
+ * such as the start of a leader epoch (partition/log/offsets.h). */
 int64_t conditions_record_start(const struct conditions *conditions);
 
-/** Advance the commit offset to @offset_end and drop the undo records below it. */
+/** Advance the commit offset to @offset_end. Changes below it can no longer be truncated, so drop
+ * the history that was kept to undo them. */
 void conditions_commit(struct conditions *conditions, int64_t offset_end);
 
-/** Undo the batches that end above @offset_end. Returns false, changing nothing, if the undo
- * records do not reach that far; the caller must then rebuild the state. */
+/** Roll @conditions back after the log is truncated to @offset_end. Returns false, changing
+ * nothing, if its history of changes does not go back that far; the caller must then rebuild
+ * @conditions from the log. */
 MUST_CHECK bool conditions_truncate(struct conditions *conditions, int64_t offset_end);
 
 #endif /* STATE_CONDITIONS_H */

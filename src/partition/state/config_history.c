@@ -164,8 +164,8 @@ void membership_truncate(struct membership *membership, int64_t offset)
     ASSERT(membership->count <= membership->count_max);
     ASSERT(offset >= 0);
 
-    /* Keep committed configurations. A lower @offset occurs only while a log that was reset or
-     * damaged is still catching up to its snapshot. */
+    /* Never drop committed configurations. @offset can be below the commit offset only if the log
+     * was reset or damaged, and has not yet grown back to the offset of its snapshot. */
     offset = offset > membership->committed ? offset : membership->committed;
     if (offset >= membership->offset_end) {
         return;

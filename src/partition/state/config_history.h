@@ -6,10 +6,11 @@
  * appended, not when it commits, so a truncation can restore the previous one. The history holds
  * the newest committed configuration and all later ones.
  *
- * A log without any uses its initial configuration, which is not stored here. A snapshot includes
- * the newest committed configuration (partition/state/state.h).
+ * A log with no such batch uses its initial configuration, which is not stored here. A snapshot
+ * includes the newest committed configuration (partition/state/state.h).
  *
- * Encoding, big-endian, after the version of record/control.h:
+ * In the control record (record/control.h), these big-endian fields follow the version field. Sizes
+ * are in bytes:
  *
  *   1   number of configurations: 1, or 2 (old, then new) during joint consensus
  *       then for each:
@@ -45,7 +46,8 @@ struct membership_row {
 
 struct membership {
     struct io *io;
-    struct membership_row *rows; /* Oldest first. Only the first may be committed. */
+    /* The membership configurations, oldest first. All after the first are uncommitted. */
+    struct membership_row *rows;
     uint32_t count;
     uint32_t count_max;
     int64_t offset_end; /* All batches below this offset have been applied. */
@@ -62,16 +64,17 @@ void membership_init(struct membership *membership, struct io *io);
 /** Free the memory of @membership. Accepts a zeroed struct. */
 void membership_deinit(struct membership *membership);
 
-/** Discard the history and start applying the log at @offset, where @row (or NULL) is in effect.
- * Nothing below @committed will be truncated. Can fail with PYR_ERR_NO_MEMORY only if @row is
- * given. */
+/** Forget all recorded membership configurations, and start tracking them from log offset @offset.
+ * @row is the configuration in effect there, or NULL. The log will never be truncated below
+ * @committed. Can fail, with PYR_ERR_NO_MEMORY, only if @row is not NULL. */
 MUST_CHECK enum pyr_err membership_start(struct membership *membership,
                                          const struct membership_row *row,
                                          int64_t offset,
                                          int64_t committed);
 
-/** After a log reset, replace the history with @row, the configuration committed at @offset; @row
- * may be NULL. Call membership_reserve() first. From then on, batches below @offset are ignored. */
+/** Call when the log has been emptied to continue at @offset. Replace all recorded membership
+ * configurations with @row (may be NULL), the one committed at @offset. Call membership_reserve()
+ * first. From then on, batches below @offset are ignored. */
 void membership_reset(struct membership *membership,
                       const struct membership_row *row,
                       int64_t offset);
@@ -82,7 +85,7 @@ const struct membership_row *membership_newest(const struct membership *membersh
 /** Return the configuration in effect at @offset, or NULL. Valid until the history next changes. */
 const struct membership_row *membership_at(const struct membership *membership, int64_t offset);
 
-/** Reserve space for @count more rows. Returns PYR_ERR_NO_MEMORY on failure. */
+/** Reserve space for @count more configurations. Returns PYR_ERR_NO_MEMORY on failure. */
 MUST_CHECK enum pyr_err membership_reserve(struct membership *membership, uint32_t count);
 
 /** Apply the log's next @batch, ignoring one that was already applied. Can fail with
@@ -99,7 +102,8 @@ void membership_commit(struct membership *membership, int64_t offset);
 
 /* -- Encoding -- */
 
-/** Encode @row into @out, which must hold CONTROL_CONFIG_BYTES_MAX bytes. Returns the size. */
+/** Encode the membership configuration @row into @out, which must hold CONTROL_CONFIG_BYTES_MAX
+ * bytes. Returns the encoded size. */
 size_t membership_write(const struct membership_row *row, struct bytes_mut out);
 
 /** Decode the untrusted @from into @ret_row, except for its offset. Returns false if it is not a

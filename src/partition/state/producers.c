@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Rows are found through a chained hash table. Adding a producer scans all rows for the least
- * recently used one, which is rare and bounded.
+ * Each producer has one entry in a chained hash table. Adding a producer scans all entries to find
+ * the least recently used one. New producers are rare and the table is bounded, so this is cheap.
  */
 #include "partition/state/producers.h"
 
@@ -53,7 +53,8 @@ static int32_t row_find(const struct producers *producers, int64_t id)
     return row;
 }
 
-/* Reassign @row to @id and update the hash chains. Either id may be PRODUCER_NO_ID. */
+/* Give entry @row of the producer table to the producer @id, and update the hash chains. The old or
+ * the new id may be PRODUCER_NO_ID. */
 static void row_assign(struct producers *producers, int32_t row, int64_t id)
 {
     ASSERT(row >= 0);
@@ -98,9 +99,9 @@ static bool is_expired(const struct producers *producers, const struct producer_
            producers->clock.stamp_ms - row->stamp_ms > producers->expiry_ms;
 }
 
-/* Choose the producer table row for a new producer, as described in producers.h. If the least
- * recently used producer has not expired, no other has, because timestamps increase with
- * offsets. */
+/* Choose where in the producer table to store a new producer. Replace the least recently used
+ * producer if it has expired or the table is full; otherwise use an empty entry. That producer is
+ * always the first to expire, so no other needs checking. */
 static int32_t row_for_new_producer(const struct producers *producers)
 {
     ASSERT(producers->row_count > 0);
@@ -138,7 +139,7 @@ bool producers_wants_row(const struct producers *producers, int64_t id)
 
 /* -- Setting up -- */
 
-/* Empty the rows from @first onward, and all hash chains. */
+/* Clear the producer table's entries from index @first onward, and empty all its hash buckets. */
 static void rows_clear(struct producers *producers, int32_t first)
 {
     ASSERT(first <= producers->row_count);
@@ -185,7 +186,8 @@ void producers_init(struct producers *producers,
 
 /* -- Moving and copying -- */
 
-/* Rebuild the hash chains for the first @row_count rows, and empty the rest. */
+/* Rebuild the hash chains for the first @row_count entries of the producer table, and clear the
+ * other entries. */
 static void rows_chain(struct producers *producers, int32_t row_count)
 {
     ASSERT(row_count <= producers->row_count);
@@ -333,8 +335,9 @@ struct producer_response producers_check(const struct producers *producers,
         return check_unknown(producers, batch);
     }
     const struct producer_row *row = &producers->rows[index];
-    /* An expired producer may start at any sequence number, like an unknown one. A strict batch is
-     * still checked against the producer's row. */
+    /* An expired producer may start at any sequence number, like an unknown one. But if it asked
+     * for strict duplicate detection, the batch is still checked against its stored epoch and
+     * sequence. */
     if (is_expired(producers, row) && !batch->is_strict) {
         return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }
@@ -351,7 +354,8 @@ struct producer_response producers_check(const struct producers *producers,
 
 /* -- Applying batches -- */
 
-/* Save an undo record before the batch that ends at @offset_end changes @row. */
+/* Save an undo record for the producer at index @row, before the batch that ends at @offset_end
+ * changes that producer's state. */
 static void undo_push(struct producers *producers, int32_t row, int64_t offset_end)
 {
     ASSERT(offset_end > producers->offset_end);
@@ -690,7 +694,8 @@ static bool entry_decode(struct producer_row *row, int64_t offset_end, const uin
     return true;
 }
 
-/* Decode row @index from the front of @data. Returns the bytes consumed, or 0 if it is invalid. */
+/* Decode one producer's state from the front of @data into element @index of the producer table.
+ * Returns the bytes consumed, or 0 if the data is invalid. */
 static size_t row_decode(struct producers *producers, int32_t index, struct bytes data)
 {
     ASSERT(index < producers->row_count);

@@ -11,9 +11,10 @@
  * ring, which truncation applies in reverse. If the ring does not reach back far enough, the state
  * is rebuilt from the log.
  *
- * A new producer takes the row of the least recently used producer if that has expired by the log's
- * clock, or else an empty row, or else evicts that producer. The number of empty rows thus does not
- * affect the result, and the caller may grow the table on demand.
+ * Producers are kept in a table. A new producer replaces the least recently used one if that one
+ * has expired (by the time recorded in the log) or the table is full; otherwise it takes an empty
+ * entry. Expired producers are replaced even if there are empty entries, so the number of empty
+ * entries does not affect the result, and the caller may grow the table on demand.
  *
  * As in Kafka, a producer that the log does not know may start at any sequence number. That rule
  * has two hazards. If the first of two pipelined batches is rejected and the second is accepted,
@@ -62,13 +63,15 @@ struct producer_batch {
     int32_t sequence_count; /* At least 1. */
     int64_t offset_first;   /* Ignored by producers_check(). */
     int64_t offset_end;
-    int64_t record_offset; /* offset_first as users see it (partition/log/offsets.h). */
+    int64_t record_offset; /* offset_first as users see it: not counting control batches. */
 
-    /* True if the producer asks for the strict checks of PRD-5 and PRD-6. This field and the next
-     * come from the request, and only producers_check() reads them. */
+    /* True to refuse the batch if the log has no record of its producer and so cannot rule out that
+     * the batch is a duplicate or out of order (PRD-5, PRD-6). This field and the next come from
+     * the request, and only producers_check() reads them. */
     bool is_strict;
-    /* If not 0, the producer confirms that it has no earlier batch pending, and that this batch is
-     * not in the log below this offset. */
+    /* Set when the producer resends a batch that was refused with PRODUCER_UNKNOWN; otherwise 0.
+     * The producer asserts that it has no earlier batch pending, and that the log has no copy of
+     * this batch below this offset. */
     int64_t resume_position;
 };
 
@@ -85,8 +88,8 @@ struct producer_entry {
 /* The state of one producer. */
 struct producer_row {
     int64_t id; /* PRODUCER_NO_ID: the row is empty. */
-    /* The log's clock at the producer's last batch; -1 if the log had no clock, in which case the
-     * producer never expires. */
+    /* The newest time recorded in the log's control batches when the producer's last batch was
+     * appended; -1 if no time had been recorded, in which case the producer never expires. */
     int64_t stamp_ms;
     int32_t chain; /* Index of the next producer in the same hash bucket. */
     int16_t epoch; /* Producer epoch of its last batch. */
@@ -96,8 +99,9 @@ struct producer_row {
     struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
 };
 
-/* Summarizes the producers that were evicted from the table before they expired. Producer ids are
- * assigned in increasing order, so a new producer's id is usually above `id`. */
+/* Summarizes the producers that were evicted from the producer table before they expired. Producer
+ * ids are assigned in increasing order, so comparing an unknown id with the highest evicted one
+ * usually tells a new producer from an evicted one. */
 struct producer_evicted {
     int64_t id;         /* Highest evicted producer id; PRODUCER_NO_ID if none has been evicted. */
     int64_t offset_end; /* End offset of the newest batch of any evicted producer. */
@@ -134,7 +138,7 @@ struct producers {
     uint32_t undo_count_max;
     uint32_t undo_first;
     uint32_t undo_count;
-    int64_t undo_start; /* A truncation below this offset cannot be undone. */
+    int64_t undo_start; /* Producer state cannot be rolled back to an offset below this. */
     int64_t expiry_ms;  /* 0 disables expiry. */
     int64_t offset_end; /* End offset of the last batch applied. */
     int64_t committed;
@@ -145,12 +149,14 @@ struct producers {
 struct producers_options {
     /* The caller owns this array, `heads` and `undos`; they must outlive struct producers. */
     struct producer_row *rows;
-    /* Number of elements in `rows`. If 0, grow the array before applying a producer's batch. */
+    /* Capacity of the `rows` array, which needs one element per producer. If it is 0, call
+     * producers_move_rows() with a larger array before applying a producer's batch. */
     int32_t row_count;
     int32_t *heads; /* Hash buckets, one per row. */
     struct producer_undo *undos;
-    /* Capacity of the `undos` array, which needs one undo record per uncommitted batch. If it is 0,
-     * grow the array before applying a batch. */
+    /* Capacity of the `undos` array, which needs one undo record per uncommitted batch. It may
+     * start at 0; the caller must then supply a larger array with producers_move_undos() before it
+     * applies a batch. */
     uint32_t undo_count;
     int64_t expiry_ms;
 };
@@ -162,23 +168,26 @@ void producers_move_rows(struct producers *producers,
                          int32_t *heads,
                          int32_t row_count);
 
-/** Move the undo records to the array @undos, which must be large enough for them. */
+/** Move the undo records, which roll back producer state when the log is truncated, to the array
+ * @undos. It must be large enough for them. */
 void producers_move_undos(struct producers *producers,
                           struct producer_undo *undos,
                           uint32_t undo_count);
 
-/** Copy @producers into @ret_copy, using the arrays @rows and @heads, which must be as large as the
- * originals. The copy shares the original's undo records, so it supports log truncation but not
+/** Copy @producers into @ret_copy. The caller supplies the copy's arrays: @rows for the
+ * per-producer state and @heads for the hash buckets, each as large as in @producers. The undo
+ * records, which roll the state back, are shared, so the copy supports log truncation but not
  * appends. */
 void producers_copy(const struct producers *producers,
                     struct producer_row *rows,
                     int32_t *heads,
                     struct producers *ret_copy);
 
-/** Return whether a batch of @id would evict a live producer unless the table grows. */
+/** Return whether @producers must grow to take a batch from producer @id without evicting another
+ * producer that has not expired. */
 bool producers_wants_row(const struct producers *producers, int64_t id);
 
-/** Return whether @left and @right hold the same state, regardless of row order. */
+/** Return whether @left and @right hold the same producers with the same state, in any order. */
 bool producers_equal(const struct producers *left, const struct producers *right);
 
 enum producer_result {
@@ -187,7 +196,7 @@ enum producer_result {
     PRODUCER_OLD,       /* An old sequence number that matches no remembered batch. */
     PRODUCER_GAP,       /* Earlier sequence numbers are missing. */
     PRODUCER_FENCED,    /* The producer has a higher epoch. */
-    PRODUCER_UNKNOWN,   /* A strict batch could be a duplicate or out of order (PRD-5, PRD-6). */
+    PRODUCER_UNKNOWN,   /* Cannot rule out a duplicate or reordered batch (PRD-5, PRD-6). */
     /* The producer table is full, and every producer in it has uncommitted batches, so none can be
      * evicted. */
     PRODUCER_FULL,
@@ -244,15 +253,16 @@ static inline bool producers_is_settled(const struct producers *producers,
  *
  *   position  bytes  contents, little-endian
  *   0         4      version, 1
- *   4         4      number of rows
+ *   4         4      number of producers
  *   8         8      end offset of the last batch applied
- *   16        16     the clock: time, end offset of its record
- *   32        8      highest evicted id, or -1
+ *   16        16     newest time recorded in the log 8, end offset of the batch that has it 8
+ *   32        8      highest id of any evicted producer, or -1
  *   40        8      end offset of the newest batch of any evicted producer
  *   48        8      zero
- *   56        ...    rows: id 8, time 8, epoch 2, entry count 2, zero 4; then each entry, oldest
- *                    first: offset 8, end 8, sequence 4, count 4, refusal reason 1, zero 7,
- *                    record offset 8
+ *   56        ...    each producer: id 8, time 8, epoch 2, batch count 2, zero 4; then its recent
+ *                    batches, oldest first: first offset 8, end offset 8, first sequence 4,
+ *                    sequence count 4, reason if a conditional append was rejected 1, zero 7,
+ *                    first offset as users see it 8
  *
  * The enclosing snapshot provides the checksum.
  */
@@ -263,15 +273,16 @@ size_t producers_encoded_bytes(const struct producers *producers);
 /** Encode the state into @data, which must have exactly producers_encoded_bytes() bytes. */
 void producers_encode(const struct producers *producers, struct bytes_mut data);
 
-/** Return the number of rows needed to decode the untrusted @data, or -1 if it is invalid. */
+/** Return how many entries a producer table needs to hold the encoded state in @data, or -1 if
+ * @data is invalid. @data is treated as untrusted. */
 int32_t producers_encoded_rows(struct bytes data);
 
 /**
- * Replace the state of the initialized @producers with the one in @data. The result has no undo
- * records.
+ * Replace the state of the initialized @producers with the one in @data. The new state has no
+ * history, so a log truncation cannot roll it back.
  *
  * On failure the state is empty. Errors: PYR_ERR_CORRUPT, PYR_ERR_VERSION (newer format),
- * PYR_ERR_TOO_LARGE (too many rows).
+ * PYR_ERR_TOO_LARGE (@data has more producers than @producers can hold).
  */
 MUST_CHECK enum pyr_err producers_decode(struct producers *producers, struct bytes data);
 

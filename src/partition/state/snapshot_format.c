@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Encodes and decodes snapshots.
+ * Encodes and decodes snapshots of the state that is derived from a log, such as producer state.
  *
- * The live state includes uncommitted batches, so a snapshot is made from a copy that is truncated
- * to the commit offset.
+ * The live state includes uncommitted batches, so a snapshot is made from a copy in which those
+ * batches are undone.
  */
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -136,7 +136,8 @@ static enum pyr_err header_check(struct bytes data, const struct log_id *log)
     return memcmp(data.data + 8, log->value, LOG_ID_BYTES) == 0 ? PYR_OK : PYR_ERR_FOREIGN;
 }
 
-/* Decode the configuration of a snapshot at @offset. */
+/* Decode the membership configuration from @data, part of a snapshot taken at log offset
+ * @offset. */
 static bool members_get(struct bytes data, int64_t offset, struct membership_row *ret_row)
 {
     ASSERT(data.count > 0);
@@ -168,7 +169,7 @@ enum pyr_err partition_state_inspect(struct bytes data,
                : PYR_ERR_CORRUPT;
 }
 
-/* Allocate rows for the producers in @data and decode them. */
+/* Decode the producer state in @data into a new array with one element per producer. */
 static enum pyr_err load_producers(struct partition_state *state, struct bytes data)
 {
     ASSERT(state->is_known);

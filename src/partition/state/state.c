@@ -79,7 +79,9 @@ static bool producers_undo_reserve(struct partition_state *state)
     return true;
 }
 
-/* Ensure space for one more condition undo record, up to STATE_UNDOS_MAX. */
+/* Make space for one more undo record, unless STATE_UNDOS_MAX is reached. Each record saves the
+ * state that conditional appends check, such as the fencing token, so that one batch can be rolled
+ * back. */
 static bool conditions_undo_reserve(struct partition_state *state)
 {
     struct conditions *conditions = &state->conditions;

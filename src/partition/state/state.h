@@ -11,7 +11,8 @@
  * need it wait, but the log keeps working.
  *
  * The snapshot is a file in the log's directory. Its offset and epoch identify the log prefix that
- * it covers (EPT-2), so a snapshot that is ahead of the log or of a truncated branch is detected.
+ * it covers (EPT-2). This detects a snapshot that is ahead of the log, or that includes batches
+ * which were later truncated.
  *
  *   position  bytes  contents, little-endian
  *   0         4      "PFLD"
@@ -24,8 +25,8 @@
  *   40        8      end offset of the last data batch
  *   48        8      token, or -1
  *   56        8      log start offset from control batches
- *   64        8      the same log start, as a record offset (partition/log/offsets.h)
- *   72        8      number of internal entries below the snapshot's offset
+ *   64        8      the same log start, as users see it (partition/log/offsets.h)
+ *   72        8      number of entries hidden from consumers below the snapshot's offset
  *   80        ...    producer state (partition/state/producers.h)
  *   .         ...    newest configuration: its end offset (8), then its encoding
  *                    (partition/state/config_history.h)
@@ -57,8 +58,8 @@
 
 struct partition_state {
     struct io *io;
-    /* Optional configuration history, updated and saved with this state. It stays valid when
-     * is_known is false. */
+    /* Optional history of the partition's membership changes, updated and saved with the rest of
+     * this struct. It stays valid when is_known is false. */
     struct membership *membership;
     bool is_known;                 /* If false, the fields below are invalid and must be rebuilt. */
     uint64_t bytes_since_snapshot; /* Bytes applied since the last snapshot. */
@@ -80,8 +81,9 @@ void partition_state_start(struct partition_state *state, int64_t offset_start, 
 bool partition_state_parse_producer(const struct batch_header *header,
                                     struct producer_batch *ret_batch);
 
-/** Reserve memory for one more batch of producer @id (or PRODUCER_NO_ID), so that validation does
- * not depend on the current capacity. On PYR_ERR_NO_MEMORY the state is unchanged. */
+/** Grow the tables in @state to fit one more batch of producer @id (or PRODUCER_NO_ID), so that
+ * whether the batch is accepted does not depend on how much memory happens to be allocated. On
+ * PYR_ERR_NO_MEMORY the state is unchanged. */
 MUST_CHECK enum pyr_err partition_state_reserve(struct partition_state *state, int64_t id);
 
 /** Apply @batch, whose @header has its final offsets. If memory runs out, the state becomes
@@ -90,7 +92,8 @@ void partition_state_append(struct partition_state *state,
                             struct bytes batch,
                             const struct batch_header *header);
 
-/** Undo the batches at or past @offset. If that is impossible, the state becomes unknown. */
+/** Undo the changes that the batches at or past @offset made to @state. If they cannot be undone,
+ * @state is marked as unknown until it is rebuilt from the log. */
 void partition_state_truncate(struct partition_state *state, int64_t offset);
 
 /** Advance the commit offset to @offset. */
@@ -105,18 +108,20 @@ bool partition_state_equal(const struct partition_state *left, const struct part
 size_t partition_state_encoded_bytes_max(void);
 
 /** Encode a snapshot of @state as of its commit offset, and store its size in *@ret_count. The
- * caller must free it with io_free(). Returns NULL if out of memory or if the undo records do not
- * reach the commit offset. */
+ * caller must free it with io_free(). Returns NULL if out of memory, or if @state has too little
+ * history to undo the effects of its uncommitted batches. */
 uint8_t *partition_state_encode(const struct partition_state *state,
                                 const struct log_id *log,
                                 const struct epoch_table *epochs,
                                 size_t *ret_count);
 
-/* The log position, log time and membership configuration stored in a snapshot. */
+/* What a snapshot records about its log: the end position, the newest wall-clock time stored in the
+ * log, and the membership configuration. */
 struct snapshot_info {
     /* The snapshot's end offset, and the epoch of the last batch that it covers. */
     struct quorum_position position;
-    /* The newest retention timestamp stored in the log as of the snapshot, or 0. */
+    /* The newest wall-clock time that the log had recorded when the snapshot was taken, or 0.
+     * Retention measures age against this time. */
     int64_t clock_ms;
     bool has_members; /* `members` is set. */
     struct membership_row members;
@@ -129,11 +134,12 @@ MUST_CHECK enum pyr_err partition_state_inspect(struct bytes data,
                                                 struct snapshot_info *ret_info);
 
 /**
- * Initialize @state from the untrusted snapshot @data, like partition_state_start(). The caller
- * then applies the log from conditions.offset_end.
+ * Initialize @state from the untrusted snapshot @data. The caller then applies the log's batches
+ * from state->conditions.offset_end on.
  *
- * On error the state is unknown. Errors: those of partition_state_inspect(), PYR_ERR_OUT_OF_RANGE
- * (@epochs does not contain its position, FOL-2), PYR_ERR_NO_MEMORY.
+ * After an error, @state must be rebuilt before use. Errors: those of partition_state_inspect(),
+ * PYR_ERR_NO_MEMORY, and PYR_ERR_OUT_OF_RANGE if the snapshot's offset and epoch do not match the
+ * log's epoch history @epochs (FOL-2).
  */
 MUST_CHECK enum pyr_err partition_state_decode(struct partition_state *state,
                                                struct bytes data,

@@ -3,8 +3,8 @@
 
 #include <stdlib.h>
 
-/* Some clients send a timeout of 0, which means that they do not want to wait for the leaders. They
- * still expect the change to be made. */
+/* Minimum timeout of a topic admin request. Some clients send 0 to avoid waiting for new partitions
+ * to elect leaders, but they still expect the request to be carried out. */
 enum { TIMEOUT_MS_MIN = 10000 };
 
 bool kafka_reject(struct kafka_outcome outcome, int16_t code, const char *message)

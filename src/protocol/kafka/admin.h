@@ -27,13 +27,15 @@ enum kafka_config_source {
     KAFKA_SOURCE_BUILT_IN = 5,
 };
 
-/** Set @outcome to the error @code with the permanent or call-owned @message, and return false. */
+/** Set @outcome to the error @code and @message, and return false. @message is not copied, so it
+ * must stay valid until the response is sent. */
 bool kafka_reject(struct kafka_outcome outcome, int16_t code, const char *message);
 
 /** Set @outcome to the result of the completed @op. */
 void kafka_report(struct kafka_outcome outcome, const struct topic_op *op);
 
-/** Set @outcome to the error for a topic or partition that is not in this node's view. */
+/** Set @outcome to the error for a topic or partition that is missing from this node's copy of the
+ * cluster metadata. */
 void kafka_report_missing(struct kafka_call *call, struct kafka_outcome outcome);
 
 /** Return a new operation of @kind on the topic @name, for a request with @timeout_ms. */
@@ -50,8 +52,9 @@ bool kafka_check_name(struct kafka_call *call, struct bytes name, struct kafka_o
  * number, and the later ones get 0. */
 const uint32_t *kafka_count_keys(struct kafka_call *call, const struct bytes *keys, uint32_t count);
 
-/** Set the replicas of partition @index in the assignment of @op, whose partition count is set,
- * to the @count @ids. If they cannot be valid, set @outcome and return false. */
+/** Assign partition @index of the topic in @op to the @count nodes in @ids. The caller must have
+ * set op->assignment.partition_count. If @count is out of range or differs between partitions,
+ * store the error in @outcome and return false. */
 bool kafka_assign(struct kafka_call *call,
                   struct topic_op *op,
                   uint32_t index,

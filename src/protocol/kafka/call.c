@@ -38,8 +38,9 @@ struct call_op {
 
 /* -- Running the handler's code -- */
 
-/* Run the callback of @done, or the next step if @done is NULL. If an allocation fails in that
- * code, it longjmps back here and the call is aborted (decision 0031). */
+/* Run the callback of the completed operation @done or, if @done is NULL, the request handler's
+ * next function. If an allocation fails in there, it longjmps back here and the request is aborted
+ * (decision 0031). */
 static void run(struct call_state *state, const struct call_op *done)
 {
     jmp_buf on_no_memory;

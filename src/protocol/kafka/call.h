@@ -79,7 +79,8 @@ typedef void kafka_op_fn(struct kafka_call *call, struct op *op, void *ctx);
 void *kafka_alloc(struct kafka_call *call, size_t count, size_t bytes)
     __attribute__((returns_nonnull));
 
-/** Return @count structs of messages.def, with their defaults. Prefer KAFKA_ROWS. */
+/** Allocate @count Kafka message structs of @type, with every field set to its default. Prefer the
+ * KAFKA_ROWS macro, which calls this. */
 void *kafka_alloc_rows(struct kafka_call *call, enum kafka_struct type, size_t count)
     __attribute__((returns_nonnull));
 
@@ -134,8 +135,9 @@ void kafka_cancel_ops(struct kafka_call *call);
 /** Run @step when the current step has returned and no operation is pending. */
 void kafka_then(struct kafka_call *call, kafka_step_fn *step);
 
-/** Like kafka_then, but also wait for @delay_ms. To poll a condition, a step passes itself until
- * the condition holds or kafka_remaining_ms returns 0. */
+/** Run @step once @delay_ms has passed and @call has no pending operation. To poll a condition,
+ * @step can call kafka_sleep with itself as the callback, until the condition holds or
+ * kafka_remaining_ms returns 0. */
 void kafka_sleep(struct kafka_call *call, uint32_t delay_ms, kafka_step_fn *step);
 
 /** Run @step once this node is in contact with the controller and has applied the metadata changes
@@ -152,8 +154,9 @@ void kafka_run_large(struct kafka_call *call, kafka_step_fn *step);
  * counts as 0. */
 uint32_t kafka_remaining_ms(const struct kafka_call *call, int32_t timeout_ms);
 
-/** Close the connection after the response to @call, if it has one, and log @reason with the
- * client's identity. This copies @reason and returns. Only the first reason is kept. */
+/** Arrange to close the connection once any response to the request @call has been sent. A copy of
+ * @reason is logged with the client's identity. If this is called again for the same connection,
+ * the first reason is kept. */
 void kafka_disconnect(struct kafka_call *call, const char *reason);
 
 /** Split the Kafka address of @node into a copy of its host, and its port. */
@@ -164,11 +167,12 @@ void kafka_node_address(struct kafka_call *call,
 
 /* -- Errors -- */
 
-/** Return the Kafka error code (enum kafka_error) for @status. A handler replaces the codes that
- * its API or version spells differently. */
+/** Return the Kafka error code (enum kafka_error) for @status. If a Kafka API or API version needs
+ * a different code for that status, its request handler substitutes it. */
 int16_t kafka_error_of(enum status status);
 
-/** Return the message of @op for a field error_message: null if @op has succeeded. */
+/** Return the text for the error_message field of a Kafka response: the error message of @op, or a
+ * null string if @op succeeded. */
 struct bytes kafka_message_of(const struct op *op);
 
 #endif /* KAFKA_CALL_H */

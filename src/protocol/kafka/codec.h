@@ -30,8 +30,8 @@ struct kafka_header {
     struct bytes client_id; /* May be null. */
 };
 
-/* An encoded frame, as pieces that point into a region and to the message's records. Without
- * records there is one piece. */
+/* An encoded Kafka message, as a list of byte ranges to send in order. Record batches are
+ * referenced, not copied. A message without records has a single range. */
 struct kafka_frame {
     const struct bytes *pieces;
     uint32_t piece_count;

@@ -14,7 +14,7 @@ enum {
     RESOURCE_BROKER = 4,
     RESOURCE_BROKER_LOGGER = 8,
     BROKER_CONFIGS_MAX = TOPIC_CONFIG_COUNT + 24,
-    ALTER_TIMEOUT_MS = 25000, /* These requests have no timeout. Java's client waits for 30 s. */
+    ALTER_TIMEOUT_MS = 25000, /* AlterConfigs has no timeout field; Java clients wait 30 s. */
 };
 
 /* Return whether @name, the name of a broker resource, means this node or all nodes. */
@@ -26,8 +26,11 @@ static bool check_broker(struct kafka_call *call, struct bytes name, struct kafk
         return true;
     }
     *outcome.code = KAFKA_INVALID_REQUEST;
-    *outcome.message = kafka_format(
-        call, "this is broker %" PRId32 "; send the request to the broker that it names", self);
+    *outcome.message =
+        kafka_format(call,
+                     "this is broker %" PRId32
+                     "; to access another broker's configuration, send the request to that broker",
+                     self);
     return false;
 }
 
@@ -61,8 +64,8 @@ struct description {
     struct kafka_describe_configs_result *result;
 };
 
-/* Add the configuration @name with a copy of @value, and return its row. Return NULL if the client
- * did not ask for it. */
+/* Add the configuration @name to the DescribeConfigs response, with a copy of @value, and return
+ * the new entry. Return NULL if the client did not ask for @name. */
 static struct kafka_describe_configs_config *add_config(const struct description *description,
                                                         const char *name,
                                                         struct bytes value,

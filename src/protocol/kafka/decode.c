@@ -130,7 +130,8 @@ static void take_value(struct decoder *decoder,
     }
 }
 
-/* An array of structs is only allocated here. The walk visits their fields next. */
+/* Decode the array @field into @value. For an array of structs, only allocate the elements; the
+ * decoder fills in their fields afterward. */
 static void take_array(struct decoder *decoder,
                        const struct kafka_field *field,
                        bool is_nullable,
@@ -267,8 +268,9 @@ enum pyr_err kafka_decode_response(struct bytes frame,
     }
     enum pyr_err err = take_message(&decoder, api->response, response, reterr);
     if (err == PYR_OK && decoder.at != frame.count) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "the message ends at byte %zu of %zu", decoder.at,
-                       frame.count);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "trailing data: the response takes only %zu of the %zu bytes in its frame",
+                       decoder.at, frame.count);
     }
     return err;
 }

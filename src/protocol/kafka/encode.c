@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The encoder runs over a message twice: first without memory, to count the bytes and pieces, and
- * then to write them.
+ * The encoder runs over a message twice. The first pass writes nothing, and only counts the bytes
+ * and the output buffers (`pieces`) that are needed. The second pass writes the message.
  */
 #include "base/endian.h"
 #include "protocol/kafka/codec.h"
@@ -13,7 +13,7 @@ struct encoder {
     uint8_t *data; /* NULL in the first pass, as is `pieces`. */
     struct bytes *pieces;
     size_t at;           /* Bytes of `data` that are used. */
-    size_t piece_at;     /* The position in `data` where the next piece starts. */
+    size_t piece_at;     /* Start of the bytes in `data` not yet added to `pieces`. */
     size_t record_bytes; /* Size of the record batches, which are referenced and not copied. */
     uint32_t piece_count;
     const char *too_long; /* The name of a string that exceeds the protocol's limit. */
@@ -75,7 +75,8 @@ static void add_piece(struct encoder *encoder, struct bytes piece)
     encoder->piece_count += piece.count > 0;
 }
 
-/* Make a piece of the bytes that were written since the last one. */
+/* The output is a list of byte ranges (pieces), like an iovec array. Add the bytes written since
+ * the previous piece as a new piece. */
 static void end_piece(struct encoder *encoder)
 {
     add_piece(encoder, (struct bytes){encoder->data ? encoder->data + encoder->piece_at : NULL,
@@ -116,7 +117,8 @@ static void put_value(struct encoder *encoder,
     }
 }
 
-/* For an array of structs, this writes only the count. The walk visits their fields next. */
+/* Encode @array. For an array of structs, write only the count; the caller encodes their fields
+ * next. */
 static void put_array(struct encoder *encoder,
                       const struct kafka_field *field,
                       bool is_nullable,

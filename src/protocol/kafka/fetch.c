@@ -22,8 +22,9 @@
 
 enum { READ_COMMITTED = 1, VERSION_STORAGE_ERROR = 6 };
 
-/* After this many follow-up operations, each one waits for all the bytes that are still missing.
- * This bounds the memory of a request that collects a large min_bytes from tiny batches. */
+/* A Fetch that is short of min_bytes reads again as each new batch arrives, and each read takes
+ * memory. After this many extra reads, a read waits for all the missing bytes instead, so that tiny
+ * batches cannot make the request's memory grow without limit. */
 enum { EXACT_READS_MAX = 1024 };
 
 ASSERT_STATIC(CLUSTER_PARTITIONS_MAX < LONG_POLLS_MAX, "one fetch cannot take all long polls");
@@ -52,7 +53,8 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx);
 
 /* -- Results -- */
 
-/* Return the error code for a failed read. Clients treat most other codes as fatal. */
+/* Return the Kafka error code for a failed read. Clients treat most codes as fatal in a fetch, so
+ * all but a few are replaced with the retriable NOT_LEADER_OR_FOLLOWER. */
 static int16_t fetch_error(const struct kafka_call *call, enum status status)
 {
     int16_t code = kafka_error_of(status);
@@ -88,7 +90,8 @@ static struct kafka_records empty_batch(struct kafka_call *call, int64_t offset_
     return (struct kafka_records){piece, 1};
 }
 
-/* Set the records of @row to those of @last and of the reads before it. */
+/* Fill @row, one partition of a Fetch response, with the records from all reads of that partition.
+ * The reads form a linked list, of which @last is the newest. */
 static void collect_records(struct kafka_call *call,
                             const struct partition_read *last,
                             struct kafka_fetch_response_partition *row)
@@ -188,7 +191,7 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
          * leadership. */
         bool is_cut_short = (op->status == STATUS_TIMEOUT || op->status == STATUS_CANCELED) &&
                             (fetch->is_ready || call->is_interrupted);
-        if (read->previous) { /* The client's next request will find the error. */
+        if (read->previous) { /* Return the data read so far; the next Fetch hits the error. */
             fill_row(call, read->previous, row);
         } else if (!is_cut_short) {
             row->error_code = fetch_error(call, op->status);
@@ -291,8 +294,9 @@ static void choose_replica(struct kafka_call *call,
         struct node_id replica = partition->replicas[at];
         if ((leader.in_sync >> at & 1) && view_node_is_alive(view, replica) &&
             is_in_rack(view, replica, rack)) {
-            /* The leader still checks the offset, or a client whose offset is out of range would
-             * go back and forth between the two replicas. */
+            /* Redirect the client to this replica in its rack, but check the fetch offset first.
+             * Otherwise a client whose offset is out of range would bounce between that replica and
+             * the leader. */
             read->nearer = replica;
             read->fetch.budget = &((struct fetch *)call->state)->no_records;
             read->fetch.op.timeout_ms = 0;

@@ -41,7 +41,8 @@ static void on_described(struct kafka_call *call, struct op *op, void *ctx)
         describe_failed(call, result, kafka_group_error(op));
         return;
     }
-    /* As in Kafka, the protocol and its data are shown only while they are in effect. */
+    /* As in Kafka, report the group's assignment protocol and the members' metadata and assignments
+     * only while the group is Stable. */
     bool is_stable = describe->view.state == GROUP_STATE_STABLE;
     result->group_state = state_name(describe->view.state);
     result->protocol_type = kafka_copy(call, describe->view.type);
@@ -183,8 +184,8 @@ static void on_page(struct kafka_call *call, struct op *op, void *ctx)
         kafka_submit(call, &page->list.op, on_page, &page->list);
     } else if (op->status == STATUS_BUSY || op->status == STATUS_TIMEOUT ||
                op->status == STATUS_NO_MEMORY) {
-        /* Make the client retry. Other failures are ignored, because they mean that this node is
-         * not the coordinator of the partition. */
+        /* These failures are temporary, so make the client retry. Any other failure is ignored: it
+         * means that this node does not coordinate the groups in this `__offsets` partition. */
         call->response.list_groups.error_code = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
     }
 }

@@ -146,7 +146,8 @@ void kafka_handle_heartbeat(struct kafka_call *call)
     }
 }
 
-/* Report the @error of one member. Errors that concern the whole group replace all rows. */
+/* Report @error for one member in a LeaveGroup response. An error that concerns the whole group
+ * becomes the response's top-level error, and the per-member results are dropped. */
 static void report_leave(struct kafka_call *call,
                          struct kafka_leave_group_response_member *row,
                          int16_t error)

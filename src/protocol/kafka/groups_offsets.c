@@ -14,7 +14,8 @@ enum { CONFIRM_MS = 2000 };
 
 /* -- OffsetCommit and OffsetDelete -- */
 
-/* Address @row to partition @number of @topic, which may be NULL, and return the error code. */
+/* Initialize @row, a group's offset entry, for partition @number of @topic. Return KAFKA_NONE, or a
+ * Kafka error code if @topic is NULL or has no such partition. */
 static int16_t row_init(struct group_offset *row, const struct view_topic *topic, int32_t number)
 {
     if (!view_partition(topic, number)) {
@@ -52,7 +53,8 @@ static void on_committed(struct kafka_call *call, struct op *op, void *ctx)
     }
 }
 
-/* Fill @result for @wanted, and store its valid offsets in @rows. Return their number. */
+/* Process one topic, @wanted, of an OffsetCommit request. Put each partition's error code in
+ * @result and the valid offsets in @rows. Return the number of valid offsets. */
 static uint32_t add_commits(struct kafka_call *call,
                             const struct kafka_offset_commit_request_topic *wanted,
                             struct kafka_topic_errors *result,
@@ -109,9 +111,9 @@ void kafka_handle_offset_commit(struct kafka_call *call)
     kafka_submit(call, &commit->op, on_committed, commit);
 }
 
-/* Set GROUP_SUBSCRIBED_TO_TOPIC on the partitions of @topic whose offsets were not deleted.
- * @is_subscribed has a flag for each partition that has no error yet. Return a pointer to the flags
- * of the next topic. */
+/* Set the error GROUP_SUBSCRIBED_TO_TOPIC on each partition of @topic whose offset was kept because
+ * the group still subscribes to it. Each partition that has no error yet consumes one element of
+ * the array @is_subscribed. Return a pointer to the first unused element. */
 static const bool *report_kept(struct kafka_topic_errors *topic, const bool *is_subscribed)
 {
     for (uint32_t index = 0; index < topic->partitions_count; index++) {
@@ -188,7 +190,8 @@ static void fill_offset(struct kafka_call *call,
     }
 }
 
-/* List the partitions of @wanted with their offsets, which are @rows in the same order, or NULL. */
+/* Add the partitions requested in @wanted to @result. @rows holds their committed offsets in the
+ * same order, or is NULL if there are no offsets to report. */
 static void list_requested(struct kafka_call *call,
                            const struct kafka_offset_fetch_request_group *wanted,
                            struct kafka_offset_fetch_response_group *result,

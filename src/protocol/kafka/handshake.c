@@ -85,7 +85,8 @@ void kafka_handle_sasl_authenticate(struct kafka_call *call)
     kafka_disconnect(call, NO_SASL);
 }
 
-/* MirrorMaker skips the copying of ACLs after this code, and treats any other as a failure. */
+/* Respond with SECURITY_DISABLED. That error makes MirrorMaker skip copying ACLs; it treats any
+ * other error as a failure. */
 void kafka_handle_describe_acls(struct kafka_call *call)
 {
     call->response.describe_acls.error_code = KAFKA_SECURITY_DISABLED;

@@ -92,7 +92,8 @@ const struct kafka_layout *kafka_layout_of(enum kafka_struct type);
 /** Set the zeroed struct @row of @type to its defaults. */
 void kafka_set_defaults(enum kafka_struct type, void *row);
 
-/** Allocate @count structs of @type with their defaults. Return NULL if @region refuses. */
+/** Allocate @count structs of @type from the arena @region, set to their defaults. Return NULL if
+ * the arena's limit is reached or memory runs out. */
 void *kafka_rows_create(struct region *region, enum kafka_struct type, size_t count);
 
 /** Return the number @value of @field. */
@@ -119,9 +120,9 @@ void kafka_walk_start(struct kafka_walk *walk,
                       int16_t version,
                       void *message);
 
-/** Move to the next field or to the end of a struct. Return false after the end of the message. The
- * walk enters the rows of an array when it leaves the array's field, so the caller may fill them in
- * first. */
+/** Move to the next field or to the end of a struct. Return false after the end of the message. If
+ * the current field is an array, its elements are not visited until the next call, so the caller
+ * may fill them in first. */
 bool kafka_walk_next(struct kafka_walk *walk);
 
 #endif /* KAFKA_LAYOUT_H */

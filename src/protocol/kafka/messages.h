@@ -58,7 +58,8 @@ struct kafka_records {
 #define KAFKA_C_BYTES   struct bytes
 #define KAFKA_C_RECORDS struct kafka_records
 
-/* The member <name>_struct is never read. Its type tells KAFKA_STRUCT_OF what the rows are. */
+/* The union member <name>_struct is never read. Its type encodes which struct the array <name>
+ * holds, so that KAFKA_STRUCT_OF can find out with sizeof. */
 #define STRUCT(name, ...) \
     struct kafka_##name { \
         __VA_ARGS__       \
@@ -75,7 +76,7 @@ struct kafka_records {
     uint32_t name##_count;
 #include "protocol/kafka/messages.def"
 
-/* The enum kafka_struct of the rows in the array @name of *@parent. */
+/* The enum kafka_struct value that identifies the element type of the array @parent->@name. */
 #define KAFKA_STRUCT_OF(parent, name) ((enum kafka_struct)sizeof *(parent)->name##_struct)
 
 union kafka_request {

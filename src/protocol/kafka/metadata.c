@@ -115,8 +115,9 @@ void kafka_node_address(struct kafka_call *call,
     *ret_port = colon ? (uint16_t)strtoul(colon + 1, NULL, 10) : -1;
 }
 
-/* If @view is not current, close the connection. Return false if the response must not be sent
- * first: with @implies_absence, the client would conclude that unlisted topics do not exist. */
+/* Return whether to send the response. If @view, this node's metadata, is stale, also close the
+ * connection: after the response, or instead of it if the metadata is not loaded yet or the client
+ * would wrongly conclude that unlisted topics do not exist (@implies_absence). */
 static bool may_respond(struct kafka_call *call,
                         const struct metadata_view *view,
                         bool implies_absence)
@@ -198,7 +199,8 @@ static bool is_creatable(struct bytes name)
     return strlen(text) == name.count && cluster_topic_name_check(text, NULL) == PYR_OK;
 }
 
-/* Return the error for @wanted, which is not in @view. */
+/* Return the Kafka error code for the requested topic @wanted, which is missing from the cluster
+ * metadata in @view. */
 static int16_t missing_error(const struct metadata_view *view, const struct wanted *wanted)
 {
     if (wanted->error != KAFKA_NONE) {
@@ -335,8 +337,8 @@ static bool has_id(const struct kafka_metadata_request_topic *topic)
     return memcmp(&topic->topic_id, &(struct kafka_uuid){0}, sizeof topic->topic_id) != 0;
 }
 
-/* Turn ids into names, and list each topic only once, so that a small request cannot ask for a
- * response that is larger than the whole cluster's. */
+/* Turn topic ids into names and remove duplicates. Otherwise a small request that repeats a topic
+ * could get a response larger than the metadata of the whole cluster. */
 static void resolve(struct kafka_call *call)
 {
     const struct kafka_metadata_request *request = &call->request.metadata;

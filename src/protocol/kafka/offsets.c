@@ -13,7 +13,8 @@ enum { REPLICA_ID_DEBUGGING = -2 };
 
 enum { VERSION_OFFSET_NOT_AVAILABLE = 5 };
 
-/* Return a lookup on partition @index of @topic, or NULL with *@ret_error set. */
+/* Return an operation that looks up an offset in partition @index of @topic, or NULL with
+ * *@ret_error set to a Kafka error code. */
 static struct find_offset_op *new_lookup(struct kafka_call *call,
                                          struct bytes topic,
                                          int32_t index,

@@ -6,8 +6,8 @@
  * As in Kafka, an idempotent producer that a partition does not know may start at any sequence
  * number. That alone would let a new producer's second batch overtake a first one that was refused,
  * for example because the node was not the leader yet. Each connection therefore remembers the
- * first batches that have not succeeded. A batch that follows one of them is rejected if the
- * partition does not know its producer.
+ * producers whose first batch (sequence 0) is pending or has failed. Later batches of such a
+ * producer are rejected unless the partition already has a batch from it.
  */
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -35,8 +35,9 @@ static uint32_t *first_batch_slot(struct kafka_call *call, uint32_t writer)
     return &call_state_of(call)->session->first_batches[writer % KAFKA_FIRST_BATCHES_MAX];
 }
 
-/* Remember @write if it is a producer's first batch. If it instead follows a first batch that is
- * still pending or has failed, set `is_strict`, so that it cannot overtake that batch. */
+/* Keep a producer's later batches from overtaking its first one (sequence 0). If @write is a first
+ * batch, remember it. If the producer's first batch is still pending or has failed, set `is_strict`
+ * on @write, so that the log rejects it unless the log already knows the producer. */
 static void track_first_batch(struct kafka_call *call, struct partition_write *write, int32_t index)
 {
     const uint8_t *batch = write->produce.batch.data;
@@ -81,8 +82,9 @@ static void on_produced(struct kafka_call *call, struct op *op, void *ctx)
     struct kafka_produce_response_partition *row = ctx;
 
     row->error_code = kafka_error_of(op->status);
-    /* Kafka's clients have at most five batches in flight, and the partition remembers more than
-     * five per producer. An older batch is therefore not a retry, and must not be acknowledged. */
+    /* A duplicate so old that its offset is forgotten cannot be a retry: Kafka clients have at most
+     * five batches in flight, and the partition remembers more than five per producer. Report it,
+     * like a batch from an unknown producer, as out of order. */
     if (op->status == STATUS_UNKNOWN_PRODUCER ||
         (op->status == STATUS_OK && write->produce.is_old_duplicate)) {
         row->error_code = KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER;

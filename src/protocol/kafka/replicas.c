@@ -12,7 +12,7 @@ enum {
     ELECTION_PREFERRED = 0,
     ELECTION_UNCLEAN = 1,
     ELECTION_POLL_MS = 20,
-    ELECTION_POLLS_PER_REQUEST = 50, /* A leader is asked again after this many polls. */
+    ELECTION_POLLS_PER_REQUEST = 50, /* Resend a leadership transfer every this many polls. */
     ELECTION_WAIT_MS_MAX = 10000,
 };
 
@@ -98,8 +98,8 @@ static bool try_resize(struct kafka_call *call,
 }
 
 /* Store the replicas that @partition had before its reassignment in @ret_ids, and return their
- * number. If one reassignment replaced another, skip the earlier one's targets, which come first
- * among the replicas being removed. */
+ * number. If this reassignment replaced an unfinished one, leave out the replicas that the
+ * unfinished one added. They are listed first among the replicas being removed. */
 static uint32_t previous_replicas(const struct view_partition *partition, int32_t *ret_ids)
 {
     uint32_t count = 0;
@@ -138,8 +138,8 @@ static void reassign_partition(struct kafka_call *call,
                      "the partition is not being reassigned");
     } else if (count > 0 && count != partition->replica_count) {
         kafka_reject(KAFKA_OUTCOME(row), KAFKA_INVALID_REPLICATION_FACTOR,
-                     "all partitions of a topic have the same replication factor; to change it, "
-                     "reassign all of them in one request");
+                     "all partitions of a topic must have the same replication factor; to change "
+                     "it, reassign all partitions in one request");
     } else if (kafka_assign(call, op, 0, ids, count, KAFKA_OUTCOME(row))) {
         kafka_submit(call, &op->op, on_reassigned, row);
     }

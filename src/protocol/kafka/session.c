@@ -65,8 +65,9 @@ static void reject(struct call_state *state, const char *reason)
     call_abort(state);
 }
 
-/* Send no further response. The calls stay in the queue until their operations have completed. A
- * write with acks=0 is left to finish, because its client need not stay connected. */
+/* Stop sending responses on @session and abort its requests, which stay queued until their
+ * operations have completed. A write with acks=0 is not aborted, because its client need not stay
+ * connected. */
 static void mute(struct kafka_session *session)
 {
     session->is_mute = true;
@@ -182,8 +183,8 @@ static void on_resume(struct io_timer *timer)
     kafka_session_advance(timer->ctx);
 }
 
-/* Start the next call from a timer, because the server may be in the middle of writing to the
- * connection. */
+/* If the next request was waiting for responses to be sent, start it from a timer. It cannot start
+ * here, because the server may be in the middle of writing to the connection. */
 static void on_response_sent(struct response *response)
 {
     struct call_state *state = container_of(response, struct call_state, response);
@@ -252,8 +253,8 @@ static bool advance_once(struct kafka_session *session)
         start(waiting);
     } else if (first && waiting && first->call.is_interruptible && !first->call.is_interrupted &&
                waiting->header.key != first->header.key) {
-        /* Only a request of another API interrupts a fetch. Otherwise a client that always has two
-         * fetches in flight would poll in a busy loop. */
+        /* End a waiting fetch early only if the request queued behind it is not another fetch.
+         * Otherwise a client that always has two fetches in flight would poll in a busy loop. */
         call_interrupt(first);
     } else {
         return false;
@@ -344,8 +345,8 @@ static void session_receive(struct protocol_session *opaque, const struct broker
         }
         return;
     }
-    /* A header that does not parse is reported when its call starts, after the earlier
-     * responses. */
+    /* If the header does not parse, queue the request anyway. The error is reported when the
+     * request's turn comes, after the responses to earlier requests. */
     if (kafka_decode_header(frame->bytes, &state->header, NULL) != PYR_OK) {
         state->header.key = (int16_t)get_be16(frame->bytes.data + KAFKA_PREFIX_BYTES);
     }

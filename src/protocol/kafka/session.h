@@ -22,7 +22,8 @@
 /* The longest client id or software name that a log line shows. */
 #define KAFKA_LOGGED_NAME_BYTES 64
 
-/* How many first batches of idempotent producers a connection tracks; see produce.c. */
+/* For how many idempotent producers a connection can remember that their first batch (sequence 0)
+ * has not succeeded yet. This keeps later batches from overtaking it; see produce.c. */
 #define KAFKA_FIRST_BATCHES_MAX 128
 
 /* How often a call that waits for working memory tries again. */
@@ -67,7 +68,7 @@ struct call_state {
     struct call_op *queued_last;
     uint32_t pending_count; /* The operations that the service has. */
     kafka_step_fn *step;
-    /* The step that was passed to kafka_await_metadata or kafka_run_large. */
+    /* The callback to run when the wait in kafka_await_metadata or kafka_run_large ends. */
     kafka_step_fn *later_step;
     int64_t metadata_end; /* The offset in the metadata log that the call waits for. */
     struct io_timer sleep;
@@ -89,8 +90,8 @@ static inline struct call_state *call_state_of(struct kafka_call *call)
 /** Return the handler of the API with the untrusted @key, or NULL if it is not advertised. */
 kafka_step_fn *kafka_handler_of(int32_t key);
 
-/** Send the responses that are due and start the calls that may start. This may free any call, and
- * @session too if it has closed. */
+/** Send the responses that are ready, and start the queued requests that no longer have to wait.
+ * This may free any request of @session, and @session itself if its connection has closed. */
 void kafka_session_advance(struct kafka_session *session);
 
 /* -- call.c -- */
@@ -105,7 +106,8 @@ void call_run_steps(struct call_state *state);
 /** Return whether the started call @state has nothing left to do or to wait for. */
 bool call_is_finished(const struct call_state *state);
 
-/** Cancel the operations of @state and end its sleep, so that its next step runs soon. */
+/** Make the Kafka request @state stop waiting: cancel its pending operations and its delay timer,
+ * so that its handler continues soon. */
 void call_interrupt(struct call_state *state);
 
 /** Cancel the operations of @state, and run none of its code again. */

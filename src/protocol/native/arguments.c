@@ -241,7 +241,7 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
     }
 }
 
-/* Return a copy of the @count @rows that belongs to @op. */
+/* Copy the node IDs of the @count elements of @rows into an array owned by @op, and return it. */
 static const struct node_id *nodes_in(struct op *op,
                                       const struct wire_replica_node *rows,
                                       uint32_t count)
@@ -254,7 +254,8 @@ static const struct node_id *nodes_in(struct op *op,
     return nodes;
 }
 
-/* Handle the requests whose arguments only the service checks. */
+/* Copy the arguments of @message into the operation of @request. For these kinds of request, the
+ * arguments are not validated until the operation runs. */
 static void other_request_in(struct native_request *request, const struct wire_message *message)
 {
     struct op *op = &request->as.op;

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds the response to METADATA from the metadata view. */
+/* Builds the response to a METADATA request from this node's copy of the cluster metadata. */
 #include <string.h>
 
 #include "node/service/metadata_view.h"
 #include "protocol/native/request.h"
 
-/* The response points to the view's lists of replicas. */
+/* The response points to the cached metadata's arrays of node ids instead of copying them. */
 ASSERT_STATIC(sizeof(struct wire_replica_node) == sizeof(struct node_id), "layouts must match");
 
 static struct wire_settings settings_out(const struct cluster_topic *topic)
@@ -160,7 +160,8 @@ void native_metadata_in(struct native_metadata *metadata,
 
     (void)partitions_count(service_metadata(broker), args, &has_missing);
     op->kind = OP_METADATA;
-    /* Reporting a missing topic needs the controller's lease, which only shard 0 can check. */
+    /* Only a controller that holds its leader lease can be sure that a topic does not exist, and
+     * only shard 0 can check that lease. */
     op->shard_key = has_missing ? 0 : broker_index(broker);
     metadata->op.read = read_metadata;
     metadata->args = (struct wire_metadata){names, args->topic_count};

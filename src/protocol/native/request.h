@@ -3,8 +3,8 @@
  * The native protocol's front end. Each request becomes one service operation. Responses carry the
  * request's correlation id, and are sent as soon as their operations complete, in any order.
  *
- * A request holds its frame until it is answered, because the operation points into the frame. A
- * client that sends too fast is therefore no longer read.
+ * A request keeps its received bytes in memory until it is answered, because the operation points
+ * into them. If a client has too many unanswered requests, the server pauses reading from it.
  *
  * Threads: the thread of the shard that owns the connection.
  */
@@ -27,7 +27,7 @@ struct native_metadata {
     struct wire_metadata args;
 };
 
-/* A request, from its frame until the host has sent its response. */
+/* The state of one request, from its arrival until its response has been sent. */
 struct native_request {
     union {
         struct op op;
@@ -52,7 +52,7 @@ struct native_request {
     bool is_large; /* True if the request counts against LARGE_RESPONSES_MAX. */
 
     struct response response;
-    struct bytes_mut head; /* The encoded response without its batches; empty until then. */
+    struct bytes_mut head; /* The response without its batches; empty until it is encoded. */
     struct bytes pieces[NATIVE_PIECES];
     uint8_t head_space[NATIVE_HEAD_BYTES];
 };
@@ -74,8 +74,8 @@ void native_encode_result(struct native_request *request);
  * message of the operation instead. */
 void native_encode(struct native_request *request, struct wire_message *response);
 
-/** Make @metadata, which has arrived on @broker, the operation for a METADATA request with @args,
- * whose array it copies. */
+/** Initialize @metadata as the operation that answers a METADATA request received on @broker. @args
+ * is the decoded request; its array of topic names is copied. */
 void native_metadata_in(struct native_metadata *metadata,
                         struct broker_shard *broker,
                         const struct wire_metadata *args);

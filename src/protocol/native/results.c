@@ -21,8 +21,8 @@ ASSERT_STATIC(WIRE_OFFSETS_MAX * sizeof(struct wire_group_offset) <= BROKER_ROWS
 bool native_has_response(const struct native_request *request)
 {
     enum status status = request->as.op.status;
-    /* A producer that asks for no acknowledgement gets a response only if its batch failed before
-     * the log checked it for duplicates and append conditions. */
+    /* With acks=0, the producer gets no response if its batch succeeded or was rejected by the
+     * log's own checks (producer limit, append condition, fencing). Other errors are sent. */
     bool was_checked = status == STATUS_OK || status == STATUS_TOO_MANY_PRODUCERS ||
                        status_error(status) == PYR_ERR_CONDITION || status == STATUS_TOKEN_FENCED;
 
@@ -41,8 +41,9 @@ static struct wire_produce_response produce_out(const struct produce_op *produce
                                               .replicas_durable = produce->replicas_durable,
                                               .is_old_duplicate = produce->is_old_duplicate};
     }
-    /* A conditional append whose condition failed has used up its sequence numbers, and a batch
-     * that is out of order has not. The producer tells the two apart by the end offset. */
+    /* A conditional append that was rejected because the log did not end at the expected offset has
+     * used up its sequence numbers; an out-of-order batch has not. So that the producer can tell
+     * these errors apart, only the first one returns an end offset; other errors return -1. */
     return (struct wire_produce_response){
         OUTCOME(op), .leader = op->leader, .offset = -1,
         .offset_end = op->status == STATUS_UNEXPECTED_END ? produce->bounds.committed : -1,

@@ -117,7 +117,8 @@ static void response_release(struct response *response)
     request_free(container_of(response, struct native_request, response));
 }
 
-/* Point request->response at the head and the batches. Return false if memory runs out. */
+/* Point request->response at the encoded response fields and, for a fetch, the record batches that
+ * follow them. Return false if memory runs out. */
 static bool response_assemble(struct native_request *request)
 {
     const struct fetch_op *fetch = request->kind == WIRE_FETCH ? &request->as.fetch : NULL;

@@ -25,9 +25,9 @@ struct bad_file {
 
 static const struct bad_file bad_files[] = {
     /* Invalid JSON. */
-    {"", "c.json:1:1: the file is empty; allowed: one object, {...}"},
-    {" \n\n ", "c.json:3:2: the file is empty; allowed: one object, {...}"},
-    {"// nothing", "c.json:1:11: the file is empty; allowed: one object, {...}"},
+    {"", "c.json:1:1: the file is empty; expected a JSON object"},
+    {" \n\n ", "c.json:3:2: the file is empty; expected a JSON object"},
+    {"// nothing", "c.json:1:11: the file is empty; expected a JSON object"},
     {"\xEF\xBB\xBF{}",
      "c.json:1:1: the file starts with a byte order mark (BOM); save it as UTF-8 without a BOM"},
     {"{\"a\": \"\xC3\x28\"}", "c.json:1:8: invalid UTF-8; save the file as UTF-8 text"},

@@ -80,7 +80,8 @@ TEST(acks_parse, rejects_a_sequence_gap)
     CHECK_INT(feed(&acks, "1 0 0 10 100\n1 0 11 5 110\n", &error), PYR_ERR_CORRUPT);
 
     CHECK_TEXT(error.message,
-               "line 2: stream 0 of run 1 continues at sequence 11, but was acknowledged up to 10");
+               "line 2: record stream 0 of load run 1: the next acknowledgement has sequence "
+               "number 11, expected 10");
     acks_deinit(&acks);
 }
 

@@ -30,12 +30,12 @@ TEST(quorum_config_check, rejects_duplicates)
 
     config = make_config("ABC", 2);
     config.voters[2].storage = config.voters[0].storage;
-    CHECK_TEXT(error_of(&config), "voters: nodes 1 and 3 have the same storage id");
+    CHECK_TEXT(error_of(&config), "voters: nodes 1 and 3 have the same data directory id");
 
     config = make_config("ABC", 2);
     config.learner_count = 1;
     config.learners[0] = make_member('C');
-    CHECK_TEXT(error_of(&config), "learners: nodes 3 and 3 have the same storage id");
+    CHECK_TEXT(error_of(&config), "learners: nodes 3 and 3 have the same data directory id");
 
     config.learner_count = 2;
     config.learners[0] = make_member('D');
