@@ -281,7 +281,9 @@ static void poll_elections(struct kafka_call *call)
             continue;
         }
         is_waiting = true;
-        if (election->polls++ % ELECTION_POLLS_PER_REQUEST == 0) {
+        /* This node may not know yet that a replica which was just added is in sync. */
+        bool is_in_sync = view_leader(partition).in_sync & 1;
+        if (is_in_sync && election->polls++ % ELECTION_POLLS_PER_REQUEST == 0) {
             struct node_op *op = KAFKA_NEW(call, struct node_op, 1);
             op->op.kind = OP_LEADER_REQUEST;
             op->op.log = partition->log;
@@ -312,15 +314,15 @@ static void start_election(struct kafka_call *call,
         kafka_reject(
             KAFKA_OUTCOME(row), KAFKA_ELIGIBLE_LEADERS_NOT_AVAILABLE,
             "too few replicas are up to elect a leader; 'pyralog why' explains the options");
-    } else if (leader.node.value == 0 || (leader.in_sync & 1) == 0) {
+    } else if (!view_node_is_alive(service_metadata(call->broker), partition->replicas[0])) {
         kafka_reject(KAFKA_OUTCOME(row), KAFKA_PREFERRED_LEADER_NOT_AVAILABLE,
-                     "the preferred replica is not in sync");
+                     "the node of the preferred replica is down");
     } else {
         struct election *election = KAFKA_NEW(call, struct election, 1);
         *election = (struct election){.next = call->state, .log = partition->log, .row = row};
         call->state = election;
         kafka_reject(KAFKA_OUTCOME(row), KAFKA_PREFERRED_LEADER_NOT_AVAILABLE,
-                     "the preferred replica did not take over in time");
+                     "the preferred replica is not in sync, or did not take over in time");
     }
 }
 
