@@ -98,7 +98,9 @@ struct pyr_topic_options {
     uint32_t replicas;     /* Replication factor; 0 means min(3, number of nodes). */
     uint32_t write_quorum; /* Replicas needed to acknowledge an append; 0: a majority. */
     uint32_t read_quorum;  /* Replicas that a quorum read asks; 0: a majority. */
-    bool unclean_election; /* Allow failovers that lose records if quorums do not overlap. */
+    /* Let a failover lose acknowledged records instead of waiting for more replicas. Applies only
+     * if write_quorum + read_quorum <= replicas. */
+    bool unclean_election;
     /* The sync policy decides when a replica counts toward write_quorum. With PYR_SYNC_ALWAYS, it
      * counts after fsync. With PYR_SYNC_BATCH and PYR_SYNC_OS, it counts once it has the record in
      * memory, so an acknowledged record can be lost if all of those replicas crash before they

@@ -262,7 +262,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_start(struct pyr_consume
 /**
  * Commit @offset for @partition of @topic and wait for the result. @offset is the next record that
  * the group should read: the offset of the last processed record plus one. The consumer's own read
- * position does not change. Join with commit_ms = 0, because automatic commits would overwrite it.
+ * position does not change. The consumer must have joined its group with the option commit_ms = 0,
+ * which turns off automatic commits; they would overwrite @offset.
  *
  * PYR_ERR_INVALID: the consumer is not in a group, commit_ms is not 0, or @offset is negative.
  * PYR_ERR_CONDITION: the partition is not, or no longer, assigned to this consumer.

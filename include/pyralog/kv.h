@@ -182,8 +182,9 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open(struct pyr_store *store,
                                                 struct pyr_error *reterr);
 
 /**
- * Open a read-only view of @kv as of @version, that is, with all changes below @version. This
- * replays the log from its start, and uses as much memory as the table needed at that version.
+ * Open a read-only view of @kv as it was at @version. A version is an offset in the table's log,
+ * and the view contains all changes below that offset. This call replays the log from its start,
+ * and uses as much memory as the table needed at that version.
  *
  * @options may be NULL; only is_ordered, memory_max_size and indexes are used. The caller must
  * close the view with pyr_kv_close before closing @kv. If @version falls inside an atomic write,
@@ -212,8 +213,8 @@ PYR_API struct pyr_log *pyr_kv_log(struct pyr_kv *kv);
  * Readers see all of the changes or none, and a crash keeps all of them or none. Thread-safe.
  *
  * Each condition is evaluated after the preceding changes in the call. Deleting a missing key is a
- * no-op; if nothing changes, the receipt covers no records. @ret_receipt may be NULL. Its offset is
- * the version of the first change, and the others have consecutive versions.
+ * no-op. @ret_receipt, unless NULL, receives the range of log offsets written, which is empty if
+ * nothing changed. Each change gets one offset, in order, and that offset is the key's new version.
  *
  * Errors:
  *   PYR_ERR_CONDITION  A condition was not met, and nothing was written. The message names the key.
@@ -358,8 +359,9 @@ PYR_API void pyr_kv_release(struct pyr_kv_reader *reader);
 /*
  * -- Watching --
  *
- * To maintain state derived from a table, such as a cache: pin a reader, read the table, and then
- * watch from the version that pyr_kv_pin returned.
+ * A watch returns a table's changes in order. To maintain state derived from a table, such as a
+ * cache, take a snapshot with pyr_kv_pin, read the snapshot, and then watch from the version that
+ * pyr_kv_pin returned. This simpler example watches only for new changes:
  *
  *     struct pyr_error error;
  *     struct pyr_store *store;
@@ -385,9 +387,10 @@ PYR_API void pyr_kv_release(struct pyr_kv_reader *reader);
 struct pyr_kv_watch;
 
 /**
- * Watch for changes to the keys in @range (NULL for all keys), starting at @version. Pass the
- * result of pyr_kv_pin to get the changes that the pinned reader does not see, PYR_READ_FIRST for
- * everything in the log, or PYR_READ_END for future changes only.
+ * Watch for changes to the keys in @range (NULL for all keys), starting at @version, a log offset.
+ * Pass PYR_READ_FIRST for everything in the log, or PYR_READ_END for future changes only. To read a
+ * snapshot of the table and then follow all later changes, take the snapshot with pyr_kv_pin and
+ * pass the version that it returns.
  *
  * The table need not be ordered. A watcher is not thread-safe. The caller must close it with
  * pyr_kv_watch_close before closing the table.

@@ -239,8 +239,8 @@
 /* Concurrent background jobs per shard. */
 #define SHARD_JOBS_MAX 8
 
-/* How many logs a checkpoint examines at a time, starting at the first unsynced one, so that it can
- * sync several in parallel. */
+/* Before a checkpoint is written, the logs that it covers must be synced. To sync several in
+ * parallel, it examines up to this many logs at a time, starting at the first unsynced one. */
 #define CHECKPOINT_LOOK_AHEAD 64
 
 /* Maximum open segments per shard, at two file descriptors each. Others are opened on demand, so a
@@ -280,28 +280,28 @@
  * that are more useful. */
 #define FOLLOWER_FAR_BEHIND_BYTES (16 * MIB)
 
-/* Limits on uncommitted data, which exists only in memory, the WAL and checkpoints. A shard may use
- * half of the cache for it, up to UNCOMMITTED_BYTES_MAX. A log's leader may use half of the shard's
- * limit. A follower may use twice as much as a leader, so that it can accept everything that its
- * leader has. */
+/* Limits on uncommitted data, which cannot be written to segments yet. All logs of a shard together
+ * may fill half of the write cache with it, up to UNCOMMITTED_BYTES_MAX. One log may use half of
+ * that amount on its leader. On a follower the log may use all of that amount, so that the follower
+ * can accept everything that the leader has. */
 #define UNCOMMITTED_SHARE          2
 #define UNCOMMITTED_LOG_SHARE      2
 #define UNCOMMITTED_FOLLOWER_SLACK 2
 #define UNCOMMITTED_BYTES_MAX      ((uint64_t)(32 * MIB))
 
-/* A new leader can commit nothing until its followers have all of its batches from earlier epochs.
- * Those batches get this higher limit on uncommitted bytes. Otherwise two nodes could deadlock,
- * each too full of uncommitted data to accept the other's. */
+/* Replaces UNCOMMITTED_BYTES_MAX while a follower catches up on batches of earlier epochs. It is
+ * higher because a new leader can commit nothing until its followers have all those batches. If
+ * they did not fit, nothing would commit, so no space would ever be freed. */
 #define UNCOMMITTED_OLD_BYTES_MAX (3 * UNCOMMITTED_BYTES_MAX)
 ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
               "it fits a checkpoint");
 
-/* Only one log at a time may grow the cache to hold uncommitted batches of earlier epochs (see
- * CACHE_GROWTH_BYTES_MAX). That log loses its turn if its leader is silent for this long. */
+/* When the write cache is short of space, only one follower log at a time may add uncommitted
+ * batches of earlier epochs. If that log adds none for this long, any other log may take over. */
 #define UNCOMMITTED_TURN_NS UINT64_C(1000000000)
 
-/* How far the cache may exceed its configured size, so that a follower can accept the uncommitted
- * batches of earlier epochs that a new leader must replicate before it can commit. */
+/* How far the cache may exceed its configured size. A new leader cannot commit until its followers
+ * have its batches from earlier epochs, so even a full cache must accept those. */
 #define CACHE_GROWTH_BYTES_MAX (UNCOMMITTED_SHARE * UNCOMMITTED_OLD_BYTES_MAX)
 
 /* Defaults and bounds for the options of an embedded store. */
@@ -327,8 +327,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define RECORD_HEADERS_MAX           64
 #define RECORD_HEADER_OVERHEAD_BYTES 10
 
-/* Reader readahead: starts small after a seek and grows by this factor with each sequential read,
- * up to the default. */
+/* Readahead size: READ_BYTES_FIRST after a seek, then multiplied by READ_BYTES_GROWTH on each
+ * sequential read, up to READ_BYTES_DEFAULT. */
 #define READ_BYTES_FIRST   ((size_t)(4 * KIB))
 #define READ_BYTES_GROWTH  4
 #define READ_BYTES_DEFAULT ((size_t)(1 * MIB))
@@ -378,17 +378,17 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TOMBSTONE_RETENTION_MS_DEFAULT 86400000
 #define DIRTY_PERCENT_DEFAULT          50
 
-/* DELETE_GRACE_MS_DEFAULT is how long an embedded store can restore a deleted log. Removal of the
- * log's files is retried after TRASH_POLL_NS while it waits for a checkpoint, and after
- * TRASH_RETRY_NS if it failed. */
+/* DELETE_GRACE_MS_DEFAULT is how long an embedded store can restore a deleted log. The log's files
+ * are then removed, but only after a checkpoint. TRASH_POLL_NS is how often to check for that
+ * checkpoint, and TRASH_RETRY_NS is the delay before a failed removal is retried. */
 #define DELETE_GRACE_MS_DEFAULT UINT64_C(3600000)
 #define TRASH_POLL_NS           UINT64_C(1000000000)
 #define TRASH_RETRY_NS          UINT64_C(60000000000)
 
-/* How often a shard saves its hints file: the progress of the background corruption scan, and how
- * long each deleted log has waited for removal. While no scan runs, the interval is at least 1/64
- * of the deletion grace period. The file lists at most HINTS_ROWS_MAX deleted logs; any others
- * restart their grace period at each startup. */
+/* A shard's hints file saves the progress of the background corruption scan and how long each
+ * deleted log has awaited removal. It is written at this interval or, between scans, every 1/64 of
+ * the deletion grace period if that is longer. It lists up to HINTS_ROWS_MAX deleted logs; any
+ * others restart their grace period at each startup. */
 #define HINTS_INTERVAL_NS UINT64_C(60000000000)
 #define HINTS_GRACE_SHARE 64
 #define HINTS_ROWS_MAX    65536
@@ -412,9 +412,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define RETENTION_CHECK_NS     UINT64_C(1000000000)
 #define RETENTION_CHECK_MAX_NS UINT64_C(60000000000)
 
-/* A retention check costs 1 us per log, which would dominate the cost of idle logs. The check
- * interval therefore grows by RETENTION_CHECK_NS for every 256 logs in the shard, up to its
- * maximum. */
+/* A retention check costs 1 us per log, which would dominate the cost of idle logs. So for every
+ * 256 logs in a shard, the interval between checks grows by RETENTION_CHECK_NS, at most
+ * RETENTION_SKIPS_MAX times. */
 #define RETENTION_LOGS_PER_INTERVAL 256U
 #define RETENTION_SKIPS_MAX         3U
 
@@ -464,8 +464,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Log2 of the maximum number of subtables in a hash index; enough for about 300 million keys. */
 #define KV_INDEX_DEPTH_MAX 16
 
-/* Maximum B-tree height, ample even with nodes one-third full, and maximum objects that one update
- * leaves to be freed later: one node per level, plus one separator key. */
+/* Maximum B-tree height; ample even if nodes are only one-third full. One update defers freeing at
+ * most KV_ORDER_RETIRED_MAX objects: one node per level, plus one separator key. */
 #define KV_ORDER_LEVELS_MAX  8
 #define KV_ORDER_RETIRED_MAX (KV_ORDER_LEVELS_MAX + 1)
 
@@ -521,7 +521,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * configurations to their defaults takes about half of this. */
 #define TOPIC_OVERRIDES_BYTES_MAX 512
 
-/* Maximum number of configurations of one topic that a request can name. */
+/* Maximum number of a topic's settings (such as retention.ms) that one request can name. */
 #define TOPIC_CONFIG_CHANGES_MAX 256
 
 /* Memory limit for cluster metadata, which needs about 300 bytes per partition. */
@@ -563,7 +563,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TRANSPORT_BUFFER_BYTES_DEFAULT ((uint64_t)(256 * MIB))
 #define TRANSPORT_RECEIVED_QUARTERS    3
 
-/* A frame this large limits read-ahead: the next is likely large too, and would need copying. */
+/* Read less ahead after a frame this large, to avoid copying a large frame that may follow it. */
 #define TRANSPORT_LARGE_BYTES ((uint32_t)(16 * KIB))
 
 /* Free buffers kept for reuse; small, so that an idle node releases its memory. */
@@ -619,8 +619,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* -- Consumer groups -- */
 
-/* Maximum length of a group name, length of a committed offset's metadata (as in Kafka), partitions
- * per group, and size of a batch, which must fit the tombstones for all of a group's offsets. */
+/* Limits on a group's name, a committed offset's metadata (as in Kafka), and partitions per group.
+ * A batch in `__offsets` must be able to hold one tombstone for each offset of a group. */
 #define GROUP_NAME_BYTES_MAX       255
 #define OFFSETS_METADATA_BYTES_MAX 4096
 #define OFFSETS_GROUP_ROWS_MAX     16384
@@ -632,9 +632,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Partitions of `__offsets`. Groups in the same partition share a coordinator. */
 #define OFFSETS_PARTITIONS 16
 
-/* Maximum members per group, and maximum size of the single record that stores their subscriptions
- * and assignments. Kafka allows 1 MiB, but stores only one subscription per member. Pyralog stores
- * one for each protocol that the member supports, and clients send up to four. */
+/* Maximum members per group, and maximum size of the record that stores all their subscriptions and
+ * assignments. The size is four times Kafka's 1 MiB: Kafka stores one subscription per member,
+ * while Pyralog stores one per assignor that a member supports, and clients list up to four. */
 #define GROUP_MEMBERS_MAX 1024
 #define GROUP_BYTES_MAX   (4 * MIB)
 
@@ -665,8 +665,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * writes in flight. */
 #define GROUP_DRAIN_NS UINT64_C(1000000000)
 
-/* Each `__offsets` partition commits at most GROUP_SAVES_MAX group membership records at once. A
- * request waits up to GROUP_RESPONSE_NS for the coordinator to load and commit. */
+/* GROUP_SAVES_MAX limits the uncommitted group membership records per `__offsets` partition.
+ * GROUP_RESPONSE_NS is how long a request may wait for the group coordinator to process it. */
 #define GROUP_SAVES_MAX   64
 #define GROUP_RESPONSE_NS UINT64_C(5000000000)
 

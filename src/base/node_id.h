@@ -65,8 +65,8 @@ static inline struct storage_id storage_id_for_assignment(const struct storage_i
     return id;
 }
 
-/** Return whether the storage ids @left and @right name the same disk. The bytes that tell apart
- * successive assignments of a partition to that disk are ignored. */
+/** Return whether the storage ids @left and @right name the same disk. A storage id identifies a
+ * replica, and only its leading bytes identify the disk, so only those are compared. */
 static inline bool storage_id_same_disk(const struct storage_id *left,
                                         const struct storage_id *right)
 {

@@ -18,8 +18,8 @@ size_t varint_put(uint8_t *data, int64_t value)
     return count;
 }
 
-/* Decode at most @bytes_max bytes, of which the last may be at most @last_max. Return the bytes
- * consumed, or 0 if invalid. */
+/* Decode a varint of at most @bytes_max bytes. If it has that full length, a final byte above
+ * @last_max would overflow and is invalid. Return the bytes consumed, or 0 if invalid. */
 static size_t get_zigzag(struct bytes data,
                          size_t bytes_max,
                          uint8_t last_max,

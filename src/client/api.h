@@ -32,8 +32,8 @@ enum pyr_err api_check_fork(const struct pyr_client *client, struct pyr_error *r
 /** Return PYR_OK if @name has a valid length for a topic name, or else PYR_ERR_INVALID. */
 enum pyr_err api_check_topic(const char *name, struct pyr_error *reterr);
 
-/** Open the topic @name like client_topic_open, after checking for a fork and validating the
- * name. */
+/** Open the topic @name like client_topic_open, but first check that @name is valid and that the
+ * caller is not a fork()ed child of the process that opened @client. */
 MUST_CHECK enum pyr_err api_topic_open(struct pyr_client *client,
                                        const char *name,
                                        struct client_topic **ret_topic,

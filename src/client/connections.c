@@ -235,7 +235,8 @@ static void link_open(struct client *client, struct client_node *node, struct cl
         link->failures = node->version > 0 ? 0 : link->failures;
     } else {
         link_back_off(client, link);
-        /* If `error` is empty, the node closed the connection; keep the reason that it sent. */
+        /* If `error` is not set, the node closed the connection. In that case `last_error` already
+         * holds the reason that the node gave, so do not overwrite it. */
         client->last_error = error.code != PYR_OK ? error : client->last_error;
     }
     calls_relink(client);

@@ -183,7 +183,8 @@ bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns
  * answers. */
 void link_ping(struct client *client, struct client_link *link, uint32_t shard, uint64_t now_ns);
 
-/** Record that a response arrived on @connection, which belongs to @link unless that is NULL. */
+/** Record that a node has responded on the connection with id @connection. @link is the client's
+ * state for that connection; pass NULL to have it looked up. */
 void links_on_response(struct client *client, struct client_link *link, uint64_t connection);
 
 /** Return PYR_ERR_IO if the client's addresses appear to point at the wrong port. Same as

@@ -262,7 +262,8 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
 
 /* -- Housekeeper work -- */
 
-/* Replace the last node's "not the leader" error with a message that is useful to the user. */
+/* @call timed out, and its most recent attempt failed with "not the leader". Replace that message
+ * with one that is useful to the user. */
 static void set_no_leader_error(struct client_call *call)
 {
     if (call->target == CLIENT_LEADER) {

@@ -104,9 +104,9 @@ static bool set_resume_position(struct client_call *call, int64_t position)
     return wire_encode(&message, head, &bytes, NULL) == PYR_OK;
 }
 
-/* Return whether the topic of @call has been deleted. Only the controller's metadata can confirm
- * this: a node without a replica of the log may just not have created it yet. While the partition
- * has no leader, this function also requests a metadata refresh. */
+/* Return whether the controller's metadata confirms that the topic of @call was deleted. An error
+ * from another node is no proof, because that node may still have to create its replica. Also
+ * request a metadata refresh while the partition has no leader. */
 static bool topic_is_deleted(struct client *client, const struct client_call *call)
 {
     const struct client_partition *partition = call->partition;
@@ -155,10 +155,10 @@ static bool can_retry(struct client *client, struct client_call *call, const str
         if (!stream || stream->is_broken) {
             return false;
         }
-        /* Retry if an earlier append is still pending, because resending that append fills the gap
-         * in sequence numbers. If the leader has forgotten this producer, retry with
-         * resume_position, which assures the leader that the batch is not a duplicate. That is not
-         * allowed if an earlier attempt may have appended the batch (PRD-5). */
+        /* An append was rejected. Retry it in two cases. First, an earlier append is still pending:
+         * resending that one fills the gap in sequence numbers. Second, the leader has forgotten
+         * this producer, and no earlier attempt can have appended the batch (PRD-5). The retry then
+         * echoes the leader's resume_position to declare that it is no duplicate. */
         return stream->first != call || (status->resume_position > 0 && !call->is_outcome_unknown &&
                                          set_resume_position(call, status->resume_position));
     default:
@@ -202,8 +202,9 @@ static bool call_apply_status(struct client *client,
         call_retry(client, call);
         return false;
     }
-    /* Had an earlier attempt of an idempotent request taken effect, this retry would have
-     * succeeded. So a definite rejection proves that no attempt had any effect. */
+    /* A node responds with success to the retry of an idempotent request that has already taken
+     * effect. A definite rejection therefore proves that the earlier attempts had no effect
+     * either. */
     bool is_sure = call->is_idempotent && status->err != PYR_ERR_TIMEOUT &&
                    status->resume_position <= 0 &&
                    (call->error.code != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
@@ -296,8 +297,8 @@ void calls_on_response(struct client *client,
     }
     bool is_complete = is_current && call_apply_status(client, call, &status);
     if (is_complete) {
-        /* A gap in producer sequence numbers also gives PYR_ERR_CONDITION, but without an end
-         * offset. */
+        /* PYR_ERR_CONDITION means a failed conditional append only if the response has an end
+         * offset. Without one, it means a gap in the producer's sequence numbers. */
         call->is_condition_failed = response.kind == WIRE_PRODUCE_RESPONSE &&
                                     status.err == PYR_ERR_CONDITION &&
                                     response.as.produce_response.offset_end >= 0;

@@ -44,8 +44,8 @@ static struct client_link *leader_link(struct client *client,
 {
     const struct client_call *first = call->stream ? call->stream->first : NULL;
     if (first && first->state == CALL_SENT) {
-        /* Use the same connection as the stream's earlier calls, so that this call cannot overtake
-         * them (CLI-3). */
+        /* Calls on the same stream must reach the log in order (CLI-3). An earlier one is still in
+         * flight, so use its connection. */
         return first->link;
     }
     struct client_link *link = links_find(client, call->partition->leader, call->lane);
@@ -112,7 +112,8 @@ static uint64_t later_of(uint64_t left_ns, uint64_t right_ns)
     return left_ns > right_ns ? left_ns : right_ns;
 }
 
-/* Ping the silent connection of @call. Return when to check again, or 0 if the ping is overdue. */
+/* Ping the node that @call was sent to, once its connection has been silent for CLIENT_PING_NS.
+ * Return when to check again, or 0 if the node has not answered the ping in time. */
 static uint64_t ping_poll(struct client *client, const struct client_call *call, uint64_t now_ns)
 {
     struct client_link *link = call->link;
@@ -136,9 +137,9 @@ static uint64_t unresponsive_poll(struct client *client, struct client_call *cal
     const struct client_link *leader =
         partition ? links_find(client, partition->leader, call->lane) : NULL;
     bool has_other_replicas = partition && partition->replica_count > 1;
-    /* Stop waiting for this node early only if another node might be able to serve the call. Wait
-     * longer after each attempt, or a client with high network latency could give up on every node
-     * in turn. */
+    /* Choose how long to wait for the unresponsive node before resending the call. Use a short
+     * timeout only if another node might be able to serve the call. Double it with each attempt, or
+     * a client with high network latency could give up on every node in turn. */
     uint64_t patience_ns = leader || (partition && !has_other_replicas)
                                ? CLIENT_PATIENCE_NS
                                : CLIENT_UNRESPONSIVE_NS << (call->tries < 4 ? call->tries : 4);

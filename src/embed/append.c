@@ -230,7 +230,7 @@ static enum pyr_err add_single_record(struct pyr_log *log,
     return PYR_OK;
 }
 
-/* Write the records as a separate batch, and seal it. */
+/* Put the records in a batch of their own, then close the batch and queue it for the WAL. */
 static enum pyr_err add_record_batch(struct pyr_log *log,
                                      const struct request *request,
                                      struct pyr_error *reterr)

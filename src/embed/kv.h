@@ -94,8 +94,8 @@ void kv_lock(struct pyr_kv *kv);
 /** Release the table lock. */
 void kv_unlock(struct pyr_kv *kv);
 
-/** Record that the table appended the records of @receipt, about @bytes in total, and start a
- * snapshot if one is due. The caller holds the table lock. */
+/** Account for an append of about @bytes to the table's log, at the offsets given in @receipt, and
+ * start a snapshot if one is due. The caller holds the table lock. */
 void kv_on_append(struct pyr_kv *kv, const struct pyr_receipt *receipt, uint64_t bytes);
 
 /** Check the next few keys and delete those that have expired, or evict cold keys from a full
@@ -118,8 +118,9 @@ static inline void kv_entry_export(const struct kv_entry *entry, struct pyr_kv_e
  * indexes. Thread-safe. */
 void kv_publish(struct pyr_kv *kv, int64_t offset_end);
 
-/** Prune the versions that no reader can need from the table and its indexes. The caller must hold
- * the table lock, and every kv_table_stage call must have been confirmed or rolled back. */
+/** Free the old versions of keys that no reader can still need, in the table and its indexes. The
+ * caller must hold the table lock. Every tentative write (kv_table_stage) must already have been
+ * confirmed or rolled back. */
 void kv_prune(struct pyr_kv *kv);
 
 /* -- Secondary indexes (the caller holds the table lock) -- */

@@ -2,10 +2,10 @@
 /*
  * Rebuilds a table as of an earlier version (a log offset), by replaying its log up to that offset.
  *
- * The log must still have the record that was newest for each key at that version. This is certain
- * in two cases: the replayed offsets have no gaps, or compaction has only processed offsets below
- * the version. How far compaction got before the table was opened is unknown, so everything that
- * was in the log at that time is treated as compacted.
+ * Compaction may have dropped a record that the version needs, because its key was written again
+ * after the version. The rebuild therefore succeeds only if the replayed offsets have no gaps, or
+ * if compaction has not gone past the version. Compaction's progress before the table was opened is
+ * unknown, so it is assumed to have reached the offset at which the log ended at that time.
  */
 #include <inttypes.h>
 

@@ -3,16 +3,16 @@
  * Decides when to snapshot a table, and whether a snapshot matches the log. The snapshot is the
  * file "table" in the log's directory; see kv/snapshot_format.h for how it works.
  *
- * A background thread writes a snapshot once the log has grown by the size of the previous one.
+ * A background thread writes a snapshot once the log has grown by the size of the last snapshot.
  * This bounds the replay after a crash, and keeps snapshot I/O below log I/O. Closing the table
- * writes a snapshot after a fraction of that growth.
+ * also writes a snapshot, if the log has grown by at least a quarter of that size.
  *
  * After a snapshot, compaction may remove the tombstones below its offset, because the next open
  * will not replay them. A snapshot older than a removed tombstone is therefore unusable, and the
  * table is rebuilt from the start of the log instead.
  *
- * No snapshot is written if the table does not reflect its whole log, that is, if records were
- * appended directly, or the log start offset has advanced since the table was opened.
+ * No snapshot is written if the table no longer matches its log: since the table was opened,
+ * records were appended without using the table API, or the log start offset has advanced.
  *
  * Lock order: the snapshot lock, the table lock, the store lock.
  */
@@ -77,9 +77,9 @@ static bool snapshot_matches_log(const struct pyr_kv *kv,
     bool is_rewritten = position->offset_end <= partition->cleaned_to;
     store_unlock(kv->log->store);
     if (!is_in_log || is_rewritten) {
-        /* The epoch and checksum of the snapshot's last batch are compared below, to detect a log
-         * that was truncated and rewritten. Skip this if the batch was compacted: its checksum may
-         * have changed, and compacted segments are never truncated. */
+        /* Skip the check below, which detects log truncation by comparing the epoch and checksum
+         * saved in the snapshot with those of the batch in the log. Compaction may have changed
+         * that checksum, and a compacted batch cannot have been truncated. */
         return is_in_log;
     }
     struct kv_snapshot_position actual = *position;

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Optimistic, serializable transactions on an embedded table. A transaction pins (holds) a snapshot
- * of the table when it begins. In this example, the table's next version at that moment is 70:
+ * of the table when it begins. Each write to the table has a version, which is its log offset. In
+ * this example, the transaction begins when the next write would get version 70:
  *
  *     begin                                   commit
  *       | pin: reads see versions below 70      | lock; does anything in the read set have a

@@ -337,8 +337,9 @@ static enum pyr_err write_once(struct pyr_kv *kv,
     changes->now_ms = io_now_wall_ms(kv->log->store->io);
     enum pyr_err err = stage_and_append(kv, changes, writes, count, &receipt, reterr);
     if (changes->depends_on_end > kv_table_visible_end(kv->table)) {
-        /* This write depends on an earlier write that readers cannot see yet. Wait until the whole
-         * last appended batch is visible, so that readers never see only part of a batch. */
+        /* The result depends on an earlier write that readers cannot see yet, so the code below
+         * waits for that write and makes it visible. It may be in the middle of a batch, and
+         * readers must never see part of a batch, so do this for everything up to the log end. */
         changes->depends_on_end = kv->offset_end;
     }
     kv_unlock(kv);
@@ -347,8 +348,8 @@ static enum pyr_err write_once(struct pyr_kv *kv,
         offset_end = receipt.offset_end;
     }
     if (err == PYR_OK || err == PYR_ERR_CONDITION) {
-        /* The condition may have failed against an uncommitted write. If that write cannot commit,
-         * report its error instead. */
+        /* Even a failed condition must wait: it may have been checked against an earlier write that
+         * is not committed yet. If that write fails to commit, return its error instead. */
         enum pyr_err wait_err = wait_and_publish(kv, offset_end, reterr);
         err = wait_err == PYR_OK ? err : wait_err;
     }

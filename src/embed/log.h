@@ -83,13 +83,14 @@ enum pyr_err log_wait_ack_unlock(struct pyr_log *log,
 /** Discard the open batch of @log after a failure. The caller holds the store lock. */
 void log_discard_batch(struct pyr_log *log);
 
-/** Discard each batch that the WAL rejects because the disk is full. A batch is kept if an append
- * to it has already returned an offset, because that append can no longer fail. The caller holds
- * the store lock, and must check the waiting threads for completion before releasing the lock. */
+/** Discard the batches that cannot be written to the WAL because the disk is full, except those
+ * with a record whose offset was already returned to the application: that append must not fail.
+ * The caller holds the store lock. Before releasing it, the caller must check whether any thread
+ * that is waiting for an append can now be woken. */
 void log_discard_on_disk_full(struct pyr_store *store);
 
-/** Return whether @log has a finished batch that the WAL rejects because the disk is full. The
- * caller holds the store's mutex. */
+/** Return whether @log has a batch that is closed to new records but cannot be written to the WAL
+ * because the disk is full. The caller holds the store's mutex. */
 bool log_is_blocked_on_disk_full(const struct pyr_log *log);
 
 /** Close the batch that is being filled, so that its records become readable (EMB-6). This is
@@ -101,7 +102,7 @@ void log_flush_for_readers(struct pyr_log *log);
 /* The event that prompts a check for which batches to seal (close to new records and send to the
  * WAL). */
 enum seal_trigger {
-    SEAL_TRIGGER_TICK, /* Event loop iteration: seal only the batches that are due. */
+    SEAL_TRIGGER_TICK, /* Event loop iteration: close only the batches that are due to be sent. */
     /* A caller is about to block on its append, so close the batch without lingering. */
     SEAL_TRIGGER_WAITER,
     SEAL_TRIGGER_SYNC, /* Explicit sync: seal every batch. */

@@ -133,8 +133,9 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
 /* -- Housekeeper thread -- */
 
 /* Return whether the background housekeeper thread must run the event loop: a timer is due, or I/O
- * is in flight and no thread has run the loop since the last check. It is better for a thread that
- * waits for an append to run the loop, because that saves a wakeup. */
+ * is in flight and no thread has run the loop since the last check. In all other cases the loop is
+ * left to the threads that wait for their appends, so that they need no wakeup from another
+ * thread. */
 static bool housekeeper_must_drive(struct pyr_store *store, uint64_t now_ns)
 {
     bool is_undriven = store->iterations == store->housekeeper_iterations;
@@ -182,8 +183,9 @@ static void *housekeeper_main(void *ctx)
         uint64_t now_ns = io_now_mono_ns(store->io);
         if (housekeeper_must_drive(store, now_ns)) {
             bool has_woken = store_drive(store, IO_TIME_NEVER);
-            /* If an application thread was woken, it will probably append again and run the event
-             * loop itself, so this background thread stops running the loop. */
+            /* If this iteration of the event loop woke an application thread, that thread is likely
+             * to append again and run the loop itself. In that case keep the old iteration count:
+             * the next check then sees the loop as recently run and leaves it to that thread. */
             store->housekeeper_iterations =
                 has_woken ? store->housekeeper_iterations : store->iterations;
             store_ensure_driver(store);

@@ -92,9 +92,10 @@ static void waiter_remove(struct pyr_store *store, struct waiter *waiter)
     }
 }
 
-/* Return whether the waiting thread @waiter must fail because the disk is full. A thread that waits
- * for an append fails if its batch was discarded. A thread that waits for a sync (WAITER_DURABLE)
- * ignores discarded records, and fails only if the WAL has no space for the remaining ones. */
+/* Return whether the waiting thread @waiter must fail because the disk is full. A full disk can
+ * make the log discard its newest, unwritten batch. A thread waiting for an append in that batch
+ * fails. A thread waiting for a sync (WAITER_DURABLE) fails only if the log still holds a batch
+ * that the WAL has no space for. */
 static bool waiter_hit_disk_full(struct waiter *waiter)
 {
     if (waiter->kind == WAITER_PROGRESS || waiter->is_passive) {

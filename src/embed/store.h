@@ -2,22 +2,22 @@
 /*
  * Threading model of an embedded store: one lock, and a waiting caller drives the event loop.
  *
- * A shard is single-threaded. On a node it has its own thread; here it belongs to the thread that
- * holds the store lock. An appender that must wait for the disk does not hand off to another
- * thread. It becomes the driver and calls io_loop_wait itself, with the lock released so that other
- * threads can fill the next batch. A single appender thus needs no context switch, and 64 appenders
- * share one fsync.
+ * A shard (a set of logs with one WAL and one event loop) is single-threaded. In a server it has
+ * its own thread; in an embedded store it is run by the thread that holds the store lock. An
+ * appender that must wait for the disk does not hand off to another thread. It becomes the driver:
+ * it calls io_loop_wait itself, with the lock released so that other threads can fill the next
+ * batch. A single appender thus needs no context switch, and 64 appenders share one fsync.
  *
  * If there already is a driver, a waiter yields a few times before it sleeps. With many threads the
  * flush has usually finished by then, and a sleep and wakeup cost more than the rest of an append.
  *
- *     append: lock, encode, seal
+ *     append: lock, encode the record, close the batch
  *       no driver:   drive: unlock, io_loop_wait, lock, io_loop_dispatch, shard_step,
- *                    seal open batches, start the next flush, wake finished waiters
+ *                    close open batches, start the next flush, wake finished waiters
  *       otherwise:   yield, then sleep on a private semaphore until the wait is over
  *                    or this thread is asked to become the driver
  *
- * A housekeeper thread runs the timers, and drives when I/O is in flight that no caller waits for.
+ * A background thread runs the timers, and becomes the driver for I/O that no caller waits for.
  * It polls a busy store periodically, so that appenders do not have to wake it.
  *
  * All calls except open and close are thread-safe.
@@ -53,7 +53,8 @@ enum waiter_kind {
 /* A waiting thread. It lives on that thread's stack, and is linked into the store's list. */
 struct waiter {
     enum waiter_kind kind;
-    /* This thread never runs the event loop while it waits. Used by readers at the end of a log. */
+    /* Normally a waiting thread runs the event loop if no other thread does. If true, this thread
+     * only sleeps. Set for readers that wait for new records at the end of a log. */
     bool is_passive;
     struct pyr_log *log;
     struct shard *shard; /* The shard of `log`. If `log` is NULL, the caller sets this field. */

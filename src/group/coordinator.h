@@ -115,8 +115,9 @@ struct group_join_request {
     uint32_t protocol_count;
 };
 
-/* The result of a request, which may arrive later. While the result is GROUP_PENDING, the
- * caller must keep this struct valid, until coordinator_cancel_wait or coordinator_clear. */
+/* The result of a request, which may arrive later. The caller must keep this struct valid until the
+ * result is no longer GROUP_PENDING, or until it abandons the request with coordinator_cancel_wait
+ * or coordinator_clear. */
 struct group_wait {
     enum group_result result;
     struct group_member *member; /* Private to the coordinator. */
@@ -143,8 +144,8 @@ void coordinator_clear(struct coordinator *coordinator);
 /* -- Member requests. Only @wait is retained. They return false if the call must be repeated later.
  * -- */
 
-/** Handle a join request. Once it has succeeded, get the new generation through
- * coordinator_find. */
+/** Handle a join request. Returns false if the call must be repeated later. Once @wait->result is
+ * GROUP_OK, read the new generation from the group that coordinator_find returns. */
 bool coordinator_join(struct coordinator *coordinator,
                       const struct group_join_request *request,
                       struct group_wait *wait);
@@ -162,8 +163,8 @@ bool coordinator_heartbeat(struct coordinator *coordinator,
                            const struct group_caller *caller,
                            struct group_wait *wait);
 
-/** Remove a member, identified by its member id or by its instance id alone, or release a reserved
- * member id. */
+/** Handle LeaveGroup: remove the member that @caller names by member id or by instance id alone. If
+ * the member id was given to a client that has not joined with it yet, just forget that id. */
 bool coordinator_leave(struct coordinator *coordinator,
                        const struct group_caller *caller,
                        struct group_wait *wait);

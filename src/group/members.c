@@ -157,7 +157,8 @@ bool group_has_consumers(const struct group *group)
     return bytes_equal((struct bytes){group->type, group->type_bytes}, bytes_of_text("consumer"));
 }
 
-/* Start reading the topics of @member. They are the same in all of its protocols. */
+/* Start iterating over the topics that @member subscribes to. Each assignor (protocol) in its
+ * JoinGroup request lists the same topics, so only the first list is read. */
 static void subscription_open(const struct group_member *member, struct subscription_walk *ret_walk)
 {
     struct bytes rest = member->protocols;

@@ -1,15 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The in-memory state is three tables: `rows` holds the latest `__offsets` record for each key, and
- * `groups` and `idle` index it. In `rows`, 1 and 2 are key types, and 0 terminates the group name.
+ * `groups` and `idle` index it. A key in `rows` starts with the byte 1 for a committed offset, or 2
+ * for a group's membership. The 0 is a NUL byte that ends the group name.
  *
  *     rows      1, group, 0, topic id, partition   ->  version, offset, leader epoch, metadata
  *               2, group                           ->  membership record (group_record.c)
  *     groups    group                              ->  row count, time of the last write
  *     idle      time of the last write, group      ->  -
  *
- * A group's last-write time never decreases. It only selects candidates for expiry; a group is
- * deleted by tombstones in the log.
+ * A group's last-write time never decreases. The leader uses that time only to find idle groups,
+ * which it then deletes by appending tombstones to `__offsets`.
  */
 #include "group/offsets.h"
 

@@ -81,8 +81,8 @@ MUST_CHECK enum pyr_err offsets_apply(struct offsets *offsets,
                                       struct bytes batches,
                                       struct pyr_error *reterr);
 
-/** Clear the table and continue at @offset, the new log start. Compaction guarantees that the rest
- * of the log holds all live records. */
+/** Forget everything in @offsets, and resume applying its log at @offset, the new log start.
+ * Nothing is lost, because compaction keeps every live record at or after the log start. */
 void offsets_reset(struct offsets *offsets, int64_t offset);
 
 /** Return the next offset to apply. */

@@ -84,10 +84,9 @@ static int open_or_create(const char *path, int flags, uint32_t wanted, int *ret
     return error;
 }
 
-/* Check that `fd` is a regular file and set its final flags. O_DIRECT is added only now, because
- * open() creates the file before it finds O_DIRECT unsupported. O_NONBLOCK kept open() from
- * blocking on a FIFO. It is cleared because io_uring would read it as "do not wait for the
- * disk". */
+/* Check that `fd` is a regular file and set its final flags. O_DIRECT is set here, because open()
+ * with it can create the file and then fail if direct I/O is unsupported. O_NONBLOCK, which kept
+ * open() from blocking on a FIFO, is cleared so that io_uring waits for the disk. */
 static int open_finish(int fd, uint32_t wanted)
 {
     struct stat info;

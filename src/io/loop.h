@@ -6,8 +6,8 @@
  * operations, starts timers and dispatches. The waiter (one thread at a time, without that lock)
  * sleeps in io_loop_wait(). Other threads (notifiers) publish events in atomic fields of the loop.
  * The waiter sets the `sleeper` flag and then checks for events; a notifier publishes its event and
- * then checks the flag. So no wake-up is lost, and none costs a system call while the loop is
- * awake:
+ * then checks the flag. At least one of them sees the other's write, so no wake-up is lost. A
+ * notifier makes a system call only if the flag is set:
  *
  *      waiter                               notifier
  *      sleeper = 1                          publish the event
@@ -18,8 +18,9 @@
  * the ABA problem, and reversed at delivery.
  *
  * The owner may consume an event and destroy the loop while the notifier is still checking
- * `sleeper`. So `notifiers` counts the notifying threads, except those that the loop joins when it
- * is destroyed, and destruction waits for the count to reach 0.
+ * `sleeper`. To prevent a use after free, `notifiers` counts the threads that are notifying, and
+ * destruction waits for the count to reach 0. The loop's own threads need not be counted, because
+ * destruction joins them.
  *
  * Invariants:
  *   IO-5  A thread that waits in the event loop never sleeps through an event, whether the event

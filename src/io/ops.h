@@ -59,8 +59,9 @@ struct io_ops {
                          int64_t position,
                          size_t *ret_count);
 
-    /* Write; may be short. Blocking. May be repeated, but not after an error. Errors: EIO, ENOSPC,
-     * EDQUOT, EFBIG. After a failed durable write, the contents of the range are unknown (IO-4). */
+    /* Write; may be short. Blocking, idempotent, but a failed write must not be retried. Errors:
+     * EIO, ENOSPC, EDQUOT, EFBIG. After a failed durable write, the contents of the range are
+     * unknown (IO-4). */
     int (*write_at)(struct io *io,
                     struct io_file *file,
                     struct bytes span,
@@ -109,8 +110,8 @@ struct io_ops {
      * ENOENT, ENOSPC, EIO. */
     int (*create_dir)(struct io *io, const char *path);
 
-    /* Fsync a directory. Blocking. May be repeated, but never after an error. Errors: ENOENT,
-     * EIO. */
+    /* Fsync a directory. Blocking, idempotent, but a failed call must not be retried. Errors:
+     * ENOENT, EIO. */
     int (*sync_dir)(struct io *io, const char *path);
 
     /* List a directory, sorted by name, in memory from io_alloc. Blocking, idempotent. Errors:
@@ -146,8 +147,8 @@ struct io_ops {
      * waits. Idempotent; never waits for the disk. */
     void (*flush)(struct io_loop *loop);
 
-    /* Sleep until an event or the deadline. One thread at a time, with or without the owner's lock.
-     * Idempotent. */
+    /* Sleep until an event arrives or @deadline_ns passes. Only one thread may wait at a time, and
+     * it need not hold the lock that serializes the other calls on @loop. Safe to call again. */
     void (*wait)(struct io_loop *loop, uint64_t deadline_ns);
 
     /* Move the operations that the kernel has finished to the loop's completed list. Called by the

@@ -81,9 +81,9 @@ static inline struct kv_entry *kv_slot_entry(uint64_t slot)
     return both.out;
 }
 
-/** Prefetch the value of @entry, assuming that its key is @key. In half of all entries, the value
- * starts in the cache line after the header. Using the length of @key finds the value without
- * waiting for the header to load. */
+/** Prefetch the value of @entry, assuming that its key is @key. Prefetching the entry's header is
+ * not enough, because half of all values start in the next cache line. The value follows the key,
+ * so its address can be computed from the length of @key without waiting for the header to load. */
 static inline void kv_prefetch_value(const struct kv_entry *entry, struct bytes key)
 {
     __builtin_prefetch(entry->data + key.count);

@@ -3,13 +3,13 @@
  * Key expiry, cache eviction and memory prefaulting.
  *
  * A cache stores its entries in pages, in insertion order (kv/cache_pages.h), and evicts by FIFO
- * with reinsertion. It scans the oldest page: an entry with a nonzero use count is moved to the
- * newest page and its count is decremented, and the other keys are returned as victims. The caller
- * deletes the victims by appending ordinary tombstones to the log that backs the cache, so
- * replaying that log gives the same contents.
+ * with reinsertion. Each entry counts its reads, up to KV_USES_MAX. Eviction scans the oldest page.
+ * An entry with a nonzero count moves to the newest page, and its count is decremented. The other
+ * keys are returned to the caller, which deletes them by appending ordinary tombstones to the log
+ * that backs the cache. Replaying that log therefore gives the same contents.
  *
- * A key that is never read is evicted in the first pass. A frequently read key survives up to
- * KV_USES_MAX passes without a read. With a million keys and Zipf 0.99 reads, the hit rate is
+ * A key that is never read is evicted when it is first scanned. A frequently read key survives up
+ * to KV_USES_MAX scans without a read. With a million keys and Zipf 0.99 reads, the hit rate is
  * better than LRU: 59.3% against 57.3% when 1/100 of the keys fit, and 82.7% against 81.4% when 1/6
  * fit.
  *
@@ -104,8 +104,8 @@ static const struct kv_entry *examine_next_entry(struct kv_table *table,
     if (is_movable(table, entry) && move_to_newest_page(table, hash, entry, uses - !keeps_all)) {
         table->reinserted += !keeps_all;
     }
-    /* Do not evict this entry. Eviction empties the oldest memory page, so if the entry could not
-     * be moved out of that page, the next eviction pass tries again. */
+    /* The entry is kept. If it could not be moved to the newest memory page, it stays in the oldest
+     * one, and the next eviction pass examines it again. */
     return NULL;
 }
 

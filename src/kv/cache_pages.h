@@ -61,9 +61,9 @@ void kv_pages_free(struct kv_pages *pages, struct kv_entry *entry);
 /** Return whether memory is low enough that the cache should evict. */
 bool kv_pages_need_eviction(const struct kv_pages *pages);
 
-/** Return the next entry of the oldest full page, or NULL if no page is full. Freed entries stay
- * readable and are returned too. At the end of the page, return NULL and make it the newest full
- * page, so that the next call scans the next oldest one. */
+/** Scan the oldest full page: return its next entry, including freed entries, which stay readable.
+ * Return NULL if no page is full or this page has no more entries. A finished page moves to the
+ * back of the list of full pages, so the next call scans the next oldest page. */
 struct kv_entry *kv_pages_scan_next(struct kv_pages *pages);
 
 /** Allocate and prefault @bytes of spare pages, like kv_pool_prefault. */

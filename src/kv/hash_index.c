@@ -170,7 +170,8 @@ static struct kv_directory *make_directory(struct kv_pool *pool, uint32_t depth)
     return directory;
 }
 
-/* Double the directory. Returns false if out of memory or already at the maximum depth. */
+/* Double the array of subtable pointers (the directory, in extendible hashing). Returns false if
+ * out of memory or if the array is already at its maximum size. */
 static bool grow_directory(struct kv_index *index)
 {
     struct kv_directory *old = atomic_load_explicit(&index->directory, memory_order_relaxed);
@@ -211,8 +212,9 @@ static bool copy_slot(const struct kv_bucket *subtable,
                            KV_PROBE_MAX);
 }
 
-/* Distribute the entries of @subtable, whose local depth is @depth, over @halves. Returns false if
- * an entry exceeds the probe limit, which only happens with deliberately colliding keys. */
+/* Split @subtable, whose entries share the top @depth bits of their hashes, into @halves by the
+ * next bit. Returns false if an entry would land too far from its home bucket, which only happens
+ * with deliberately colliding keys. */
 static bool redistribute(const struct kv_bucket *subtable,
                          uint32_t depth,
                          struct kv_bucket *halves[2])
@@ -354,9 +356,9 @@ static const struct kv_bucket *subtable_for_prefix(const struct kv_index *index,
     return subtable;
 }
 
-/* Collect the entries of @bucket that are @distance buckets from the bucket they hash to, and whose
- * top hash bits are in [@iter->at, @end). The range check is needed because this part of the index
- * may just have been split, and then also holds entries outside that range. */
+/* Collect the entries of @bucket that are @distance buckets past the bucket they hash to, and whose
+ * top hash bits are in [@iter->at, @end). The index grows by splitting a hash range in two. During
+ * a split, @bucket may still hold entries of both halves, hence the range check. */
 static size_t collect_from_bucket(const struct kv_bucket *bucket,
                                   uint64_t distance,
                                   const struct kv_index_iter *iter,

@@ -50,7 +50,8 @@ struct kv_index_iter {
     uint32_t first;
     /* Exclusive end of the range of hash prefixes (the top bits of a key's hash) being visited. */
     uint32_t end;
-    /* Resume point in the current bucket: keys with a lower hash prefix were already returned. */
+    /* Lowest hash prefix (the top bits of a key's hash) still to be visited in the current bucket.
+     * The bucket's keys with a lower prefix have already been returned. */
     uint32_t at;
     uint32_t home; /* Index of the hash bucket whose keys the iterator is returning. */
     bool is_done;

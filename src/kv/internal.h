@@ -52,9 +52,10 @@ struct kv_table {
     struct kv_epochs epochs;
 };
 
-/** Return the version (log offset) below which the reader may see entries. Call this before looking
- * up the key. In the other order, a write between the lookup and this call would be below the
- * limit, yet the reader would return the older value that it had already found. */
+/** Return the reader's visibility limit: it may see only writes whose log offset is below it. Call
+ * this before looking up a key. If the lookup came first, a concurrent write could replace the
+ * value found and then raise the limit, and the reader would return a value that is stale at that
+ * limit. */
 static inline int64_t kv_table_limit(const struct kv_table *table,
                                      const struct kv_reader_slot *slot)
 {
@@ -62,9 +63,10 @@ static inline int64_t kv_table_limit(const struct kv_table *table,
     return slot->limit < visible_end ? slot->limit : visible_end;
 }
 
-/** Return the newest version below @limit in the list of one key's versions that starts at @entry
- * (which may be NULL). Returns NULL if there is none, or if it is a tombstone or has expired. Get
- * @limit before looking up @entry, or a concurrent write could make the result stale. */
+/** @entry heads the list of a key's versions, or is NULL. Return the newest version whose log
+ * offset is below @limit, or NULL if that version is missing, a tombstone or expired. The caller
+ * must get @limit (kv_table_limit) before it looks up @entry; otherwise it could miss a concurrent
+ * write that is below @limit. */
 const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
                                                 const struct kv_entry *entry,
                                                 int64_t limit);

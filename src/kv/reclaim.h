@@ -132,8 +132,8 @@ bool kv_epochs_reserve(struct kv_epochs *epochs, uint32_t count);
  * is its approximate size. Call kv_epochs_reserve() first. Only for the writer thread. */
 void kv_epochs_retire(struct kv_epochs *epochs, void *memory, size_t bytes);
 
-/** Free @entry once no reader references it. Use this instead of kv_epochs_retire if the entry came
- * from the page allocator (kv/cache_pages.h) that a table uses in cache mode. */
+/** Free @entry once no reader references it. Use this instead of kv_epochs_retire if @entry came
+ * from the page allocator in kv/cache_pages.h, which serves tables that evict keys when full. */
 void kv_epochs_retire_paged(struct kv_epochs *epochs, struct kv_entry *entry, size_t bytes);
 
 /** Advance the reclamation epoch and free the unlinked memory that no reader references. Without

@@ -7,8 +7,9 @@
  */
 #include "kv/internal.h"
 
-/* Advance @cursor to the first key whose newest version below @limit exists and is neither a
- * tombstone nor expired. Return that version of the key, or NULL. */
+/* Advance @cursor to the first key that has a live value, and return that value's entry or NULL.
+ * Only writes below log offset @limit count. A key is skipped if it has no such write, or if the
+ * latest one is a tombstone or has expired. */
 static const struct kv_entry *skip_to_visible(const struct kv_table *table,
                                               int64_t limit,
                                               struct kv_cursor *cursor,

@@ -111,7 +111,7 @@ void kv_pool_uncharge(struct kv_pool *pool, uint64_t bytes)
 
 /* -- Units -- */
 
-/* Allocate a chunk of @bytes from io, without faulting in its pages. */
+/* Add a memory chunk of @bytes to @pool, without faulting in its pages. */
 static bool add_chunk(struct kv_pool *pool, size_t bytes)
 {
     ASSERT(bytes % KV_UNIT_BYTES == 0);

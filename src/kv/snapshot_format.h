@@ -12,10 +12,11 @@
  *           in the snapshot | replayed after loading the snapshot ------->
  *                                              ^ log end when the iteration finished
  *
- * A snapshot is therefore valid only with a log that has the same ID, whose start offset has not
- * advanced, and whose last batch below offset_end still has the same epoch and checksum. It is
- * written to a temporary file, synced and renamed. If it is missing, corrupt or from another log,
- * the table is rebuilt from the start of the log.
+ * A snapshot therefore relies on the log up to offset_end. It is loaded only if the log has the
+ * same ID and start offset as when the snapshot was taken, and the last batch below offset_end has
+ * the same epoch and checksum. If the snapshot fails this check, or is missing or corrupt, the
+ * table is rebuilt from the start of the log. A snapshot is written to a temporary file, synced and
+ * renamed.
  *
  * Keys are stored in the order that loads fastest: key order for an ordered table, and otherwise
  * hash order (the seed is stored in the file).

@@ -68,8 +68,9 @@ const struct kv_entry *kv_table_newest(const struct kv_table *table, struct byte
     return kv_index_find(&table->index, kv_hash(table->seed, key), key);
 }
 
-/* Allocate memory for an entry. Tombstones never go in cache pages: they are short-lived, and a
- * page cannot reuse their space. */
+/* Allocate memory for an entry. A table that is used as a cache appends its entries to pages, which
+ * are reclaimed only as a whole. Tombstones are short-lived and would leave holes in those pages,
+ * so they always come from table->pool. */
 static void *alloc_entry(struct kv_table *table, size_t bytes, bool is_tombstone)
 {
     return table->pages.pool && !is_tombstone ? kv_pages_alloc(&table->pages, bytes, false)
@@ -141,8 +142,9 @@ static enum pyr_err check_change(const struct kv_table *table,
     return PYR_OK;
 }
 
-/* Reserve queue space for one more write that is not yet confirmed. Confirming the write or rolling
- * it back queues old entries to be freed later, and must not fail. */
+/* Reserve space for one more pending write in the queues of table entries to be freed later. When
+ * the log accepts or rejects the write, entries are added to these queues, and that step must not
+ * fail. */
 static bool reserve(struct kv_table *table)
 {
     ASSERT(table->staged < UINT32_MAX / KV_RETIRED_PER_CHANGE / 2);
@@ -426,9 +428,10 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
     while (entry && kv_entry_version(entry) >= limit) { /* KV-9 */
         const struct kv_entry *older = kv_entry_previous(entry);
         if (!older && entry->has_older) {
-            /* This entry was too new for `limit`, but the writer has since made it visible and
-             * dropped the key's older values. Reload `limit`, and restart from the key's newest
-             * entry, because the batch that wrote this entry may have written the key again. */
+            /* The reader sees only versions below `limit`, so it needs an older value of this key,
+             * but the writer has advanced `visible_end` and dropped those values. Use the new
+             * `visible_end` as the limit. Restart from the key's newest entry, because entries
+             * newer than this one may now be visible too. */
             limit = atomic_load_explicit(&table->visible_end, memory_order_acquire);
             older = kv_table_newest(table, kv_entry_key(entry));
         }
@@ -437,7 +440,8 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
     return kv_table_is_live(table, entry) ? entry : NULL;
 }
 
-/* Return whether @entry is visible and needs no tombstone, expiry or cache handling. */
+/* Return whether a lookup can return @entry as it is: its version is below @limit, it is not a
+ * tombstone, and it has no expiry time to check and no access counter to update. */
 static inline bool is_plain(const struct kv_entry *entry, int64_t limit)
 {
     return kv_entry_version(entry) < limit && !entry->is_deleted && !entry->has_expiry &&
@@ -461,10 +465,10 @@ static __attribute__((noinline)) const struct kv_entry *get_slow(const struct kv
     return entry;
 }
 
-/* The fast path handles the common case: the reader has already announced the current epoch for
- * memory reclamation, the key is short and found at the first try, and its entry is visible and
- * needs no tombstone, expiry or eviction handling. This path makes no function calls, so the CPU
- * can overlap two consecutive lookups (see kv/bucket.h). */
+/* The common lookup makes no function calls, so that the CPU can overlap consecutive lookups (see
+ * kv/bucket.h). Any other lookup goes to get_slow(). In the common lookup, the key is short and is
+ * found at the first try, its entry is visible and needs no tombstone, expiry or eviction handling,
+ * and the reader has already published the current epoch for epoch-based memory reclamation. */
 const struct kv_entry *kv_table_get(const struct kv_table *table,
                                     struct kv_reader_slot *slot,
                                     struct bytes key)

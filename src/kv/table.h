@@ -122,7 +122,7 @@ MUST_CHECK enum pyr_err kv_table_stage(struct kv_table *table,
  * log assigned to it. Entries must be confirmed in the order of the kv_table_stage calls. */
 void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t version);
 
-/** Roll back @entry, which must be the most recently staged entry. */
+/** Undo the pending write @entry. It must be the newest pending write from kv_table_stage. */
 void kv_table_rollback(struct kv_table *table, struct kv_entry *entry);
 
 /** Return the log offset below which writes are visible to readers. Thread-safe. */
@@ -183,8 +183,9 @@ size_t kv_table_find_expired(struct kv_table *table, const struct kv_entry **ret
  */
 size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_entries);
 
-/** Defragment the oldest pages of @table, which is in cache mode and is being opened. Return
- * whether it now has enough free memory. It must have no readers and no write in progress. */
+/** Defragment the oldest memory pages of @table, and return whether it now has enough free memory.
+ * Used while opening a table that acts as a cache, that is, one that evicts keys when full. The
+ * table must have no readers and no write in progress. */
 bool kv_table_defragment(struct kv_table *table);
 
 /** Remove the old versions and tombstones that no reader can need. No write may be in progress
@@ -202,9 +203,9 @@ void kv_table_remove_reader(struct kv_table *table, struct kv_reader_slot *slot)
  * snapshot's log offset. Old values that the snapshot needs are not freed until kv_table_unpin. */
 int64_t kv_table_pin(struct kv_table *table, struct kv_reader_slot *slot);
 
-/** Give the reader @slot a snapshot of @table at the same log offset as the snapshot that the
- * reader @other holds. That one must be a snapshot of @table or, if @table is a secondary index, of
- * its primary table. */
+/** Give the reader @slot a snapshot of @table at the same log offset as the snapshot of the reader
+ * @other. @other must hold a snapshot of @table itself or of the table that @table is a secondary
+ * index of. */
 void kv_table_pin_same(struct kv_table *table,
                        struct kv_reader_slot *slot,
                        const struct kv_reader_slot *other);
@@ -237,8 +238,8 @@ size_t kv_table_get_group(const struct kv_table *table,
                           const struct kv_entry **ret_entries);
 
 /** End a lock-free read. @slot is this reader's state, and @epoch is the value that
- * kv_table_read_begin gave for this read. Entries that the reader obtained in earlier reads may now
- * be freed. */
+ * kv_table_read_begin returned. The entries found by this read stay valid for now, but those from
+ * the reader's previous reads may be freed. */
 void kv_table_read_end(struct kv_reader_slot *slot, uint64_t epoch);
 
 /**

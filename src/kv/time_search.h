@@ -21,10 +21,10 @@
 #include "partition/log/partition.h"
 
 struct time_search {
-    /* These fields hold the result once time_search_next() has returned false. `offset` is then the
-     * offset of the record found, or the high watermark if there is none, in the numbering that
-     * users see, which skips control batches. During the search, and after an error, `offset` is
-     * the position reached so far, with control batches counted. */
+    /* The next four fields hold the result once time_search_next() has returned false. On success,
+     * `offset` is that of the record found, or the high watermark if there is none. It is an offset
+     * as users see it: control batches are not counted. During the search and after an error,
+     * `offset` is instead how far the search has got, and does count control batches. */
     struct pyr_error error;
     bool is_found;
     int64_t offset;

@@ -193,8 +193,8 @@ static enum pyr_err table_grow(struct acks *acks, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Return the acknowledgement entry for @stream of @run, creating it if needed. Return NULL if out
- * of memory. */
+/* Return the entry that tracks the acknowledged records of @stream (one sequence of generated
+ * records) in the load test @run. Create the entry if needed; return NULL if out of memory. */
 static struct ack_stream *stream_of(struct acks *acks, uint32_t run, uint32_t stream)
 {
     /* Keep the table at most half full, so that probing is short and terminates. */

@@ -7,8 +7,9 @@
  *     pyralog-load acks 1
  *     <run> <stream> <sequence of the first record> <records> <offset of the first record>
  *
- * All numbers are decimal. A final line without a newline was cut off by a kill and is ignored. The
- * lines of a stream must have consecutive sequence numbers.
+ * The first line is a header. <run> identifies one execution of pyralog-load. A stream is the
+ * records that one writer appends to one partition; their sequence numbers must be consecutive.
+ * All numbers are decimal. A final line without a newline was cut off by a kill and is ignored.
  *
  * For verification, the lines are loaded as acknowledged ranges per stream. acks_check() checks
  * each record that is read back against them, and acks_missing() counts the records that never

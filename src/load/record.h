@@ -38,8 +38,8 @@ enum load_record_kind {
     LOAD_RECORD_DAMAGED, /* The checksum does not match. */
 };
 
-/** Write the header and checksum into @data, which has at least LOAD_RECORD_BYTES_MIN bytes and
- * already contains the filler. */
+/** Write the header and checksum of a test record to the start of @data, which has at least
+ * LOAD_RECORD_BYTES_MIN bytes. Fill the rest of @data first, because the checksum covers it. */
 void load_record_put(struct bytes_mut data, const struct load_record *record);
 
 /** Parse the value @data. @ret_record is set only if the result is LOAD_RECORD_GOOD. */

@@ -163,8 +163,9 @@ static enum pyr_err replace(struct metadata_image *meta,
     return err;
 }
 
-/* Drop the oldest stored request results, which deduplicate retries, if there are far too many.
- * This bounds memory in case the metadata log has no tombstones for them. */
+/* The results of controller requests are stored to deduplicate retries. The controller normally
+ * expires them by writing tombstones to the metadata log. In case it has not, bound memory here by
+ * dropping the oldest results once there are twice as many as the limit. */
 static enum pyr_err expire_requests(struct metadata_image *meta, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;

@@ -73,8 +73,8 @@ MUST_CHECK enum pyr_err metadata_image_apply(struct metadata_image *meta,
                                              int64_t time_ms,
                                              struct pyr_error *reterr);
 
-/** Clear the image and continue at @offset, the new log start. Callers that follow the list of
- * recent changes must then rescan the whole image. */
+/** Clear the metadata image so that it can be rebuilt from @offset, the metadata log's new start
+ * offset. Callers that track updates with metadata_image_change() must then do a full scan. */
 void metadata_image_reset(struct metadata_image *meta, int64_t offset);
 
 /** Return the allocator of @meta. */

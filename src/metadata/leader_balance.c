@@ -27,8 +27,8 @@ void balance_set_node_alive(struct balance *balance,
     }
 }
 
-/* Return the index in @rows of the log whose leadership was transferred most recently, or
- * @row_count if that log is not in @rows. */
+/* Return the index in the array @rows of the log whose leadership was transferred most recently, or
+ * @row_count if the array does not contain that log. */
 static size_t find_last(const struct balance *balance,
                         const struct balance_candidate *rows,
                         size_t row_count)

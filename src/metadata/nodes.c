@@ -53,9 +53,10 @@ enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
     return build_result(ctx, &record, is_known, ret_result, reterr);
 }
 
-/* Set the storage id of @partition's replica on @node to the node's current disk. Returns false if
- * nothing changed. The replica keeps the assignment epoch that it had on @old_disk, so that its
- * data is recognized if that disk comes back. */
+/* Record that @partition's replica on @node is now on the node's current disk. Returns false if
+ * nothing changed. A replica's storage id combines a disk id with the number of the reassignment
+ * that added the replica. Keep the number that the replica had on @old_disk, so that its data is
+ * recognized if that disk comes back. */
 static bool update_replica_storage(struct cluster_partition *partition,
                                    const struct cluster_node *node,
                                    const struct storage_id *old_disk)

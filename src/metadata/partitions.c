@@ -106,9 +106,10 @@ static enum pyr_err choose_replicas(const struct controller_ctx *ctx,
     return err;
 }
 
-/* Every partition must start with the replication factor that @topic was created with. If the
- * factor has changed since, create the new @partition with the original factor and reassign it to
- * the current one. For a factor of N, the replicas are the first N nodes chosen for @partition. */
+/* A replica derives its first membership configuration from the replication factor that @topic was
+ * created with. So if the factor has changed since, create the new @partition with the original
+ * factor and reassign it to the current one. Each of the two replica sets takes as many nodes as it
+ * needs from the start of the partition's replica list. */
 static enum pyr_err apply_initial_replication_factor(const struct controller_ctx *ctx,
                                                      const struct cluster_topic *topic,
                                                      struct cluster_partition *partition,

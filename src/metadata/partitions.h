@@ -2,12 +2,13 @@
 /*
  * Creates the partition records of a new or growing topic.
  *
- * A replica with an empty log assumes the replication factor and quorum sizes that the topic was
- * created with, so every partition must start with those. If the topic's replication factor has
- * changed since, the record that creates a partition also starts a reassignment, which adds or
- * removes replicas to reach the current factor.
+ * Every partition, even one added later, must start with the replication factor and quorum sizes
+ * that its topic was created with. The reason is that a new replica has no membership configuration
+ * in its log yet, and falls back on those original values. If the topic's replication factor has
+ * changed since, the metadata record that creates a partition also starts a reassignment, which
+ * adds or removes replicas to reach the current factor.
  *
- * Threads: the controller's thread.   Memory: the result's batch buffer.
+ * Threads: the controller's thread.   Memory: records go into the caller's controller_result.
  */
 #ifndef METADATA_PARTITIONS_H
 #define METADATA_PARTITIONS_H

@@ -5,9 +5,10 @@
 
 #include "base/assert.h"
 
-/* A copyset is a set of nodes that share a partition; its load is the number of replicas on those
- * nodes. Load balancing creates a new copyset only if that beats the least loaded existing one by
- * more than this many replicas. Smaller differences arise by chance. */
+/* A copyset is a set of nodes that together hold a partition's replicas. Its load is the total
+ * number of replicas on those nodes. To balance load, placement creates a new copyset only if its
+ * load would be more than SLACK_REPLICAS below that of the best existing copyset. Smaller
+ * differences arise by chance. */
 #define SLACK_REPLICAS 8
 
 /* Marks the end of a linked list of copysets (replica sets). */
@@ -263,8 +264,8 @@ static struct choice make_copyset(const struct placement *placement,
     return choice;
 }
 
-/* Return whether the first node of the proposed replica set @choice does not yet share any replica
- * set with at least one of the other nodes in @choice. */
+/* Return whether the proposed replica set @choice gives its first node a new partner. Two nodes are
+ * partners if they are already together in some replica set. */
 static bool has_new_partner(const struct placement *placement, const struct choice *choice)
 {
     bool has_new = false;

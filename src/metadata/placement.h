@@ -55,8 +55,9 @@ void placement_add_node(struct placement *placement,
                         const char *rack,
                         struct cluster_load load);
 
-/** Add a copyset: the set of nodes that hold the replicas of an existing partition. It is ignored
- * if it does not fit the current nodes and racks. */
+/** Add a copyset: the set of nodes that hold the replicas of an existing partition. The set is
+ * ignored if its size differs from the replication factor being placed, if it has an unknown node,
+ * or if it has too many nodes in one rack. */
 void placement_add_copyset(struct placement *placement, const struct cluster_copyset *copyset);
 
 /**

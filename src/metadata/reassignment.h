@@ -63,9 +63,9 @@ MUST_CHECK enum pyr_err cluster_partition_check_reassignment(
     struct pyr_error *reterr);
 
 /**
- * Start the reassignment @move. @moves must equal the partition's `reassignments` counter, which
- * detects a concurrent reassignment. If the partition already has the requested replicas,
- * @ret_result has no batch to append.
+ * Start the reassignment @move: store in @ret_result the batch to append to the metadata log, or no
+ * batch if the partition already has the requested replicas. @moves is the number of reassignments
+ * that the caller believes the partition has had; a mismatch reveals a concurrent reassignment.
  *
  * PYR_ERR_NOT_FOUND: no active topic has the log @move->log. PYR_ERR_INVALID: the node list is
  * invalid. PYR_ERR_CONDITION: the partition was reassigned concurrently. PYR_ERR_BUSY: too many

@@ -8,7 +8,7 @@
  *
  *     kind  rest of the key (bytes)        value
  *     1     -                              cluster: id, name
- *     2     node id (2)                    node: storage id, addresses, rack, shards
+ *     2     node id (2)                    node: id of its disk, addresses, rack, shard count
  *     3     topic id (16)                  topic: name, quorums, settings, overrides, state
  *     4     topic id (16), partition (4)   partition: replicas, preferred leader first
  *     5     request id (16)                the result of a request, for idempotent retries
@@ -18,8 +18,8 @@
  * newer version than the reader knows is rejected rather than half understood. Unknown kinds are
  * ignored.
  *
- * A log id is the topic id with the partition number plus one in its last four bytes, so a node can
- * find a log's topic even after the partition records have been deleted:
+ * Each partition's log has an id: the topic id, with the last four bytes set to the partition
+ * number plus one. So a node can find a log's topic even after the partition records are deleted:
  *
  *     topic  9c 41 .. 07 | 00 00 00 00        log of partition 5  9c 41 .. 07 | 00 00 00 06
  *
@@ -150,7 +150,8 @@ struct cluster_partition {
     int32_t replica_count;
     struct replica_id replicas[REPLICATION_FACTOR_MAX]; /* The first is the preferred leader. */
 
-    /* Number of replicas in `initial`; 0 if the partition was never reassigned. */
+    /* Number of entries in `initial`, the replica list that the partition was created with. That
+     * list is saved at the first reassignment; until then this is 0. */
     int32_t initial_count;
     /* The log's initial replicas, saved when `replicas` first changes. A replica whose log contains
      * no configuration starts with these (partition/replica/replica.h). */

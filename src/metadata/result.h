@@ -17,8 +17,9 @@
  * appended only if no data batch follows that offset. This serializes all operations without a
  * separate table of pending changes.
  *
- * The batches' timestamps are used to order deleted topics that share a name, and to find the
- * oldest requests. So each batch gets a higher timestamp, even if the clock has not advanced.
+ * Each batch gets a higher timestamp than the previous one, even if the clock has not advanced. The
+ * timestamps order deleted topics that share a name. They also order the request results that are
+ * kept to deduplicate retries, so that the oldest can be dropped.
  *
  * Invariants:
  *   DCN-1  Before the controller computes a new batch for the metadata log, it has applied all
@@ -49,8 +50,9 @@ struct controller_result {
 };
 
 /**
- * Start a result based on @meta. @now_ms comes from the clock of `__meta`, which ignores jumps of
- * the wall clock.
+ * Initialize @result, which collects the records of one controller operation into a batch for the
+ * metadata log. @meta is the metadata that the operation reads. @now_ms is the current time by the
+ * metadata log's clock, which ignores jumps of the wall clock.
  *
  * The batch is built in @memory, which must outlive the result and should hold
  * CLUSTER_DECISION_BYTES_MAX bytes.

@@ -522,8 +522,8 @@ enum pyr_err topic_configs_change(struct cluster_topic *topic,
 
 /* -- Changes of the settings -- */
 
-/* Return whether @topic's config overrides and the defaults already account for the value @number
- * of the setting @key, so that no new override has to be stored. */
+/* Return whether setting @key of @topic can take the value @number without storing a new per-topic
+ * override, for example because a default or an existing override already gives that value. */
 static bool is_described(const struct cluster_topic *topic,
                          const struct cluster_topic *before,
                          enum topic_config key,

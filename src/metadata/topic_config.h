@@ -2,15 +2,15 @@
 /*
  * Topic configurations: a topic's settings under Kafka's names, with values as text.
  *
- * A topic stores its configuration twice. Its settings (the fields `settings` and, for quorums,
- * `rules`) are the parsed values that take effect. Its overrides are the text of each configuration
- * that was set explicitly. A Kafka client thus reads back what it wrote, even if Pyralog ignores
- * the configuration or rounds its value.
+ * A topic stores its configuration in two forms. "Settings" are the parsed values that take effect
+ * (the topic's fields `settings` and, for quorums, `rules`). "Overrides" are the names and text
+ * values that were set explicitly, such as retention.ms=60000. Overrides let a Kafka client read
+ * back exactly what it wrote, even if Pyralog ignores or rounds the value.
  *
  *     Kafka client    sets an override     topic_configs_change() updates the setting
  *     native client   changes a setting    topic_configs_record() updates the override
  *
- * topic_config.def lists the configurations.
+ * topic_config.def lists the configuration names.
  *
  * Invariants:
  *   TCF-1  A topic's overrides and its settings agree, whichever of the two was changed last.
@@ -113,9 +113,9 @@ MUST_CHECK enum pyr_err topic_configs_change(struct cluster_topic *topic,
                                              const struct topic_config_changes *changes,
                                              struct pyr_error *reterr);
 
-/** Update the config overrides of @topic (the text values that Kafka clients read) for each quorum
- * or setting that differs from @before (TCF-1). PYR_ERR_INVALID: the overrides do not fit into the
- * topic's metadata record. */
+/** Call after changing the settings or quorum sizes of @topic; @before is the topic before the
+ * change. Updates the topic's config overrides, the name=value text that Kafka clients read, to
+ * match (TCF-1). PYR_ERR_INVALID: the overrides do not fit into the topic's metadata record. */
 MUST_CHECK enum pyr_err topic_configs_record(struct cluster_topic *topic,
                                              const struct cluster_topic *before,
                                              struct pyr_error *reterr);

@@ -101,7 +101,8 @@ static enum pyr_err blame(const struct controller_ctx *ctx,
 
 bool cluster_topic_is_internal(struct bytes name)
 {
-    /* Kafka's tools would misread a topic that has the name of one of Kafka's internal topics. */
+    /* Kafka's internal topic names are reserved along with Pyralog's own (the first two), because
+     * Kafka's tools would mistake a user's topic with such a name for the internal one. */
     static const char *const names[] = {"__meta",
                                         "__offsets",
                                         "__consumer_offsets",
@@ -241,9 +242,10 @@ static enum pyr_err check_quorums_and_settings(const struct cluster_topic *topic
     return err == PYR_OK ? check_settings(&topic->settings, reterr) : err;
 }
 
-/* Record how @topic differs from @before as per-topic config overrides, then apply the config
- * @changes and validate the result. @before is the topic before its quorums or settings were
- * changed: NULL for a new topic, or @topic itself if they were not changed. */
+/* Apply the config @changes to @topic and validate the result. First, record each quorum size or
+ * setting in which @topic differs from @before as a per-topic override, so that Kafka clients see
+ * it. @before is the topic's previous state, or NULL for a new topic, which is compared with the
+ * defaults. Pass @topic itself as @before if no quorum size or setting has changed. */
 static enum pyr_err configure(const struct controller_ctx *ctx,
                               struct cluster_topic *topic,
                               const struct cluster_topic *before,
@@ -547,7 +549,8 @@ static enum pyr_err alter_topic(const struct controller_ctx *ctx,
                                  alter_partitions(ctx, topic, alteration, reterr));
 }
 
-/* Add the partition records that follow from changing @before to result->topic. */
+/* A topic's settings are changing from @before to result->topic. Add to @result the metadata
+ * records for the partitions that this creates or whose replicas it changes. */
 static enum pyr_err alter_replicas(const struct controller_ctx *ctx,
                                    const struct cluster_assignment *assignment,
                                    const struct cluster_topic *before,

@@ -106,9 +106,9 @@ struct cluster_alter_request {
     struct quorum_rules rules;
     struct cluster_settings settings; /* The complete new settings. */
     bool keeps_compression;           /* Ignore the codec in `settings`. */
-    /* If true, keep the topic's current settings instead of replacing them with `settings`. Only
-     * the replication factor may then be set in `rules`, and `partition_count` must be 0 or higher
-     * than the current count. */
+    /* If true, ignore `settings`: the topic keeps its current settings, apart from the changes in
+     * `configs`. In that case `rules` may set only the replication factor, and `partition_count`
+     * must be 0 (unchanged) or higher than the current count. */
     bool is_incremental;
     struct topic_config_changes configs;
     /* The replicas of the added partitions. If the request changes the replication factor instead,

@@ -2,7 +2,7 @@
 /*
  * One shard of a broker: all node logic except threads, sockets and configuration files.
  *
- * A node runs as many shards as its data directory has. Each shard has its own event loop, its own
+ * A node's shard count is stored in its data directory. Each shard has its own event loop, its own
  * WAL and the replicas whose names hash to it. Shards communicate by mailbox messages. Shard 0 also
  * hosts the metadata log, shares a read-only copy of the metadata with the other shards, and tells
  * them which replicas to host. All outside effects go through struct broker_env, which the server
@@ -18,7 +18,8 @@
  *   NOD-1  every received frame is released exactly once
  *   NOD-2  produce responses for one log are sent in append order
  *   NOD-3  only committed records are acknowledged as committed
- *   NOD-4  a replica is opened only for a log id and storage id that appear in the metadata
+ *   NOD-4  a replica is opened only if the metadata lists both the id of its log and the replica's
+ *          own identity (its storage id)
  *   NOD-5  a replica's identity never changes. The identity has two parts: the disk that holds the
  *          replica, and the sequence number of the reassignment that added it
  *          (metadata/reassignment.h).

@@ -448,7 +448,8 @@ uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct 
     return end_ns < op->deadline_ns ? end_ns : op->deadline_ns;
 }
 
-/* Note a change of leader. Return false if it could not be reported yet. */
+/* Record when the partition's leader changes. If this replica gained or lost the leadership, tell
+ * shard 0. Return false if that message could not be queued and the caller must retry. */
 static bool report_leader(struct hosted_partition *hosted)
 {
     int32_t leader = hosted_leader(hosted).value;

@@ -19,9 +19,9 @@ static const uint8_t magic[4] = {'P', 'N', 'O', 'D'};
 enum {
     IDENTITY_VERSION = 1,
     STATE_POSITION = 6,
-    /* Position of the byte that is 1 if the cluster has other nodes. It is used only if the file
-     * lists at most one initial voter. With more voters it is 0, since the list itself shows that
-     * there are other nodes. */
+    /* Position of a one-byte flag in the node's identity file: 1 means that the cluster has other
+     * nodes. If the file lists several initial voters, the flag is redundant and is written as
+     * 0. */
     HAS_PEERS_POSITION = 7,
     INCARNATION_POSITION = 8,
     CLUSTER_POSITION = 16,
@@ -166,8 +166,8 @@ enum pyr_err identity_start(const struct dir *dir,
     if (err == PYR_OK) {
         identity.node = self;
         identity.incarnation++; /* NID-2 */
-        /* If this node was a single-node cluster and now has other nodes configured, has_peers
-         * stays false until bootstrap_step() sees that all of them are up (FRM-3). */
+        /* A single-node cluster that is being expanded must first reach all of its new peers
+         * (FRM-3). In that case, bootstrap_step() sets has_peers later, once they are all up. */
         identity.has_peers |= nodes > 1 && identity.state != IDENTITY_FORMED;
         err = identity_save(dir, &identity, reterr);
     }

@@ -9,8 +9,8 @@
  *      proposer's storage (16)  node (4)  voters (4): node (4), storage (16) each  CRC32C (4)
  *
  * A node joins a cluster only once; see controller/bootstrap.h. The incarnation counts process
- * starts and is made durable before it is sent, so peers can detect restarts. A node that joins an
- * existing cluster with a new disk starts from an incarnation that it cannot have used before.
+ * starts and is made durable before it is sent, so peers can detect restarts. A node whose disk was
+ * replaced has lost that count, so it derives a higher one from the wall clock when it rejoins.
  *
  * Invariants:
  *   NID-1  a node that belongs to a formed cluster never joins another one

@@ -97,7 +97,7 @@ struct deferred_msg {
  * peer/leaders.h. */
 struct leader_report {
     struct log_id log;
-    int32_t epoch;   /* The leader epoch, which also encodes the id of the reporting node. */
+    int32_t epoch;   /* The leader epoch. Its low 10 bits are the leader's node id. */
     bool is_leading; /* False once the node has stepped down. */
     uint8_t in_sync_count;
     uint16_t in_sync[VIEW_REPLICAS_MAX]; /* Node ids, including the leader's. The rest are 0. */
@@ -164,8 +164,8 @@ struct hosted_partition {
     bool has_failed;  /* The replica's failure has been logged. */
     uint64_t repairs; /* Repairs logged so far. */
     uint64_t failed_repairs;
-    /* How many times the node has logged that this replica replaced its segments with compacted
-     * copies from other replicas. */
+    /* How many times this replica has replaced its segments with compacted copies from other
+     * replicas, as of the last log message about it. */
     uint64_t installs;
     /* Whether the replica was in crash recovery when its status was last logged. */
     bool is_recovering;
@@ -232,8 +232,9 @@ struct time_lookups {
     struct find_offset_op *find;
     int64_t guess_ms; /* The timestamp being searched for. */
     int64_t upper_ms; /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
-    /* When searching for the largest timestamp: how far the next guess_ms may exceed the largest
-     * one found so far. */
+    /* The log's largest timestamp is found by repeatedly searching for a record at or after a
+     * guessed time. This limits how far past the largest timestamp found so far the next guess may
+     * be. */
     int64_t stride_ms;
     struct io_job job;
     struct time_search search;
@@ -307,8 +308,8 @@ struct broker_shard {
     uint32_t creating_count;     /* Number of logs being created. */
     uint64_t stray_ns;           /* Time of the next check for logs of deleted topics. */
     uint32_t stray_at; /* Index at which the scan for local logs of deleted topics resumes. */
-    /* Number of scans for logs of deleted topics so far. A log that has a leader is checked only
-     * every few scans. */
+    /* Number of periodic scans so far for local logs that were deleted or reassigned. Used to check
+     * a log with a known leader, which is probably still in use, only once every few scans. */
     uint32_t stray_round;
 
     uint8_t *rows;    /* Holds the array fields of an outgoing message (BROKER_ROWS_BYTES). */
@@ -411,9 +412,9 @@ void queue_push_front(struct op_queue *queue, struct op *op);
 /** Remove @op from the queue in which it waits. */
 void queue_remove(struct op *op);
 
-/** Remove and return the first operation of the non-empty @queue. A caller may move a queue into a
- * local variable (copy the struct, zero the original) and pop from there, but must then pop every
- * operation before it returns. */
+/** Remove and return the first operation of the non-empty @queue. @queue may be a local copy of a
+ * queue that the caller has since zeroed. The caller must then pop every operation before it
+ * returns, because each one still points to the original queue. */
 struct op *queue_pop(struct op_queue *queue);
 
 /** Fail all operations in @queue with @error. */

@@ -2,14 +2,14 @@
 /*
  * Moves a partition to the target replica set that the metadata assigns to it.
  *
- * Every replica receives the target, so the reassignment survives leader changes. The leader calls
- * replica_reconfigure until the configuration matches. If the partition moved to other nodes, the
- * leader then reports completion to the controller until the metadata records it
+ * Every replica learns the target, so the reassignment survives leader changes. The leader calls
+ * replica_reconfigure until the membership equals the target. If the partition moved to other
+ * nodes, the leader then keeps reporting completion to the controller until the metadata records it
  * (metadata/reassignment.h). A leader that is being removed transfers leadership first.
  *
- * Targets are delivered only once the node's metadata is current (controller/metadata_manager.c),
- * so that replaying old records cannot revert a partition to an old replica set. Safety does not
- * depend on any of this; see partition/replica/replica.h.
+ * A node passes targets to its replicas only after it has caught up with the metadata log, so that
+ * replaying old records cannot revert a partition to an old replica set. This module only chooses
+ * the target; replica_reconfigure makes each membership change safe (partition/replica/replica.h).
  *
  * Only a few partitions are reassigned at a time, so that a node with an empty disk does not starve
  * live traffic. Partitions waiting for an unreachable node do not count toward the limit. The

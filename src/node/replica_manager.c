@@ -51,8 +51,9 @@ static enum pyr_err clear_name_conflict(struct broker_shard *broker,
     }
     enum pyr_err err = shard_partition_restore(broker->shard, msg->name, &msg->log, reterr);
     if (err == PYR_ERR_NOT_FOUND && deleted_has(broker->shard, &msg->log)) {
-        /* An earlier replica is expired or half removed. Its directory must be gone before the log
-         * is created again, because recovery ignores all data of a log that is in the trash. */
+        /* A deleted replica of this log is still on disk, but cannot be restored. Remove its
+         * directory first: while that exists, crash recovery treats the log as deleted and would
+         * ignore the new replica's data too. */
         shard_deleted_expire(broker->shard, &msg->log, UINT32_MAX);
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being removed", msg->name);
     }
@@ -268,10 +269,10 @@ static void run_ops(struct broker_shard *broker)
     }
 }
 
-/* Return whether this periodic scan should ask shard 0, which holds the cluster metadata, if
- * @partition was deleted or reassigned. A log with no open replica or no leader is checked in every
- * scan. Other logs are checked once every STRAY_ROUNDS scans; the log id, which never changes,
- * determines in which one. */
+/* Return whether the current periodic scan should check that @partition has not been deleted or
+ * reassigned, by asking shard 0, which holds the cluster metadata. A log with no open replica or no
+ * leader is checked in every scan. Any other log is checked once every STRAY_ROUNDS scans,
+ * staggered by log id to spread the load. */
 static bool should_check_stray(const struct broker_shard *broker, const struct partition *partition)
 {
     const uint8_t *id = partition->id.value;

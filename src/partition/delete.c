@@ -5,11 +5,12 @@
  *   delete:   flush and sync -> write deleted.state -> rename -> remove from the shard
  *   restore:  read deleted.state -> rename -> open the log as at startup
  *
- * A crash before a delete's rename leaves only deleted.state behind, which is ignored. The renamed
- * directory has the log id in its name (trash.h), so recovery knows to skip that log's WAL and
- * checkpoint entries. A crash just after a restore's rename leaves a log that the shard's
- * checkpoint does not list yet. Recovery opens such a log from deleted.state (orphans.c), so that
- * file is kept until a checkpoint lists the log.
+ * The file deleted.state holds the state needed to reopen the log. After a crash before a delete's
+ * rename, the log still exists and that file is ignored. After the rename, the directory's name
+ * contains the log id (trash.h), so recovery knows to skip that log's WAL and checkpoint entries.
+ * A crash just after a restore's rename leaves a log that the shard's checkpoint does not list yet.
+ * Recovery opens such a log from deleted.state (orphans.c), so that file is kept until a checkpoint
+ * lists the log.
  *
  * Uncommitted batches of a replicated log are in no segment (PAR-9). They are saved in
  * deleted.state, because other replicas may have committed them based on this replica's
@@ -166,8 +167,9 @@ enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struc
         err = delete_now(partition, reterr);
     }
     if (err != PYR_OK && err != PYR_ERR_BUSY) {
-        /* The delete failed and the log stays, so the next checkpoint must remove any deleted.state
-         * file that the attempt wrote. */
+        /* The delete failed, so the log stays. The attempt may already have saved the log's state
+         * in a deleted.state file, for a later restore. Make the next checkpoint remove that
+         * file. */
         partition->has_state_file = true;
         partition->is_deleting = false;
         err_wrap(reterr, "delete log '%s'", name);
@@ -240,8 +242,8 @@ static enum pyr_err restore_now(struct shard *shard,
     err = log_load_now(shard, state, &report, &partition, reterr);
     recovery_add_cache_headroom(shard);
     if (err != PYR_OK) {
-        /* Give the directory its deleted-log name back. A live log that cannot be loaded would make
-         * the next startup fail. */
+        /* The restored log cannot be loaded, which would make the next startup fail. Rename its
+         * directory back, so that the log counts as deleted again. */
         enum pyr_err back = rename_log(shard, deleted->name, name, NULL);
         return back == PYR_OK ? err : back;
     }

@@ -50,8 +50,8 @@ MUST_CHECK enum pyr_err shard_partition_open(struct shard *shard,
                                              struct pyr_error *reterr);
 
 /**
- * Start creating the new log @name on the thread pool, so that the shard keeps running while it
- * creates thousands. No other call may create that name meanwhile.
+ * Start creating the new log @name on the thread pool, so that creating thousands of logs does not
+ * block the shard's thread. No other call may create a log with that name meanwhile.
  *
  * The caller must call shard_create_log_finish() before closing the shard. Errors are those of
  * shard_partition_open().

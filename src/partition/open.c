@@ -299,7 +299,8 @@ void partition_update_options(struct partition *partition, const struct partitio
 {
     ASSERT(partition->is_replicated == options->is_replicated);
 
-    /* Changing a replicated log's sync policy is safe: it may only use policies that call fsync. */
+    /* A replicated log can safely switch to another sync policy, because every policy that is
+     * allowed for replicated logs calls fsync. */
     if (partition->is_replicated) {
         ASSERT(options->policy != PARTITION_POLICY_OS);
         partition->options.policy = options->policy;

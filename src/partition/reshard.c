@@ -87,7 +87,8 @@ static enum pyr_err collect_entry(struct reshard *reshard,
     return PYR_OK;
 }
 
-/* Recover and checkpoint the old shard @index, and collect its checkpoint entries. */
+/* While changing the number of shards, recover the existing shard @index, checkpoint it, and
+ * collect the checkpointed state of its logs for the new shards. */
 static enum pyr_err collect_shard(struct reshard *reshard,
                                   uint32_t index,
                                   struct shard_report *report,

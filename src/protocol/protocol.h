@@ -45,8 +45,8 @@ struct working_memory {
     int64_t bytes_max;
 };
 
-/** Return whether so much of @memory is used that large requests must wait. One request may use
- * half of the memory, so this leaves an eighth for small requests. */
+/** Return whether more than 3/8 of @memory is used, in which case large requests must wait. One
+ * request may need half of the memory, so admitting it at 3/8 still leaves 1/8 for small ones. */
 static inline bool working_memory_is_short(struct working_memory memory)
 {
     return memory.bytes > memory.bytes_max / 8 * 3;
@@ -58,8 +58,9 @@ static inline bool working_memory_is_full(struct working_memory memory)
     return memory.bytes > memory.bytes_max / 8 * 7;
 }
 
-/* What a front end can ask of its host. @connection is the pointer that was passed to `open`. The
- * functions never call `receive` or `close` before they return. */
+/* The functions through which a protocol implementation calls its host (the server or the
+ * simulator). @connection is the pointer that the host passed to the protocol's `open` callback.
+ * These functions never call the protocol's `receive` or `close` callback synchronously. */
 struct protocol_host {
     /** Queue @response. After the connection has closed, this only releases it. */
     void (*send)(void *connection, struct response *response);
@@ -71,8 +72,9 @@ struct protocol_host {
     /** Called once after `close`, possibly from inside it, when all frames and responses have been
      * released. The session no longer exists, and the host may free @connection. */
     void (*closed)(void *connection);
-    /** Add @bytes, which may be 0 or negative, to the node's working memory, and return the new
-     * total. The front end enforces the limit. */
+    /** Add @bytes, which may be 0 or negative, to the count of memory that the node uses for
+     * decoded requests and unfinished responses. Return the new total and its limit. The caller
+     * must enforce the limit. */
     struct working_memory (*charge)(void *connection, int64_t bytes);
 };
 
@@ -101,10 +103,10 @@ struct protocol {
                                      const struct protocol_host *host,
                                      void *connection,
                                      const char *address);
-    /** Handle an untrusted @frame, which includes its prefix, and take ownership of it. */
+    /** Handle an untrusted @frame, which includes its length prefix, and take ownership of it. */
     void (*receive)(struct protocol_session *session, const struct broker_frame *frame);
-    /** Answer the requests that only wait for records now, because they hold memory that other
-     * clients need. The host calls this periodically while memory is short. May be NULL. */
+    /** Answer long polls (requests that are waiting for new records) immediately, to free their
+     * memory. The server calls this periodically while memory is short. May be NULL. */
     void (*end_long_polls)(struct protocol_session *session);
     /** End @session, because its connection has closed. */
     void (*close)(struct protocol_session *session);

@@ -29,7 +29,7 @@ int64_t quorum_durable_offset(const struct quorum_set *set, const int64_t *durab
     for (int32_t index = 0; index < set->half_count; index++) {
         const struct quorum_half *half = &set->halves[index];
         int64_t end = reached_by(half, durable_ends, half->write_quorum);
-        lowest = end < lowest ? end : lowest; /* QUO-7: the slower configuration sets the limit. */
+        lowest = end < lowest ? end : lowest; /* QUO-7: joint consensus needs both quorums. */
     }
     ASSERT(lowest >= QUORUM_END_UNKNOWN);
     return lowest;

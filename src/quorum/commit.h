@@ -66,7 +66,8 @@
 
 /** Return the highest offset that is durable on a write quorum of each configuration of @set, or
  * QUORUM_END_UNKNOWN if there is none. @durable_ends is indexed by voter. A leader may acknowledge
- * its own appends up to this offset; for the commit offset, use quorum_commit_offset. */
+ * appends of its own epoch up to this offset. Entries of older epochs below it may still be
+ * truncated, so use quorum_commit_offset to get the commit offset. */
 int64_t quorum_durable_offset(const struct quorum_set *set, const int64_t *durable_ends);
 
 /**

@@ -57,7 +57,8 @@ struct quorum_half {
     int32_t lease;
     int32_t check_quorum;
     bool reads_allowed;
-    /* The indexes of this configuration's voters in the struct quorum_set. */
+    /* For each voter of this configuration, its index in quorum_set.members, the combined list of
+     * the voters of all active configurations. */
     uint8_t members[QUORUM_VOTERS_MAX];
 };
 

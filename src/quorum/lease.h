@@ -49,9 +49,9 @@
  */
 uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *confirmed_ns);
 
-/** Return the latest time at which the leader sent a message that enough voters acknowledged for it
- * to keep leading (check-quorum), or 0 if there is none. @confirmed_ns holds, for each voter, the
- * send time of the last message that the voter acknowledged. */
+/** Return when the leader was last in contact with enough voters to keep leading (check-quorum), or
+ * 0 if never. @confirmed_ns holds each voter's time of last contact: when the leader sent the last
+ * message that the voter acknowledged. */
 uint64_t quorum_last_contact_ns(const struct quorum_set *set, const uint64_t *confirmed_ns);
 
 #endif /* QUORUM_LEASE_H */

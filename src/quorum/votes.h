@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tallies the voters' responses to a pre-vote, a vote, or a query whether an entry ever existed.
+ * Tallies the responses to a pre-vote, a vote, or an entry query ("did you ever have this entry?").
  *
  * The request goes to all voters of all configurations. Responses may arrive in any order, twice or
  * never, and are stored in an array indexed by voter. After each one, the caller asks for the
@@ -8,7 +8,7 @@
  *
  *     YES     every configuration has enough positive responses
  *     NO      some configuration can no longer get enough
- *     STUCK   a yes needs a voter that cannot give a definite response at present
+ *     STUCK   YES is impossible without a voter that has responded "unreadable"
  *             (its data is unreadable, or it is still recovering)
  *     OPEN    the outstanding responses can still decide
  *
@@ -20,10 +20,11 @@
  *     election      E grants             E
  *     entry query   E "never had it"     E
  *
- * E denials prove that an entry can be dropped: had it been committed, at least one of any E
- * voters would have had it. Only an explicit "never had it" is a denial, because a voter with an
- * unreadable disk or a lost unsynced tail may be that one voter. Treating "I cannot read it" as "I
- * do not have it" has caused some of the worst bugs in replicated logs.
+ * A pre-vote also needs W responses, because a leader that reaches fewer voters cannot commit.
+ *
+ * Any E voters include at least one of the W that stored a committed entry. So if E voters say
+ * "never had it", the entry was not committed and can be dropped. A voter that cannot read its
+ * disk, or has lost unsynced writes, must not count toward those E: it may have stored the entry.
  *
  * If a voter responds more than once, the response with the highest precedence counts: negative,
  * then positive, then "unreadable". So "unreadable" can be superseded, a duplicate changes nothing,
@@ -48,7 +49,7 @@
 
 #include "quorum/joint.h"
 
-/* A voter's response, in ascending order of precedence. */
+/* A voter's response. If a voter responds more than once, the value listed later here counts. */
 enum quorum_response {
     QUORUM_RESPONSE_NONE = 0,
     /* The voter cannot answer, because its log is damaged or it is still recovering. */
@@ -83,8 +84,8 @@ bool quorum_record_response(const struct quorum_set *set,
                             int32_t member,
                             enum quorum_response response);
 
-/** Count the @responses from the voters of one configuration in @set. @half is its index: 0, or 0
- * or 1 during joint consensus. @positive is the response that counts as yes. */
+/** Count the voters' @responses, treating @positive as yes. During joint consensus @set has two
+ * configurations, and @half (0 or 1) selects the one to count. Otherwise @half must be 0. */
 struct quorum_tally quorum_tally_of(const struct quorum_set *set,
                                     int32_t half,
                                     const enum quorum_response *responses,
@@ -109,10 +110,10 @@ bool quorum_all_responded(const struct quorum_set *set, const enum quorum_respon
 /**
  * Return whether enough voters have responded for a restarted replica to participate again.
  *
- * The replica needs responses from max(E, W) voters of each configuration, where E and W are the
- * sizes of the election and write quorums. Such a set intersects every quorum that the replica may
- * have been part of before its disk lost writes. Any response counts, including the replica's own.
- * With more than one voter, max(E, W) > 1, so at least one response comes from another replica.
+ * At startup, a replica queries the voters to find out whether its disk has lost writes. It needs
+ * max(E, W) responses in each configuration, where E and W are the sizes of the election and write
+ * quorums. The responders then overlap every earlier election quorum and write quorum. The replica
+ * counts itself as a responder, but that alone is enough only if it is the only voter.
  */
 bool quorum_enough_responded(const struct quorum_set *set, const enum quorum_response *responses);
 

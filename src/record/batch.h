@@ -198,10 +198,10 @@ MUST_CHECK enum pyr_err batch_check_produced(const struct batch_header *header,
  * @data. */
 struct bytes batch_records(struct bytes data, const struct batch_header *header);
 
-/** Return how many log offsets the batch with the encoded @header uses for entries that are hidden
- * from consumers (record/control.h). That is 0 for a batch of records and 1 for a control batch.
- * Compaction replaces consecutive hidden entries with one placeholder batch, which counts as all of
- * them. A transaction marker counts as 0, because consumers see its offset, as in Kafka. */
+/** Return how many log offsets the batch with the encoded @header hides from consumers. An ordinary
+ * batch hides none, and neither does a Kafka transaction marker. Each of Pyralog's own control
+ * batches (record/control.h) hides one. Compaction replaces a run of these with one placeholder
+ * batch, which hides as many offsets as the whole run did. */
 int64_t batch_internal_count(const uint8_t *header);
 
 /** Set the base offset and leader epoch of the batch @data in place. The CRC stays valid. */

@@ -9,15 +9,16 @@
  * 100. Each value starts with a 2-byte version (0). All integers are big-endian.
  *
  *   type  meaning            value after the version (field sizes in bytes)
- *   100   log clock          milliseconds (8)
- *   101   fencing token      token (8)
- *   102   rejected append    reason (2), number of sequence numbers consumed (4); the producer
- *                            and the first sequence number are in the batch header
+ *   100   current time       milliseconds since 1970 (8), for retention and producer expiry
+ *   101   fencing token      token (8); writers with a lower token are locked out
+ *   102   rejected append    reason (2), record count (4); written in place of a producer's batch
+ *                            to use up its sequence numbers. The batch header holds the producer
+ *                            and the first sequence number
  *   103   gap (lost range)   first offset (8), end offset (8), epoch of the last lost batch (4)
  *   104   log start offset   raw offset (8), record offset (8); earlier records may be removed
  *                            once this commits
  *   105   configuration      voters, learners and quorum rules; see
- *         partition/state/config_history.h
+ *                            partition/state/config_history.h
  *
  * For forward compatibility, a control batch with an unknown type, version or length is ignored.
  * All functions are pure. See docs/reference/formats/control.md.

@@ -10,12 +10,13 @@
  *
  * A rejected pre-vote is retried soon, a limited number of times, because the other voters'
  * timeouts may simply not have expired yet. A vote request that no voter has rejected is resent for
- * the same epoch: the responses are probably waiting for an fsync, and a new epoch would only add
- * another.
+ * the same epoch: the voters are probably still syncing their votes to disk, and a new epoch would
+ * make them sync again.
  *
  * A pre-vote changes no state. Without it, a partitioned replica would keep raising its epoch and
- * depose the leader when it reconnects. It needs max(E, W) responses because with W = 4 of 5, two
- * voters can elect a leader that could never commit, and that would displace one that can.
+ * depose the leader when it reconnects. Step 2 waits for max(E, W) responses so that the winner can
+ * also reach a write quorum. With 5 voters, W = 4 and E = 2, two isolated voters could otherwise
+ * elect a leader that cannot commit anything.
  */
 #include "replication/internal.h"
 

@@ -186,8 +186,8 @@ static void on_timeout_now(struct consensus *consensus,
     }
 }
 
-/* Return false if an epoch in @message is implausibly far ahead of this replica's promised
- * epoch. */
+/* Return false if an epoch in @message is implausibly far ahead of this replica's promised epoch
+ * (Raft's currentTerm). */
 static bool has_plausible_epochs(const struct consensus *consensus,
                                  const struct consensus_message *message)
 {
@@ -313,8 +313,8 @@ static void on_time(struct consensus *consensus, const struct consensus_event *e
         }
     }
     if (consensus->role != CONSENSUS_LEADER && consensus_is_recovering(consensus)) {
-        /* A replica in crash recovery campaigns only if a leader hands leadership to it. If it is
-         * still a candidate at this timeout, that election has failed. */
+        /* A replica in crash recovery starts no election on a timeout. It can be a candidate only
+         * through a leadership transfer; the timeout means that it has lost that election. */
         if (consensus->role == CONSENSUS_CANDIDATE) {
             consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
         }

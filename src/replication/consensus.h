@@ -138,24 +138,25 @@ struct consensus_start {
 enum consensus_event_kind {
     CONSENSUS_EVENT_TIME,    /* The time returned by consensus_deadline_ns() has been reached. */
     CONSENSUS_EVENT_MESSAGE, /* A message arrived, with its batches if it is an APPEND. */
-    /* The leader appended up to `offset_end`. `durable` is the durable offset, if it has
-     * advanced. */
+    /* The leader appended to its log, which now ends at `offset_end` and is durable up to
+     * `durable`. A `durable` below the last reported value is ignored. */
     CONSENSUS_EVENT_APPENDED,
     /* The leader sent batches up to `offset_end` to each peer in `members`. */
     CONSENSUS_EVENT_SENT,
     /* The log is durable up to `offset_end`, and so is the replica's promise to reject leaders with
      * an epoch below `epoch`. */
     CONSENSUS_EVENT_DURABLE,
-    /* The replica may acknowledge its log up to `offset_end` before fsync. This is safe because,
-     * after a crash, the replica will detect that it may have lost those records. */
+    /* The replica may acknowledge its log up to `offset_end` before fsync. If it then crashes, it
+     * detects at restart that it may have lost those records, and asks its peers how far the log
+     * reached before it takes part in an election. */
     CONSENSUS_EVENT_BUFFERED,
     /* A heartbeat arrived from the leader of `epoch`, whose commit offset is `committed`. */
     CONSENSUS_EVENT_HEARTBEAT,
     /* Voter `member` confirmed `epoch` in the heartbeat round sent at `sent_ns`. */
     CONSENSUS_EVENT_CONFIRMED,
-    /* The newest membership configuration in the log is now `config`, whose batch ends at
-     * `offset_end`. Handling the previous event either appended `config` or truncated a
-     * configuration that followed it. */
+    /* The newest membership configuration in the log has changed, because one was appended or
+     * truncated while the previous event was handled. The newest one is now `config`, whose batch
+     * ends at `offset_end`. */
     CONSENSUS_EVENT_CONFIG,
     /* An operator or the leader balancer wants `member` to become leader. */
     CONSENSUS_EVENT_TRANSFER_LEADERSHIP,
@@ -187,9 +188,10 @@ struct consensus_event {
     const struct quorum_config *config;
     /* CONFIG: the target of a joint configuration, or NULL. */
     const struct quorum_config *config_next;
-    /* For a CONFIG event while a restarted replica is asking its peers whether its disk has lost
-     * acknowledged data: also ask the voters that this configuration change removes, since one of
-     * them may have been leader. A quorum of responses is needed only from the new voters. */
+    /* Used only in a CONFIG event during the startup check, in which a replica asks the voters
+     * whether its disk has lost acknowledged data. If true, the replica also asks the voters that
+     * the new configuration removes, since one of them may have been leader. Only the new voters
+     * are needed for a quorum of responses. */
     bool includes_removed_voters;
     bool
         /* For a CONFIG event: the configuration lists this replica's disk (storage id) under
@@ -283,7 +285,7 @@ struct consensus {
     /* A membership configuration lists this replica's storage id (which identifies its disk) under
      * a different node id. */
     bool has_node_id_mismatch;
-    int32_t peer; /* This replica's peer index; QUORUM_NO_MEMBER if it is in no configuration. */
+    int32_t peer; /* Own index among voters and learners, or QUORUM_NO_MEMBER if neither. */
     /* Peers are the voters, by their index in `set`, followed by the learners. */
     int32_t peer_count;
     struct replica_id learners[QUORUM_LEARNERS_MAX];
@@ -328,7 +330,8 @@ struct consensus {
     struct node_id rivals[QUORUM_VOTERS_MAX];
     int32_t rival_count;
     struct quorum_position
-        /* The local log end when the non-voters in `rivals` were found to be ahead of it. */
+        /* The local log end when `rivals` was last updated. That list is ignored once the log end
+         * changes. */
         rivals_ahead_of;
 
     /* Rollback check: at startup, a replica asks its peers whether its disk has lost data that it
@@ -340,9 +343,10 @@ struct consensus {
     struct quorum_position previous_log_end; /* See struct consensus_start. */
     /* Highest log position that peers have reported since startup. */
     struct quorum_position highest_peer_log;
-    /* When the startup check for a rolled-back disk first queried the peers. */
+    /* When this replica, at startup, first asked its peers whether its disk has lost data. */
     uint64_t started_ns;
-    /* At least one peer has responded to the startup check for a rolled-back disk. */
+    /* At startup, a replica asks its peers whether its disk has lost data that it once
+     * acknowledged. True once any peer has responded. */
     bool has_peer_response;
     bool has_stale_config;    /* A peer with a newer configuration has responded. */
     bool has_leader_response; /* A leader has responded. */
@@ -378,7 +382,9 @@ struct consensus {
     int64_t acked; /* Last durable offset acknowledged to the leader. */
     /* Last offset acknowledged to the leader as held in memory, though perhaps not yet durable. */
     int64_t acked_buffered;
-    bool is_ack_pending; /* An acknowledgement is due as soon as the promised epoch is durable. */
+    /* The leader must be sent an acknowledgement, once this replica's current epoch (Raft's
+     * currentTerm) is durable. */
+    bool is_ack_pending;
     /* The leader must be told that the logs diverge, once this replica's current epoch (Raft's
      * currentTerm) is durable. */
     bool is_diverged_pending;
@@ -444,10 +450,11 @@ void consensus_init(struct consensus *consensus, const struct consensus_start *s
 void consensus_step(struct consensus *consensus, const struct consensus_event *event);
 
 /**
- * Report that the log accepted only the batches below @offset_end from the last step's append.
+ * Report that a follower's log stored only part of the leader's latest APPEND message: the batches
+ * below @offset_end.
  *
- * The replica behaves as if the message had ended there and the response had been lost. The leader
- * notices and resends the rest.
+ * The follower behaves as if the message had ended at @offset_end and its own response had been
+ * lost. The leader notices and resends the remaining batches.
  */
 void consensus_append_shortened(struct consensus *consensus, int64_t offset_end);
 
@@ -471,11 +478,12 @@ struct consensus_force_request {
 
 /**
  * Exclude the voters that @request declares lost from all quorums, in addition to those excluded
- * earlier. If crash recovery is waiting for them to report their log ends, it stops waiting. Sets
+ * earlier. A replica that may have lost unsynced records in a crash waits for other voters to
+ * report their log end offsets; after this call it no longer waits for the lost voters. Sets
  * *@ret_missing to the number of records known to be missing from this replica's log.
  *
  * PYR_ERR_CONDITION: there is a leader or a better candidate, or the call is unnecessary (the other
- * voters form a quorum, and crash recovery is not waiting for the lost ones). PYR_ERR_INVALID: a
+ * voters form a quorum, and this replica is not waiting for the lost ones). PYR_ERR_INVALID: a
  * node declared lost still responds. Nothing changes on error.
  */
 MUST_CHECK enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
@@ -537,9 +545,10 @@ int32_t consensus_find(const struct consensus *consensus, const struct replica_i
 /** Return the identity of the peer with index @number. The pointer is valid until the next step. */
 const struct replica_id *consensus_peer(const struct consensus *consensus, int32_t number);
 
-/** Return whether a new configuration may be appended: a joint one, or a final one that changes
- * only learners. The replica must be leader, and both the previous final configuration and a batch
- * of its own epoch must be committed. This allows only one membership change at a time. */
+/** Return whether a membership change may start, either of the voters (by Raft's joint consensus)
+ * or of the learners only. This replica must be the leader and must have committed a batch of its
+ * own epoch. The previous change must be complete and committed, so that only one runs at a
+ * time. */
 bool consensus_can_reconfigure(const struct consensus *consensus);
 
 /** Return whether the replica accepts proposals: it is leader and is not transferring
@@ -554,8 +563,8 @@ bool consensus_has_lease(const struct consensus *consensus, uint64_t now_ns);
 /**
  * Return whether a linearizable read that began at @since_ns may be served locally, at the current
  * commit offset or later (Raft's ReadIndex). The first batch of this leader's epoch must be
- * committed. Also, so many voters, including the leader, must have confirmed a heartbeat round sent
- * strictly after @since_ns that the remaining voters are too few to elect a leader.
+ * committed, and enough voters must have confirmed a heartbeat round sent strictly after @since_ns.
+ * Enough means that the other voters are too few to elect a leader. This leader counts itself.
  *
  * The confirming voters had not accepted a higher epoch when the read began. So no newer leader
  * existed, and this log held every acknowledged record. This needs only a local clock that never

@@ -120,14 +120,14 @@ static inline struct quorum_position epochs_end_of(const struct epoch_table *tab
 }
 
 /**
- * Return the next offset to probe, below @tried, after a follower reported that it lacks the batch
- * before @tried. @theirs is the follower's newest epoch at or below that batch's epoch, with its
- * end offset in the follower's log.
+ * Return the offset at which the leader should next check whether a follower's log matches its own.
+ * The check at @tried failed: the follower lacks the leader's batch that ends there. The follower
+ * replied with @theirs: its newest epoch not above the batch's epoch, and that epoch's end offset.
  *
- * If the leader's log also has that epoch, the logs match up to the lower of the two end offsets.
- * Otherwise they share nothing past the end of the leader's next older epoch. Each probe eliminates
- * an epoch, and one or two probes usually suffice. If the logs share nothing, returns the first
- * offset in @table.
+ * If the leader's log also has the epoch in @theirs, the logs match up to where that epoch ends in
+ * the log that has less of it. Otherwise they share nothing past the end of the leader's next older
+ * epoch. The result is below @tried, and each check rules out an epoch. If the logs share nothing,
+ * the result is the first offset in @table.
  */
 int64_t epochs_next_probe_offset(const struct epoch_table *table,
                                  struct quorum_position theirs,

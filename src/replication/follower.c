@@ -38,9 +38,10 @@ static bool log_has_position(const struct consensus *consensus, struct quorum_po
     return is_present || before.end < consensus->log_start.end;
 }
 
-/* Return whether @offset is below the local log start and the leader's @epoch there is newer than
- * the last epoch below that start. Everything below the log start was committed, so the leader
- * would then have a different entry in place of a committed one. */
+/* Return whether the leader's log, which has @epoch at @offset, contradicts the part of this
+ * follower's log that was already deleted from the front. That part was committed and ended in
+ * epoch log_start.epoch. Epochs never decrease along a log, so a higher epoch within that part is a
+ * conflict. */
 static bool conflicts_below_log_start(const struct consensus *consensus,
                                       int64_t offset,
                                       int32_t epoch)
@@ -275,9 +276,10 @@ void follower_on_heartbeat(struct consensus *consensus, const struct consensus_e
     follower_send_responses(consensus);
 }
 
-/* Return the offset above @durable that may be acknowledged before fsync, or 0. Committed offsets
- * are excluded: no producer waits for them, and a follower that is catching up should be paced by
- * its disk. */
+/* Return the offset up to which this follower may acknowledge batches that it has not yet fsynced,
+ * or 0 if that offset is not past @durable. Also return 0 if the leader has already committed those
+ * batches: no producer is waiting for them, and waiting for fsync keeps a follower that is catching
+ * up from outrunning its disk. */
 static int64_t relaxed_ack_offset(const struct consensus *consensus, int64_t durable)
 {
     int64_t buffered = consensus->matched < consensus->buffered ? consensus->matched

@@ -9,13 +9,14 @@
  *
  * The replica cannot verify the declaration. Records that only those voters had are lost, and if
  * the voters came back they could elect a second leader. So this happens only on an explicit
- * request, which is rejected if the remaining voters form a quorum anyway. If they form a quorum
- * but have crashed and are waiting to learn the lost voters' log ends (recovering.c), the request
- * only ends that wait.
+ * request. If the remaining voters form a quorum anyway, the request is rejected, with one
+ * exception: after a crash, a replica may be waiting for the lost voters to report where their logs
+ * end (recovering.c). The request then makes it stop waiting for them, and changes no quorum.
  *
- * A replica that was offline may have a stale configuration in which it is the only survivor. If a
- * non-voter with a more up-to-date log has asked for its vote, the request is rejected unless it
- * names that node too. Otherwise this replica would lead without records that a live replica has.
+ * If A was offline, it may have missed the addition of a voter D, and wrongly appear to be the only
+ * survivor. Electing A would then lose records that D still has. So if A has received a vote
+ * request from such a node, and that node's log is more up to date, A refuses to force the
+ * reconfiguration unless the operator declares that node lost too.
  *
  * The exclusion (quorum_set_exclude_voters) is held in memory only, and must be requested on each
  * remaining replica. The membership should be changed before the process restarts. An excluded

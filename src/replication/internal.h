@@ -40,13 +40,14 @@ static inline bool peers_is_sole_voter(const struct consensus *consensus)
 /**
  * Return whether this replica campaigns on an election timeout.
  *
- * Voters do. So does a replica that was removed by a configuration not yet known to be committed:
- * it may be the only replica with that configuration batch, in which case no other can win. It then
- * leads without counting itself.
+ * Voters campaign. So does a removed voter, until it learns that its removal is committed: its log
+ * may be the only one with the new configuration, and then no other replica can win. If elected, it
+ * does not count itself in quorums.
  *
- * A replica does not campaign once it has been told that its removal is committed. Nor does one
- * whose disk was moved to a node with another id, although it looks like a removed voter. Each
- * epoch belongs to one node id, so that replica would campaign with another node's epochs.
+ * A replica whose disk was moved to a node with another id also finds itself missing from the
+ * voters, but must not campaign. Every epoch number contains the candidate's node id, so that two
+ * candidates never use the same epoch. This replica would use an id that the configuration does not
+ * assign to its disk.
  */
 static inline bool peers_can_campaign(const struct consensus *consensus)
 {
@@ -72,9 +73,9 @@ bool peers_is_removed(const struct consensus *consensus,
                       const struct consensus_event *event,
                       int32_t member);
 
-/** Call when following or voting for the peer with index @member. Return an index for that peer
- * that stays valid after the current event; a peer outside the configuration has only a temporary
- * index until then. */
+/** Return a lasting index for the peer with index @member. Call this before storing the peer as the
+ * leader or as the candidate voted for. It is needed because a sender that is not in the Raft
+ * configuration gets a temporary index, which is valid only while its message is being handled. */
 int32_t peers_retain(struct consensus *consensus, int32_t member);
 
 /** Return a bitmask of the voters on @node. During a membership change there may be two, for
@@ -105,8 +106,8 @@ static inline struct replica_effect *effect_add(struct consensus *consensus,
     return effect;
 }
 
-/** Add an effect that sends @member a message of @kind for @epoch, and return the message with a
- * zeroed body. */
+/** Ask the caller of the consensus state machine to send @member a message of @kind for @epoch.
+ * Return the message, whose body is zeroed, so that it can be filled in. */
 static inline struct consensus_message *effect_send(struct consensus *consensus,
                                                     int32_t member,
                                                     enum consensus_message_kind kind,
@@ -148,7 +149,8 @@ static inline void consensus_commit(struct consensus *consensus, int64_t offset)
     }
 }
 
-/** Record the durable offset and the durable promised epoch from @event. */
+/** Record what @event reports as synced to disk: the log end offset, and the promised epoch (the
+ * lowest leader epoch that this replica accepts, like Raft's currentTerm). */
 static inline void consensus_record_durable(struct consensus *consensus,
                                             const struct consensus_event *event)
 {
@@ -163,9 +165,9 @@ static inline void consensus_record_durable(struct consensus *consensus,
     }
 }
 
-/** Return whether the last durable batch is from the current (promised) epoch. Only then may the
- * replica acknowledge before fsync: after a crash, it reads the epoch of that batch to learn in
- * which epoch it may have lost acknowledged records. */
+/** Return whether the last durable batch is from the replica's current epoch. The replica may
+ * acknowledge writes before fsync only if this is true. After a crash, the last batch on disk then
+ * tells the replica in which epoch it may have lost acknowledged writes. */
 static inline bool consensus_has_durable_batch_in_epoch(const struct consensus *consensus)
 {
     ASSERT(epoch_is_valid(consensus->promised_epoch));
@@ -207,8 +209,9 @@ void rollback_check_record_report(struct consensus *consensus,
                                   const struct consensus_message *message,
                                   int32_t member);
 
-/** Consider the log of the leader of epoch @reported.epoch. Return the epoch of its batch that ends
- * at offset @reported.end, or EPOCH_NONE if that cannot be deduced from the local log. */
+/** Use the local log to deduce the epoch of a batch in another log: the batch that ends at offset
+ * @reported.end on the leader of epoch @reported.epoch. Return EPOCH_NONE if the local log does not
+ * determine that epoch. */
 int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
                                         struct quorum_position reported);
 
@@ -219,20 +222,22 @@ void rollback_check_record_peer_log(struct consensus *consensus,
                                     struct quorum_position log);
 
 /** Return the log position to report to a restarted peer that is checking whether it lost data. For
- * a while, that peer will not vote for a candidate behind this position, so some candidate must
- * have reached it. This replica therefore reports its log end if it can campaign itself, and
- * otherwise only its commit offset. */
+ * a while, that peer will refuse to vote for any candidate behind this position, so reporting a
+ * position that no candidate has would block elections. If this replica can be a candidate itself,
+ * it therefore reports its log end. Otherwise it reports only its commit offset, which a quorum of
+ * replicas has reached. */
 struct quorum_position rollback_check_advertised_position(const struct consensus *consensus);
 
-/** Return the log position to report to a replica that polls the voters for a linearizable read. A
- * disk fault may have cost this replica committed records, so the result is the highest of three
- * positions: the local log end, the highest log end that a peer reported at startup, and the local
- * log end before a damaged tail was dropped. */
+/** Return the log end to report to a peer that is serving a linearizable read. The result must
+ * cover every record that this replica ever acknowledged, even if its disk has since lost some. So
+ * return the highest of: the current log end, the log end before recovery dropped corrupt records,
+ * and the log ends that peers reported at startup. */
 struct quorum_position rollback_check_read_position(const struct consensus *consensus);
 
-/** Return whether this replica must refuse to elect a candidate whose log ends at @log. It refuses
- * if it has just started and a peer reported a longer log than the candidate's. It also refuses if
- * its own log, before the restart, was or may have been longer than the candidate's. */
+/** Return whether this replica must refuse its vote to a candidate whose log ends at @log, because
+ * the candidate may lack records that this replica acknowledged and then lost. This is so if @log
+ * is behind where this replica's log may have ended before the restart. Shortly after startup, it
+ * is also so if @log is behind a log end that a peer reported. */
 bool rollback_check_blocks_election(const struct consensus *consensus,
                                     struct quorum_position log,
                                     uint64_t now_ns);
@@ -246,7 +251,8 @@ bool rollback_check_blocks_election(const struct consensus *consensus,
 enum { RECOVERING_QUERIES_PER_TIMEOUT = 4 };
 
 /** Start recovery after a crash that may have lost acknowledged but unsynced records. The replica
- * cannot know how long its log was, so it assumes that it held every record of its last epoch. */
+ * cannot know which records it acknowledged. To be safe in elections, it assumes that it
+ * acknowledged every record of its last epoch. */
 void recovering_start(struct consensus *consensus);
 
 /** Forget which voters have responded during crash recovery, and which ones recovery has stopped
@@ -261,7 +267,8 @@ bool recovering_exclude_voters(struct consensus *consensus, uint32_t lost);
  * that may have lost unsynced records. */
 void recovering_tick(struct consensus *consensus, uint64_t now_ns);
 
-/** Handle the log end reported by @member, if this replica needs it to recover from a crash. */
+/** Handle a response in which the voter @member reports its log end. After a crash, this replica
+ * uses such responses to find out which unsynced records it may have lost. */
 void recovering_on_response(struct consensus *consensus,
                             const struct consensus_message *message,
                             int32_t member);
@@ -270,9 +277,9 @@ void recovering_on_response(struct consensus *consensus,
  * its crash. */
 bool recovering_blocks_election(const struct consensus *consensus, struct quorum_position log);
 
-/** Return an upper bound on where this replica's log has ever ended. The bound covers records that
- * the replica may have lost in a crash, unless it is known that no other replica has them
- * either. */
+/** Return an upper bound on the furthest position that this replica's log has ever reached,
+ * counting records that it may have lost in a crash. Records that are known to be lost on all
+ * replicas do not count. */
 struct quorum_position recovering_upper_bound(const struct consensus *consensus);
 
 /* -- force_reconfigure.c -- */
@@ -318,7 +325,7 @@ void candidate_on_response(struct consensus *consensus,
                            const struct consensus_event *event,
                            int32_t member);
 
-/** Send the vote requests once the candidate's promised epoch is durable. */
+/** Send the vote requests once the candidate's new epoch (Raft's currentTerm) is durable. */
 void candidate_on_durable(struct consensus *consensus, uint64_t now_ns);
 
 /* -- leader.c -- */
@@ -424,10 +431,10 @@ int32_t slow_disk_choose_successor(struct consensus *consensus,
 
 /* -- quorum_read.c -- */
 
-/** Return whether @response answers a request that @consensus has sent since it was opened. A
- * process may open the same log several times, so requests carry a nonce. Peers that run an older
- * release return the requester's boot id (which identifies one run of its process) instead of the
- * nonce, so that is accepted too. */
+/** Return whether @response answers a request that @consensus has sent since it was opened. Each
+ * request carries a nonce that is chosen when the log is opened, and the response must echo it.
+ * Peers on an older release echo this process's boot id (which identifies one run of the process)
+ * instead, so that is accepted too. */
 bool quorum_read_is_own_response(const struct consensus *consensus,
                                  const struct consensus_log_end *response);
 

@@ -121,11 +121,12 @@ struct consensus_log_end {
     /* The sender's log end. Set in responses, and in the requests that a replica sends at startup
      * to check whether its disk has lost data. */
     struct quorum_position log;
-    /* The highest promised epoch that the requester ever reported to the responder, and the durable
-     * offset that the requester reported in that epoch. */
+    /* In a response: the highest (promised epoch, durable offset) pair that the requester has ever
+     * reported. The requester compares it with its own disk to detect lost data. */
     struct quorum_position reported;
     int32_t
-        /* Epoch of the last batch that the requester had reported as durable, or EPOCH_NONE. */
+        /* In a response: the epoch of the last batch that the requesting replica has told the
+         * responder is durable. EPOCH_NONE if unknown. */
         reported_batch_epoch;
     /* Upper bound on the log position that the responder may have acknowledged without an fsync. */
     struct quorum_position upper_bound;
@@ -136,9 +137,9 @@ struct consensus_log_end {
  * requester's disk.
  *
  * The requester verifies the batches against the hashes in its own segment index, so any replica
- * may respond and no fencing is needed (partition/replica/repair.c). If the requester needs the
- * range to read its membership configuration, but the responder has deleted it, the response has an
- * empty range and carries a snapshot instead.
+ * may respond, whatever its epoch (partition/replica/repair.c). The damage may keep the requester
+ * from reading who the voters are, which is stored in the log. In that case, a responder that has
+ * already deleted the range sends a snapshot instead of batches, with an empty range.
  */
 struct consensus_repair {
     int64_t offset;     /* Offset of the first batch. */
@@ -148,11 +149,14 @@ struct consensus_repair {
     bool is_copy;
 
     /* The remaining fields are set only in a response. */
-    bool is_compacted;  /* The responder compacted the range, so sends it only if is_copy is set. */
+    /* The responder has compacted the requested batches. It then sends them only if the requester
+     * accepts compacted batches (is_copy). */
+    bool is_compacted;
     uint32_t checksum;  /* For a copy: CRC32C of the payload. */
     int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
     int64_t purged_to;
-    int64_t internal_count; /* If is_copy: the log's control entries before these batches. */
+    /* If `is_copy` is set: the number of control records in the log before the returned batches. */
+    int64_t internal_count;
 };
 
 struct consensus_message {

@@ -7,19 +7,20 @@
  *     CONSENSUS_NON_MEMBER_LEADER  a non-member that this replica follows or has voted for
  *     CONSENSUS_NON_MEMBER_SENDER    any other non-member; valid for the current step only
  *
- * Learner indexes lie past the end of the arrays in src/quorum, so a learner is never counted.
+ * The quorum code (src/quorum) looks only at voter indexes, so a learner is never counted.
  *
  * Requests from non-members are served. Configurations are stored in the log, so a replica that was
- * offline may hear from a candidate or leader that joined in the meantime. It may also hold an
- * uncommitted configuration that removes the current leader. If it ignored such senders it would
- * never catch up, and its vote might be the missing one. Responding is safe, because the requester
- * counts responses by its own configuration. One kind of sender is ignored: a known node whose
- * storage id has changed, which means that its disk was replaced. Even that sender is served if its
- * configuration is newer than this replica's, because that configuration may have added it again.
+ * offline may hear from a candidate or leader that joined in the meantime. The replica may also
+ * hold an uncommitted configuration that removes the current leader. If it ignored such senders, it
+ * would never catch up, and an election might fail for lack of its vote. Responding is safe,
+ * because the sender counts only the responses of voters in the sender's own configuration.
  *
- * A new configuration reassigns the indexes, and each peer's progress and reported durable state
- * (rollback_check.c) move with it. New peers are probed. The state of a removed peer is dropped,
- * because it may delete its data and rejoin later.
+ * The exception is a known node whose disk was replaced (its storage id has changed). That node is
+ * ignored unless its configuration is newer than this replica's, and so may have added it again.
+ *
+ * A new configuration reassigns the indexes, and all that is known about a peer moves to its new
+ * index. New peers are probed to find where their logs match. The state of a removed peer is
+ * dropped, because the peer may delete its data and rejoin later.
  */
 #include "replication/internal.h"
 
@@ -222,9 +223,9 @@ static bool remains_peer(const struct consensus *consensus, const struct replica
     return number != QUORUM_NO_MEMBER && number < consensus->peer_count;
 }
 
-/* Initialize element @peer of the leader's per-peer arrays for a newly added peer. If the element
- * still holds the state of another current peer, first move that state to an unused element; one
- * always exists. */
+/* Initialize the leader's state for a newly added peer, at index @peer of the per-peer arrays.
+ * Adding a peer can renumber the others, so that index may still hold another peer's state. If so,
+ * first move that state to an unused index; one always exists. */
 static void init_row(struct consensus *consensus, struct row_owners *owners, int32_t peer)
 {
     int32_t free = peer;

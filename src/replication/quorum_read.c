@@ -123,8 +123,9 @@ void quorum_read_on_get_log_end(struct consensus *consensus,
     ASSERT(consensus->role != CONSENSUS_STOPPED);
 
     struct quorum_position log = rollback_check_read_position(consensus);
-    /* The request comes from a peer that is checking at startup whether it lost data. Respond with
-     * a position that some replica's log is known to reach. */
+    /* If the peer has restarted and is checking whether it lost data, it will for a while vote only
+     * for candidates whose log reaches our response. So report a position that a candidate can
+     * have. */
     if (event->message->as.log_end.number == ROLLBACK_CHECK_REQUEST) {
         log = rollback_check_advertised_position(consensus);
         rollback_check_record_peer_log(consensus, member, event->message->as.log_end.log);

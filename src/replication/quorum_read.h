@@ -10,19 +10,19 @@
  *     DONE     read at the current commit offset or later
  *     AGAIN    the configuration has changed; restart the read
  *
- * Why no write is missed: let x be acknowledged before the read began. W voters had x, so one of
- * the R has it, and the target is not behind x. Let e be the epoch of the last locally committed
- * batch when the read is done. If x is of epoch e, it lies at or below the target in the log of e's
- * only leader. If x is older, the leader of e had it when it was elected, so it precedes that
- * batch.
+ * Why no write is missed: take a write x that was acknowledged before the read began. W voters had
+ * x, so one of the R responders has it, and the target is at or after x. When the read is done, the
+ * last locally committed batch, b, is at or after the target. If x and b have the same epoch, one
+ * leader wrote both, and x came no later than b. If x has an older epoch, the leader that wrote b
+ * already had x when it was elected. Either way, the local log up to b contains x.
  *
- * The target itself need never commit. If it was the tail of a failed leader, the next leader's
- * epoch-start batch has a higher epoch and completes the read without another request.
+ * The batch at the target may never commit, if its leader fails. The next leader's first batch has
+ * a higher epoch, so it is after the target, and its commit completes the read.
  *
- * Each response also reports the responder's newest configuration. If the local configuration is
- * stale, W of its voters hold the newer one, so one of the R reports it. The read then stays in
- * ASKING until that configuration arrives, and restarts. Because the configuration might be
- * truncated instead, a read that takes too long is restarted as well.
+ * Each response also reports the responder's newest membership configuration. If the local one is
+ * stale, W of its voters hold a newer one, so one of the R responders reports that. The read then
+ * stays in ASKING until the newer configuration is replicated here, and restarts. An uncommitted
+ * configuration may be truncated and never arrive, so a read that takes too long also restarts.
  *
  * Responses are matched to requests by a number and a nonce, because a response from before the
  * read began says nothing about later commits.

@@ -8,30 +8,30 @@
  *     C             |==========|
  *     B crashes     |==========|           B and C could now elect a leader without the last 30
  *
- * B therefore assumes that it may have had every batch of its last epoch, so the upper bound on its
- * old log end is (5.1, RECOVERING_END_UNKNOWN). It replicates and acknowledges as usual, but it
- * does not campaign, vote for a log below that bound, or respond to quorum reads. Recovery ends
- * when B has a batch of a later epoch, or when its log reaches the position that the leader of
- * epoch 5.1 reports.
+ * B therefore assumes that it may have had every batch of epoch 5.1, and asks A where that epoch
+ * ends. Meanwhile B replicates and acknowledges as usual, but does not campaign, answer quorum
+ * reads, or vote for a candidate that may lack a batch that B had. Recovery ends when B's log
+ * reaches the position that A reports, or contains a batch of a later epoch.
  *
- * That leader had every batch of its epoch first, so it normally reports its own log end. If it
- * crashed too, it queries all voters and reports the highest log end among them. Only it can do so,
- * because its restart proves that no further writes are acknowledged in its epoch. A record that no
- * voter has is lost, as the sync policy permits; it was never committed, so no consumer has read
- * it. The voter with the longest log may crash again, so a recovering replica keeps querying until
- * it has caught up, and uses the lowest bound ever reported.
+ * A wrote every batch of its epoch, so it normally reports its own log end. If A crashed too, it
+ * asks all voters and reports the highest log end among them. B cannot do that itself: for all B
+ * knows, A is still running and acknowledging more writes. A record that no voter has is lost, as
+ * the sync policy permits; it was never committed, so no consumer has read it. The voter with the
+ * longest log may crash and lose records too, so B and A repeat their queries until they have
+ * caught up, and use the lowest result so far.
  *
  * A single unreachable voter can thus leave the partition without a leader, because it may be the
- * only one with an acknowledged record. An operator can declare it lost (force_reconfigure.c). It
- * is then no longer queried, and if it was the leader, each replica queries all the others itself.
+ * only one with an acknowledged record. An operator can declare that voter lost
+ * (force_reconfigure.c), and it is then no longer asked. If the lost voter is A, each recovering
+ * replica asks all remaining voters itself.
  *
  * A replica acknowledges unsynced writes in an epoch only once a batch of that epoch is durable, so
  * that it can determine the epoch after a restart.
  */
 #include "replication/internal.h"
 
-/* The log position that means "no upper bound known". A replica reports it while still checking
- * whether its own disk was rolled back. */
+/* A replica reports an upper bound on how far its log may once have reached. It reports this value,
+ * meaning "unknown", while it is still checking whether its disk was reverted to an older state. */
 static const struct quorum_position unbounded = {INT32_MAX, RECOVERING_END_UNKNOWN};
 
 void recovering_start(struct consensus *consensus)
@@ -47,9 +47,10 @@ void recovering_start(struct consensus *consensus)
     }
 }
 
-/* Return a bitmask of the voters on the node that led recovering_epoch (this replica's last epoch
- * before it crashed), or 0 if that node has been removed. The removal comes after all of that
- * leader's records in the log, so a replica that has seen it is not missing any of them. */
+/* Return a bitmask of the voters on the former leader's node. The former leader is the leader of
+ * recovering_epoch, this replica's last epoch before it crashed. Return 0 if a membership change
+ * removed that node. This replica then has all of the former leader's records, because they precede
+ * the membership change in its log. */
 static uint32_t former_leader_mask(const struct consensus *consensus)
 {
     ASSERT(epoch_is_valid(consensus->recovering_epoch));
@@ -80,8 +81,9 @@ struct quorum_position recovering_upper_bound(const struct consensus *consensus)
     if (consensus->is_checking_rollback) {
         return unbounded;
     }
-    /* A replica removed from the configuration reports only its commit offset as its log end. That
-     * is safe, because everything that it acknowledged is committed. */
+    /* A replica that was removed from the configuration reports its commit offset instead of its
+     * log end. This hides no record that could be lost: the records that it acknowledged as a voter
+     * precede its committed removal, so they are committed and the remaining voters have them. */
     struct quorum_position log = rollback_check_advertised_position(consensus);
     if (consensus_is_recovering(consensus) && !MUTANT(recovering_reports_end)) {
         log = consensus->possible_log_end;

@@ -9,7 +9,7 @@
  *                               <---------- you reported (5.3, 900)
  *              30 records are missing: the replica stops
  *
- * If such a replica voted, a leader could be elected without acknowledged records. So it neither
+ * Its vote could elect a leader that lacks acknowledged records. So a starting replica neither
  * votes nor acknowledges until enough peers have responded, and never again if it has lost data.
  * The operator must then replace the disk (docs/guides/operations.md).
  *
@@ -20,17 +20,17 @@
  * (consensus_restore_peer_report), except possibly those of the last second.
  *
  * A replica first promises a new epoch and then truncates its log. A disk rolled back to between
- * these steps has the new epoch but a stale tail, maybe a longer one. The pair does not show this,
- * so the response also carries the epoch of the last reported batch. Any peer that has a batch of
- * the promised epoch can supply it.
+ * these steps has the new epoch but the old batches, which may reach past the reported offset. To
+ * detect this, the response also says which epoch the batch before that offset should have. A peer
+ * knows this if its own log has a batch of the promised epoch.
  *
  * If all nodes lose power at once and one disk drops its last writes, no peer may remember the
- * pair. But the replicas that counted on that disk have the records themselves. So responses also
- * carry the peer's log end, and for LONGEST_LOG_WAIT_TIMEOUTS timeouts after startup the replica
- * votes for no log that is behind the highest one. The peer with that log then becomes leader and
- * restores the records. If it has not done so by the end of the wait, it is presumed lost. That
- * highest log end is also reported to quorum reads.
- * Learners and removed replicas cannot become leader, so they report only their commit offset.
+ * pair. But the rest of the write quorum still has the records, so responses also carry the peer's
+ * log end. For LONGEST_LOG_WAIT_TIMEOUTS election timeouts after startup, the replica rejects
+ * candidates that are behind the highest such log end. This lets a peer with the records become
+ * leader and restore them; after the wait, that peer is presumed lost. The replica also reports the
+ * highest log end to quorum reads. Learners and removed replicas cannot become leader, so they
+ * respond with their commit offset instead of their log end.
  *
  * During the check, the replica accepts no batches and writes nothing to the WAL. Otherwise another
  * crash could leave a current promised epoch with an old log, which would pass the check. The check
@@ -39,7 +39,8 @@
  *     all voters have responded (the usual case), or
  *     QUORUM_WAIT_TIMEOUTS timeouts have passed and enough voters for both an election quorum and a
  *     write quorum have responded, counting this replica, or
- *     ANY_PEER_WAIT_TIMEOUTS timeouts have passed and any peer has responded (commits may need us).
+ *     ANY_PEER_WAIT_TIMEOUTS timeouts have passed and any peer has responded (waiting longer could
+ *     block commits that need this replica).
  *
  * The replica's configuration may be stale, and all voters in it may be gone. So it also queries
  * any non-voter that sends it batches, or that campaigns with a newer configuration. If a response
@@ -67,8 +68,8 @@ enum {
     QUERIES_PER_TIMEOUT = 8, /* Queries are resent this many times per election timeout. */
     /* After this many election timeouts, stop waiting for all voters and accept a quorum. */
     QUORUM_WAIT_TIMEOUTS = 4,
-    /* Election timeouts after which one peer's response is enough to end the disk rollback
-     * check. */
+    /* At startup, a replica asks its peers whether its disk has lost data. After this many election
+     * timeouts, a response from any one peer is enough. */
     ANY_PEER_WAIT_TIMEOUTS = 12,
     /* For this many election timeouts after startup, reject candidates whose log is shorter than
      * one that a peer has reported. */
@@ -85,8 +86,9 @@ void rollback_check_start(struct consensus *consensus, uint64_t now_ns)
      * lost the membership change that added other voters. */
     consensus->is_checking_rollback = true;
     int64_t end = consensus->epochs.offset_end;
-    /* If recovery dropped corrupt records, use the log end from before it did so. That loss is
-     * already known, and the shorter log must not be mistaken for a disk restored from a backup. */
+    /* The check compares this log end with the one that peers remember. If recovery dropped corrupt
+     * records, use the log end from before that. Otherwise this known loss, which the leader will
+     * repair, would look like a disk rollback and stop the replica. */
     end = consensus->previous_log_end.end > end ? consensus->previous_log_end.end : end;
     consensus->state_at_start =
         (struct quorum_position){.epoch = consensus->promised_epoch, .end = end};
@@ -118,8 +120,8 @@ static bool has_quorum(const struct consensus *consensus)
     ASSERT(set.half_count >= 1);
     ASSERT(!consensus->queries_removed_voters || set.half_count == 2);
 
-    /* Voters that were just removed are queried too, but may never respond. So count only the
-     * responses from voters of the new configuration. */
+    /* After a membership change, this replica also queries the voters that were removed. They may
+     * never respond, so require a quorum only among the voters of the new configuration. */
     if (consensus->queries_removed_voters) {
         set.halves[0] = set.halves[1];
         set.half_count = 1;
@@ -324,8 +326,8 @@ int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
         row--;
     }
     if (row == 0 || epochs->rows[row - 1].epoch != reported.epoch) {
-        /* The local log has no batch of the epoch `reported.epoch`. It therefore cannot show which
-         * batch the leader of that epoch had just before the offset `reported.end`. */
+        /* Without a batch of `reported.epoch`, the local log is not known to match the log of that
+         * epoch's leader. So it cannot tell the epoch of any batch in that leader's log. */
         return EPOCH_NONE;
     }
     bool is_own = reported.end > epochs->rows[row - 1].offset_start;
@@ -349,8 +351,8 @@ static bool has_less(const struct consensus *consensus,
            !MUTANT(rollback_check_ignores_epoch);
 }
 
-/* Stop the replica permanently, because peer @member shows that its disk has lost acknowledged
- * data. */
+/* Stop this replica permanently, because the log position that peer @member reported proves that
+ * this replica's disk has lost acknowledged data. */
 static void stop_rolled_back(struct consensus *consensus,
                              int32_t member,
                              struct quorum_position reported)
@@ -378,7 +380,8 @@ void rollback_check_on_message(struct consensus *consensus,
     ASSERT(consensus->is_checking_rollback);
     ASSERT(member != consensus->peer);
 
-    /* Ignore other messages until the disk rollback check ends; the sender will retry. */
+    /* This replica has just started and is still asking its peers whether its disk lost
+     * acknowledged data. Ignore unrelated messages until it knows; the sender will retry. */
     if (!is_rollback_check) {
         bool leads = message->kind == CONSENSUS_APPEND;
         bool would_lead =

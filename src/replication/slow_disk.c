@@ -3,11 +3,11 @@
  * Detects that the leader's own disk is slow, and chooses a successor.
  *
  * A failing disk often becomes a hundred times slower instead of stopping. The leader keeps
- * committing on its followers' disks, but sooner or later its epoch writes, its catch-up reads and
- * its consumers all wait for the local disk. Only the leader can observe this.
+ * committing, because its followers form a write quorum. But it still needs its own disk to persist
+ * a new epoch and to read for lagging followers and consumers. Only the leader sees these delays.
  *
- * The leader periodically saves its commit offset. Its disk is slow if the saved offset is still
- * not durable locally one election timeout later, or if a single flush has taken that long. Merely
+ * The leader periodically samples its commit offset. Its disk is slow if that offset is still not
+ * durable locally one election timeout later, or if a single flush has taken that long. Merely
  * trailing the latest commit offset proves nothing, because under load a healthy disk does too. If
  * the write quorum cannot be reached without the leader's disk, that disk never trails the commit
  * offset, so leadership is not transferred; a transfer would not help anyway.

@@ -80,8 +80,8 @@ static bool try_fast_message(struct consensus *consensus, const struct consensus
            try_fast_append(consensus, event);
 }
 
-/* Return whether a DURABLE event only needs to advance offsets, because no vote is waiting to be
- * persisted. */
+/* Return whether a DURABLE event (a completed fsync) only needs to advance offsets. That is so on a
+ * leader, and on a follower that has no vote waiting to be persisted. */
 static bool can_fast_path_durable(const struct consensus *consensus)
 {
     return consensus->role == CONSENSUS_LEADER ||

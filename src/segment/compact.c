@@ -226,8 +226,9 @@ static void visit_history(struct digest_visitor *visit, const struct digest_entr
     }
 }
 
-/* Collect the running checksums of a segment that is being compacted for the first time. The output
- * keeps them, because replicas use them to compare their logs. */
+/* Collect the running hashes of the log that are stored in a segment's index, before the segment is
+ * compacted for the first time. They are copied to the compacted segment, because replicas compare
+ * these hashes to check that their logs match. */
 static enum pyr_err collect_history(struct segment_compact *compact,
                                     const struct segment_view *view)
 {
@@ -282,8 +283,9 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
     return history.err;
 }
 
-/* Open the input segments and initialize the output's metadata. Also collect the running hashes of
- * the uncompacted data, which replicas use to compare their logs. */
+/* Open the input segments and initialize the output's metadata. Each input stores running checksums
+ * of its batches as they were before any compaction. Collect these for the output, because replicas
+ * compare their logs by them. */
 static enum pyr_err open_group(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);
@@ -621,8 +623,9 @@ static enum segment_compact_step next_group(struct segment_compact *compact)
     return SEGMENT_COMPACT_RUN;
 }
 
-/* Compaction will replace the input segments' files, so keep them open and let new readers share
- * these handles. Wait for any earlier reader that has yet to open the files by name. */
+/* Compaction will replace the input segments' files, so opening them by name will no longer be
+ * safe. Keep the files open, and make new readers use these open files. Wait until every reader
+ * that started earlier has opened the files by name. */
 static enum segment_compact_step next_open(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);

@@ -45,8 +45,8 @@ struct segment_compact_options {
 struct segment_dirty {
     uint64_t clean_bytes;
     uint64_t bytes;
-    /* The latest time recorded in the log (partition/log/clock.c) when the first uncompacted
-     * segment was started. */
+    /* When the oldest uncompacted segment was started, according to the clock readings that the log
+     * stores periodically (partition/log/clock.c). */
     int64_t since_ms;
 };
 

@@ -226,8 +226,9 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
     return PYR_OK;
 }
 
-/* Finish the rebuilt batch with the codec of the original. The producer's compressor may have been
- * better than ours, so leave the records uncompressed if they would otherwise not fit. */
+/* Finish the rebuilt batch, compressing it with the original batch's codec. If the compressed batch
+ * would exceed BATCH_BYTES_MAX, leave it uncompressed. That can happen because our compressor may
+ * do worse than the producer's. */
 static enum pyr_err seal(struct segment_rewrite *rewrite,
                          const struct batch_header *header,
                          struct builder *builder,

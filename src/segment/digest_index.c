@@ -7,7 +7,7 @@
 enum {
     BLOCK_ENTRIES = 64, /* Entries per read; about 4 KiB. */
     BAD_ENTRIES_MAX = 16,
-    PROBE_ENTRIES = 4, /* Entries read per probe, in case the first is corrupt. */
+    PROBE_ENTRIES = 4, /* Entries read per binary search step, in case the first is corrupt. */
     /* A search starts this many index entries before the entry that the caller suggests, in case
      * the suggestion is too high. */
     GUESS_SLOTS = 4,
@@ -149,7 +149,7 @@ static enum pyr_err bisect(const struct digest_index *points,
             narrow_search(search, true, slot, &point);
         } else {
             search->bad_count++;
-            search->high = middle; /* Search the lower half; the caller scans forward from there. */
+            search->high = middle; /* The entries here are corrupt; search below them. */
         }
     }
     return PYR_OK;

@@ -25,7 +25,7 @@ enum segment_key {
     SEGMENT_KEY_OFFSET,    /* Last entry at or before an offset. */
     SEGMENT_KEY_RECORD,    /* Last entry at or before a record offset. */
     SEGMENT_KEY_POSITION,  /* Last entry before a file position. */
-    SEGMENT_KEY_TIMESTAMP, /* Last entry up to which all timestamps are before a given time. */
+    SEGMENT_KEY_TIMESTAMP, /* Last entry with only records older than a given time before it. */
 };
 
 /* The result of searching a segment's checksum index (its .digest file): the entries on either side
@@ -60,8 +60,8 @@ MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
 /* Result of digest_index_restore. */
 struct segment_restored {
     /* The segment's metadata, rebuilt from the valid entries of its index (.digest file) below
-     * `offset_limit`. The last such entry is not counted, because adding the next batch creates it
-     * again. */
+     * `offset_limit`. It describes the segment as ending just before the batch that the last of
+     * these entries points to. That entry is left out; adding the batch again recreates it. */
     struct segment_info shape;
     uint32_t slots; /* Slots in the file. */
     bool is_valid;  /* All entries read were valid and in order. */
@@ -78,9 +78,10 @@ struct digest_visitor {
 /**
  * Restore a segment's metadata from its .digest file, an index of offsets and running hashes.
  *
- * Reads entries in order until one is corrupt or at or past @offset_limit. @visit, if not NULL, is
- * called for each entry accepted. The result does not count the last accepted entry, because
- * segment_info_add_batch creates that entry again when the caller adds the next batch.
+ * Each index entry points to a batch. Entries are accepted in order until one is corrupt or reaches
+ * @offset_limit, and each accepted entry is passed to @visit, if not NULL. The restored metadata
+ * ends just before the batch that the last accepted entry points to. The caller continues from that
+ * batch with segment_info_add_batch, which recreates the entry.
  */
 MUST_CHECK enum pyr_err digest_index_restore(const struct digest_index *points,
                                              int64_t offset_limit,

@@ -15,15 +15,15 @@
  *   .index      4 bytes last offset of a batch, 4 bytes its position
  *   .timeindex  8 bytes maximum timestamp so far, 4 bytes last offset of its batch
  *
- * The .digest file is little-endian: a header and the first entry, then at 4096 two copies of the
- * last log block (segment/tail.h), then at 20480 the other entries. The first block is written
- * once, so later torn writes cannot damage it.
+ * The .digest file is little-endian. Its first block holds a header and the first entry, and is
+ * written only once, so later torn writes cannot damage it. At byte 4096 are two backup copies of
+ * the last disk block of the .log (segment/tail.h). The other entries start at byte 20480.
  *
  *   header (64 bytes)             entry (68 bytes)
  *    0  8  "PYRDIGST"              0  8  offset
- *    8  2  version, 2              8  8  digest of all batches before the offset
+ *    8  2  version, 2              8  8  running hash of all earlier batches
  *   10  2  flags: 1 = compacted   16  8  maximum timestamp, ms
- *   12  4  entry size             24  8  log clock, ms
+ *   12  4  entry size             24  8  time used for retention, ms
  *   16 16  log id                 32  4  position in the .log
  *   32  8  base offset            36  4  epoch of the previous batch, or -1
  *   40  4  history entry count    40  4  relative offset of the maximum timestamp
@@ -31,21 +31,21 @@
  *   60  4  CRC32C of 0..59        48  2  kind: enum digest_entry_kind bits
  *                                 50  2  zero
  *                                 52  4  epoch of the next batch (START, END: previous)
- *                                 56  8  number of internal entries before the offset
+ *                                 56  8  number of control batches before the offset
  *                                 64  4  CRC32C of 0..63, seeded as in SEG-1
  *
  * If an entry also appears in .index, its maximum timestamp includes the batch that starts there,
- * as .timeindex requires. The digest is a running hash that continues across segments; each batch
- * adds its log id, base offset, epoch, size and CRC (36 bytes). Internal entries are control
- * batches, such as the one that starts an epoch.
+ * as .timeindex requires. The running hash (the "digest") continues across segments; each batch
+ * adds its log id, base offset, epoch, size and CRC (36 bytes).
  *
- * Compaction recomputes a segment's digests. Replicas compare the original ones, so some are kept
- * as "history entries" before the other entries. See docs/reference/formats/segment.md.
+ * Compaction changes a segment's running hashes, but replicas use the original hashes to compare
+ * their logs. A compacted segment therefore keeps some original hashes in "history entries", which
+ * precede the other entries. See docs/reference/formats/segment.md.
  *
  * Invariants:
  *   SEG-1  An entry of a segment's checksummed offset index (the .digest file) is trusted only if
  *          its checksum matches. The checksum is seeded with the log id, the segment's base offset
- *          and the entry's slot, so an entry from another file or position is rejected.
+ *          and the entry's number, so an entry from another file or position is rejected.
  */
 #ifndef SEGMENT_FORMAT_H
 #define SEGMENT_FORMAT_H
@@ -62,8 +62,9 @@ enum {
     SEGMENT_TIME_ENTRY_BYTES = 12,
     SEGMENT_DIGEST_HEADER_BYTES = 64,
     DIGEST_ENTRY_BYTES = 68,
-    /* Position, in a segment's .digest file (its checksum index), of two backup copies of the .log
-     * file's last, partly filled block. Recovery uses them to repair a torn write. */
+    /* The last block of a .log file may be partly filled, and a torn write can damage it. For
+     * recovery, two copies of that block are kept at this position in the segment's .digest file
+     * (its checksum index). */
     SEGMENT_TAIL_AT = 4096,
     /* Size of one backup copy of the .log file's last, partly filled block. */
     SEGMENT_TAIL_BYTES = 8192,
@@ -130,11 +131,12 @@ struct digest_entry {
     int32_t epoch;     /* Epoch of the previous batch; -1 if none. */
     /* Last offset of the batch that contains timestamp_max, minus the segment's base offset. */
     uint32_t timestamp_offset;
-    /* Last offset of the batch that follows this index entry, minus `offset`. No batch follows a
-     * segment's final entry, which stores the number of entries in the .index file here. */
+    /* The index entry points at a batch; this is that batch's last offset minus `offset`. A
+     * segment's final index entry points at no batch, so it reuses this field for the number of
+     * entries in the segment's .index file. */
     uint32_t batch_delta;
-    /* Epoch of the batch that follows this index entry. In a segment's first and last entries, it
-     * equals `epoch`. */
+    /* Leader epoch of the batch that follows this index entry. A segment's first and last index
+     * entries store the epoch of the preceding batch here instead. */
     int32_t batch_epoch;
     uint16_t kind; /* Bits of enum digest_entry_kind. */
 };

@@ -216,9 +216,10 @@ void segment_install_deinit(struct segment_install *install)
     *install = (struct segment_install){0};
 }
 
-/* Write the running hashes (the .digest file) that a compacted segment had before compaction. There
- * is one entry per leader epoch in the segment, starting at index @epoch_first of the epochs listed
- * in @install->manifest, and a final entry for @end. */
+/* Write the .digest index file of a compacted segment being copied from a peer. It stores where
+ * each leader epoch starts, then @end: the end offset, with the running hash of the batches as they
+ * were before compaction. @epoch_first is the index of the first such epoch in the list that the
+ * peer sent (@install->manifest). */
 static enum pyr_err history_write(struct segment_install *install,
                                   uint32_t epoch_first,
                                   struct digest_entry end)

@@ -3,12 +3,13 @@
  * Replaces all segments below an offset with compacted segments whose batches come from other
  * replicas.
  *
- * The new segments come with a description, the manifest. It lists their boundaries, the leader
- * epochs, and at each boundary the running hash (digest) of the log's batches before compaction.
- * These cannot be derived from compacted batches. The steps are:
+ * Compacted batches are not enough to rebuild a segment's metadata, so the sender also provides a
+ * manifest. It lists the segment boundaries, the leader epochs, and at each boundary the running
+ * hash (digest) of the original, uncompacted batches. An install has four steps. Crash recovery
+ * discards an install that has not committed, and completes one that has.
  *
- *   write    stage the segments as *.cleaned files, and sync them     recovery discards them
- *   commit   store the manifest as install.state                      from here, recovery finishes
+ *   write    write the new segments as temporary *.cleaned files, and sync them
+ *   commit   store the manifest in the file install.state
  *   apply    rename the files into place, and update the open log
  *   finish   delete the old segments and sync the directory
  *
@@ -81,10 +82,10 @@ MUST_CHECK bool segment_install_init(struct segment_install *install,
 /** Free the memory of @install. An all-zero @install is allowed. */
 void segment_install_deinit(struct segment_install *install);
 
-/** Write the untrusted @batches to the new segments of @install. @internal_count is the number of
- * log entries before @batches that are hidden from consumers (control batches). The source log must
- * have no batch between the end of @batches and @offset_next. After an error the install can only
- * be discarded. Blocks; any thread. */
+/** Validate @batches, which come from another replica, and write them to the new segments of
+ * @install. @internal_count is the number of control batches in the log before @batches. The other
+ * replica's log must have no batch between the end of @batches and @offset_next. After an error,
+ * the caller must discard @install. Blocks; may be called from any thread. */
 MUST_CHECK enum pyr_err segment_install_write(struct segment_install *install,
                                               struct bytes batches,
                                               int64_t internal_count,

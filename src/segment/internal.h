@@ -22,8 +22,8 @@ struct segment_log {
     size_t count;
     size_t capacity;
     uint64_t serial_last; /* Last serial number given to a segment. */
-    /* Used while the log has no segments: its end offset, and the leader epoch and the running hash
-     * of its batches at that offset. */
+    /* Where the log ends while it has no segments: the end offset, the leader epoch at that offset,
+     * and the running hash of all batches before that offset. */
     struct digest_entry first;
     int64_t offset_start;
     int64_t cleaned_end; /* See segment_log_cleaned_end. */

@@ -148,8 +148,8 @@ MUST_CHECK enum pyr_err segment_log_open(const struct segment_log_options *optio
                                          struct segment_log **ret_log,
                                          struct pyr_error *reterr);
 
-/** Trim the active segment's preallocated space and close @log (may be NULL), without syncing. No
- * jobs or views may be outstanding. Blocks. */
+/** Trim the active segment's preallocated space and close @log (may be NULL), without syncing. All
+ * background jobs must have finished, and readers must have released their segments. Blocks. */
 void segment_log_close(struct segment_log *log);
 
 /* -- State (owner's thread only) -- */
@@ -175,8 +175,8 @@ int64_t segment_log_start(const struct segment_log *log);
  * start offset before it begins to delete the segments below that offset. */
 void segment_log_set_start(struct segment_log *log, int64_t offset);
 
-/** Return the time of the last segment's latest append, as passed to segment_append_plan in
- * clock_ms. Returns 0 if there are no segments. */
+/** Return the time of the latest append to the last segment, or 0 if there are no segments. This is
+ * the time that the caller supplied to segment_append_plan(). */
 int64_t segment_log_clock(const struct segment_log *log);
 
 /** Return the end of the batches written to segment files. */
@@ -214,9 +214,9 @@ struct segment_end segment_log_base(const struct segment_log *log, int64_t offse
  * in the write cache. */
 int64_t segment_log_record_offset(const struct segment_log *log, int64_t offset);
 
-/** Return a raw offset at or before the record that users see at @record_offset, in the same
- * segment. Raw offsets count control entries, such as leader changes, as well as records.
- * partition_raw_floor() calls this for records that are not in the write cache. */
+/** Return a raw offset from which to scan forward for the record at @record_offset. The result is
+ * in that record's segment. Raw offsets count both records and control entries, such as leader
+ * changes; @record_offset, which users see, counts only records. */
 int64_t segment_log_raw_floor(const struct segment_log *log, int64_t record_offset);
 
 /** Return PYR_OK if segment_log_reset may be called now. Otherwise returns PYR_ERR_BUSY (another
@@ -386,9 +386,9 @@ MUST_CHECK enum pyr_err segment_truncate_apply(struct segment_log *log,
 /* -- Reader views -- */
 
 /* A view is a reference to a segment, with a copy of its metadata, for reading on another thread.
- * Release it promptly: if the segment's files were closed when the view was taken, the view blocks
- * truncation and compaction of the segment. To keep data longer, keep the file handle that a read
- * returns instead. */
+ * Release it promptly. A view taken while the segment's files are closed must open them by name, so
+ * truncation and compaction of the segment wait until that view is released. To keep data longer,
+ * keep the file handle that a read returns instead. */
 struct segment_view {
     struct segment *segment; /* Accessed only on the owner's thread. */
     struct segment_handle *handle;
@@ -433,8 +433,8 @@ bool segment_log_view_unopened(struct segment_log *log,
                                int64_t offset_end,
                                struct segment_view *ret_view);
 
-/** Return whether the segment of @view was removed, or replaced by compaction, since the view was
- * taken. */
+/** Return whether the segment that a reader references through @view has been removed, or replaced
+ * by compaction, since the reader took that reference. */
 bool segment_view_is_stale(const struct segment_view *view);
 
 /** Release @view, a reader's reference to a segment, and put any files that it opened in the file

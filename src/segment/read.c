@@ -4,9 +4,10 @@
  * their CRCs, and compare the running hash of the batches with the next hash stored in the index.
  *
  * Data is read into two buffers ("windows"): the caller's, which holds the result, and a small one
- * for batch headers outside the result. A memory-mapped log may have a guard, a copy function that
- * catches SIGBUS. Then only the guard touches the mapping, and it fills the two buffers. A mapped
- * log without a guard uses no buffers: the result points into the mapping.
+ * for the headers of batches that are not returned. A memory-mapped log needs neither buffer,
+ * because the result points into the mapping. The exception is a mapped log that was given a copy
+ * function that catches SIGBUS (segment_guard): all its data is copied into the buffers by that
+ * function.
  */
 #include "segment/read.h"
 
@@ -41,8 +42,8 @@ struct reader {
     /* The next entry of the segment's sparse index, if the seek found one. */
     struct digest_entry next_entry;
     bool has_next_entry;
-    /* Approximate number of the last entry that the reader has passed in the segment's sparse index
-     * (the .digest file). */
+    /* An estimate of which entry of the segment's sparse index (the .digest file) the reader passed
+     * last. The next search of the index starts at this entry number. */
     uint32_t slot;
     /* Byte position in the .log of the last indexed batch that the reader has passed. */
     uint32_t slot_before;
@@ -389,9 +390,9 @@ static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
     return err;
 }
 
-/* Verify a batch whose header puts it past the last offset that the read may return, because that
- * header may be corrupt. The batch is not returned, but it is added to the running hash of batches
- * that verify_chain() checks. */
+/* The first batch that was read seems to end past the offset limit of the read, so nothing will be
+ * returned. Verify that batch anyway: otherwise a corrupt offset in its header would make the read
+ * return nothing instead of reporting corruption. */
 static enum pyr_err verify_excluded_batch(struct reader *reader, struct bytes data)
 {
     ASSERT(reader->run->batches == 0);

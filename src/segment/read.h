@@ -24,10 +24,11 @@ struct segment_cursor {
     uint64_t serial; /* Serial number of the segment being read; 0 if the cursor is unset. */
     /* Offset, file position and running hash after the last batch read. */
     struct digest_entry entry;
-    /* The stored hash, from the segment's .digest file, against which the last read was verified.
-     * Its offset is at or after the end of that read. */
+    /* The first entry of the segment's index (.digest file) at or after the end of the last read.
+     * It holds a running hash of the log's batches, which was used to verify that read. */
     struct digest_entry next_entry;
-    uint32_t slot; /* Approximate index of `next_entry` in the .digest file. */
+    /* Approximate position of `next_entry` in the segment's index file, counted in entries. */
+    uint32_t slot;
 };
 
 /* A read request. */
@@ -38,8 +39,9 @@ struct segment_read {
     bool is_record_offset;
     int64_t offset_end; /* Return only batches that end at or below this; INT64_MAX for all. */
     size_t bytes_max;   /* Size limit; at least one batch is always returned. */
-    /* Read buffer. The returned batches may start anywhere in it. For a memory-mapped log, it is
-     * used only if data is copied out of the mapping to catch SIGBUS (see segment_guard). */
+    /* Read buffer. The returned batches may start anywhere in it. A memory-mapped log normally
+     * returns a pointer into the mapping instead. If the log has a segment_guard, a copy function
+     * that survives SIGBUS on a disk error, the batches are copied into this buffer. */
     struct bytes_mut buffer;
     struct segment_cursor *cursor; /* Optional. */
 };
@@ -67,8 +69,9 @@ MUST_CHECK enum pyr_err segment_view_open(struct segment_view *view, struct pyr_
  * if compaction left a gap. If the result is empty and its offset_next is the segment's end,
  * continue in the next segment. Blocks.
  *
- * PYR_ERR_CORRUPT: offset_next is set to an offset between the same two index entries as the start
- * of the read. That offset counts control batches too, even if want->offset does not.
+ * PYR_ERR_CORRUPT: offset_next tells the caller where to look for the damage. It is only
+ * approximate: it lies in the same interval of the sparse index as the start of the read. It is
+ * always a raw log offset, which counts control batches as well as user records.
  * PYR_ERR_TOO_LARGE: the first batch does not fit the buffer; bytes_needed is set.
  * PYR_ERR_NOT_FOUND: the segment was deleted; acquire a new @view.
  */

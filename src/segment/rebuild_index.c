@@ -692,8 +692,9 @@ enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *
 
 /* -- Quick check -- */
 
-/* A file and its first read error. A read error is not treated as corruption, because rebuilding
- * would destroy a possibly valid file. */
+/* A segment index file that is being checked, and the first I/O error from reading it. The check
+ * reports that error instead of declaring the file corrupt, because a corrupt index gets rebuilt,
+ * which would overwrite a file that may be valid. */
 struct probe {
     struct io *io;
     struct io_file *file;

@@ -23,7 +23,7 @@ struct segment_rebuild {
      * entries need not be rebuilt. */
     int64_t offset_trusted;
     int64_t offset_end;     /* Valid batches must reach this offset. */
-    int64_t clock_ms;       /* Minimum retention timestamp for the rebuilt index entries. */
+    int64_t clock_ms;       /* Retention treats scanned batches as appended no earlier than this. */
     bool may_scan_past_end; /* Continue past offset_end while batches are valid. */
     /* The segment is closed to appends: also write the last entry of its sparse index (.digest),
      * trim the files and sync them. */
@@ -50,7 +50,8 @@ MUST_CHECK enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct 
 enum segment_status {
     SEGMENT_STATUS_GOOD,      /* All four files agree. */
     SEGMENT_STATUS_INDEX_BAD, /* The .index or .timeindex is missing or wrong. */
-    /* The checksummed offset index (.digest file) has no END entry for the .log's current size. */
+    /* The segment's end is not recorded: its sparse index (.digest file) lacks the final entry, or
+     * that entry does not match the size of the .log file. */
     SEGMENT_STATUS_UNSEALED,
     SEGMENT_STATUS_BAD, /* The .digest is missing or damaged. */
 };

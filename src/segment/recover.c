@@ -4,14 +4,15 @@
  *
  * Recovery first cleans up interrupted operations, then verifies the files up to the recovery point
  * (the end of the synced data), and only then truncates or scans what lies beyond. Closed segments
- * get only a quick check. The last segment is read only from the last trusted entry of its sparse
- * index (.digest file) onward. If the valid data ends before the recovery point, recovery returns
- * PYR_ERR_CORRUPT. See docs/internals/segment.md.
+ * get only a quick check. In the last segment, recovery uses the sparse index (.digest file) to
+ * skip ahead, and reads batches from the last valid index entry before the recovery point. If the
+ * valid data ends before the recovery point, recovery returns PYR_ERR_CORRUPT. See
+ * docs/internals/segment.md.
  *
  * Invariants:
  *   SEG-10  Recovery keeps every batch below the recovery point, which is the end of the synced
  *           segment data according to the checkpoint. It discards all later batches, unless the
- *           caller sets may_scan.
+ *           caller asks to keep the valid ones (may_scan).
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -532,8 +533,8 @@ static enum pyr_err drop_segment(struct recovery *recovery, int64_t offset_base)
 }
 
 /* Delete the segments past the log end; WAL replay restores their data. If the recovery option
- * `may_scan` or `quarantines_tail` is set, move them aside instead, since they may be the only
- * copy. */
+ * `may_scan` or `quarantines_tail` is set, the WAL may not have that data, so move the segments to
+ * the quarantine directory instead. */
 static enum pyr_err drop_beyond(struct recovery *recovery)
 {
     ASSERT(recovery->next <= recovery->bases.count);

@@ -328,8 +328,8 @@ static bool is_same_segment(const struct io_entries *entries, size_t left, size_
     return strncmp(entries->rows[left].name, entries->rows[right].name, SEGMENT_NAME_DIGITS) == 0;
 }
 
-/* Return whether the segment of the entry at @place has a .log. Entries are sorted, so a segment's
- * files are adjacent. */
+/* Return whether the directory listing @entries has a .log file for the same segment as the file at
+ * index @place. The listing is sorted by name, so a segment's files are adjacent. */
 static bool has_log_file(const struct io_entries *entries, size_t place, int64_t offset_base)
 {
     ASSERT(place < entries->count);
@@ -350,9 +350,9 @@ static bool has_log_file(const struct io_entries *entries, size_t place, int64_t
     return false;
 }
 
-/* Create an empty .log for each segment that was synced (is below the recovery point) and still has
- * its index (.digest file) but no .log. Such a .log was lost rather than deleted, because segments
- * are deleted only below the log start offset. */
+/* Recreate lost .log files as empty files, so that they can be repaired from another replica. A
+ * .log is lost if it is missing although its index (.digest file) exists and the segment starts
+ * between the log start offset and the recovery point (the end of the synced data). */
 static enum pyr_err recreate_missing_logs(struct io *io,
                                           const char *dir,
                                           const struct recovery_point *claim,

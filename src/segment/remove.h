@@ -2,8 +2,9 @@
 /*
  * Deletion, quarantine and replacement of segment files, and retention.
  *
- * The .log is always deleted first: recovery simply removes orphaned indexes, but would have to
- * scan a .log that has none.
+ * A segment's .log file is always deleted before its index files. After a crash in between,
+ * recovery just removes the leftover indexes. In the opposite order, it would have to scan the .log
+ * file to rebuild them.
  */
 #ifndef SEGMENT_REMOVE_H
 #define SEGMENT_REMOVE_H
@@ -106,15 +107,15 @@ int64_t segment_retention_due_ms(const struct segment_log *log,
                                  int64_t offset_start,
                                  int64_t age_max_ms);
 
-/** Return when the active segment must roll, on the clock that the log stores for retention, and
- * set *@ret_base to its base offset. Returns INT64_MAX if the segment is empty or has no age
- * limit. */
+/** Return when the active segment must roll, or INT64_MAX if it is empty or has no age limit. Set
+ * *@ret_base to its base offset. The time is comparable to the timestamps that the log records for
+ * retention, which can differ from the wall clock. */
 int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base);
 
-/** Plan to remove the segments entirely below the log start offset, which must be durable. They
- * leave the in-memory list immediately. Files that recovery already renamed to *.deleted are
- * handled first, and only need unlinking. Returns false if there is nothing to remove or a
- * conflicting job is running. */
+/** Prepare @job to remove the segments that lie entirely below the log start offset, and take those
+ * segments off the in-memory list now. The start offset must already be durable. If recovery found
+ * files already renamed to *.deleted, unlinking those files comes first. Returns false if there is
+ * nothing to remove or a conflicting job is running. */
 bool segment_removal_plan(struct segment_log *log, struct segment_removal *job);
 
 /** Run one of the two passes of a removal: the first renames the segment files to *.deleted, and

@@ -6,9 +6,9 @@
  * ends of the range. So the other replica need not be trusted: its batches are written only if they
  * fill the range exactly and reproduce the hash stored for its end.
  *
- * Compacted segments differ between replicas, so they are replaced instead (install.h). The last
- * block of the active segment is verified but not rewritten, so the caller closes that segment if
- * the damage lies there. All calls block and may run on any thread.
+ * Compacted segments differ between replicas, so they are replaced instead (install.h). A repair
+ * never overwrites the active segment's last, partly filled disk block. If the damage lies there,
+ * the caller must roll the segment and repair it again. All calls block and may run on any thread.
  *
  * Invariants:
  *   SEG-15  Bytes in a segment are overwritten only with an exact copy of what was first written
@@ -25,8 +25,9 @@
 struct segment_repair {
     struct digest_entry before;
     struct digest_entry after;
-    /* Byte position in the .log at which the repair stops writing. The active segment's last,
-     * partly filled block is never written. */
+    /* Byte position in the .log file at which the repair stops writing. This is the end of the
+     * range, or earlier if the range reaches into the active segment's last, partly filled disk
+     * block, which a repair must not overwrite. */
     uint32_t position_end;
 };
 
@@ -46,9 +47,9 @@ MUST_CHECK enum pyr_err segment_repair_write(struct segment_view *view,
                                              struct pyr_error *reterr);
 
 /** Return whether a segment's last disk block before @end matches its checksum. Opens the segment's
- * files itself. The checkpoint keeps a copy of that block to undo a torn write. If the block
- * matches, recovery must not restore that copy, which may hold damage that has since been
- * repaired. */
+ * files itself. Recovery calls this before it undoes a torn write by restoring the block from a
+ * copy in the checkpoint. It leaves an intact block alone, because the block may have been repaired
+ * after the checkpoint copied it, and the copy would then be corrupt. */
 bool segment_tail_is_intact(struct io *io,
                             const char *dir,
                             const struct segment_identity *identity,

@@ -2,8 +2,8 @@
 /*
  * Resets a log: empties it and continues at a later offset.
  *
- * The old segment files stay until the new log start offset is durable, because recovery after a
- * crash would still need them for the old recovery point.
+ * The old segment files are kept until the new log start offset is durable. After a crash before
+ * then, recovery starts from the log as it was before the reset, and needs those files.
  */
 #include "base/assert.h"
 #include "segment/internal.h"

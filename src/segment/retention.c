@@ -2,9 +2,10 @@
 /*
  * Time- and size-based retention.
  *
- * A segment's age comes from timestamps that the leader writes into the log. These ignore large
- * jumps of the system clock, so neither a jump nor a wrong producer timestamp deletes data early.
- * Segments written before the log's first such timestamp count as written at that time.
+ * To measure the age of segments, the leader periodically writes the current time into the log,
+ * ignoring large jumps of the system clock. Producer timestamps are not used. So neither a clock
+ * jump nor a faulty producer can cause data to be deleted early. A segment with no recorded time is
+ * treated as having the same age as the oldest segment that has one.
  *
  * The log start offset is advanced and checkpointed first. Segments below it are then renamed to
  * *.deleted, oldest first, and unlinked after a grace period.
@@ -13,9 +14,9 @@
 #include "segment/internal.h"
 #include "segment/remove.h"
 
-/* Retention measures a segment's age from the time recorded at its end. Return that time for the
- * oldest segment that has one, or INT64_MAX if none does. Older segments, which have no recorded
- * time, are treated as having this one. */
+/* Return the retention timestamp (the time from which a segment's age is measured) of the first
+ * segment that has one, or INT64_MAX if none does. Retention also uses this timestamp for all
+ * segments before that one. */
 static int64_t first_clock_ms(const struct segment_log *log)
 {
     for (size_t index = 0; index < log->count; index++) {

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Each step opens and closes its own files, so that a slow scrub neither keeps deleted files alive
- * nor evicts readers' handles from the cache.
+ * The scrub (background check for corruption) reopens a segment's files for each range that it
+ * checks. It therefore neither keeps deleted files open for long nor evicts readers' file handles
+ * from the handle cache.
  */
 #include "segment/scrub.h"
 

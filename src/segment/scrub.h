@@ -55,7 +55,8 @@ void segment_scrub_start(struct segment_scrub *scrub,
  * when the whole log has been checked. */
 bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, uint64_t bytes_max);
 
-/** Read and verify the planned range. Blocks; any thread. */
+/** Read the range of the log that segment_scrub_plan() chose, and check it for corruption. Blocks.
+ * May be called from any thread. */
 void segment_scrub_run(struct segment_scrub *scrub);
 
 /** Process the result of segment_scrub_run(). After PYR_ERR_CORRUPT or PYR_ERR_IO, the rest of the

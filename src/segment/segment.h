@@ -45,11 +45,11 @@ struct segment_info {
     /* The log's offset and running hash just after the segment's last batch. `end.position` is the
      * size of the valid data in the .log file. */
     struct digest_entry end;
-    /* Running hash after the segment's last batch as originally written. Equals end.digest unless
-     * the segment was compacted. */
+    /* The log's running hash (a hash of all its batches so far) at the end of this segment, as it
+     * was before any compaction. Equals end.digest if the segment was never compacted. */
     uint64_t history_digest;
-    /* The .digest index file needs a new entry, because the last batch crossed an offset that is a
-     * multiple of SEGMENT_STRIDE_OFFSETS. */
+    /* The segment's .digest file, a sparse index of checksums, needs a new entry, because the last
+     * batch crossed an offset that is a multiple of SEGMENT_STRIDE_OFFSETS. */
     bool is_stride_due;
     /* For a compacted segment: how many entries of its .digest file (an index of the log's running
      * hash) were kept from before compaction. */

@@ -15,7 +15,9 @@ struct pass {
     struct segment_verify_result *result;
     int64_t *bases;
     size_t count;
-    struct digest_entry end; /* Previous segment's end offset and pre-compaction log hash. */
+    /* Where the previous segment ends: its end offset, and the running hash of all batches up to
+     * there, as they were before any compaction. */
+    struct digest_entry end;
     bool has_end;
     struct bytes_mut buffer;
     int64_t offset_end; /* The log is known to be durable below this offset; -1 if unknown. */

@@ -63,8 +63,9 @@ void segment_writer_set_direct(struct segment_writer *writer,
 MUST_CHECK enum pyr_err segment_writer_create_files(struct segment_writer *writer,
                                                     struct pyr_error *reterr);
 
-/** For a compacted segment, write the @entries that it keeps from the checksum index (.digest) that
- * it had before compaction. @count must equal the history_count in the segment's metadata. */
+/** Write @entries to the checksum index (.digest file) of a compacted segment. They are carried
+ * over from the index as it was before compaction. @count must equal history_count in the segment's
+ * metadata. */
 MUST_CHECK enum pyr_err segment_writer_history(struct segment_writer *writer,
                                                const struct digest_entry *entries,
                                                uint32_t count,
@@ -80,15 +81,15 @@ MUST_CHECK enum pyr_err segment_writer_add(struct segment_writer *writer,
                                            struct pyr_error *reterr);
 
 /**
- * Account for the internal entries (such as the start of a leader epoch) that compaction has
- * removed before @offset. Call this before adding the batch at @offset, and before sealing a
- * segment that ends there. @internal_count is the log's total of internal entries before @offset.
+ * Keep the count of internal entries (such as the start of a leader epoch) correct after compaction
+ * has removed some. The offsets that users see skip these entries, so they depend on the count.
  *
- * The offsets that users see skip internal entries, so that total must be preserved
- * (partition/log/offsets.h). If entries were removed since the previous batch, this writes one
- * placeholder for all of them: an empty control batch at @offset - 1, whose base timestamp field
- * holds how many there were. Returns PYR_ERR_CORRUPT if the gap between the previous batch and
- * @offset is too small to have held them.
+ * Call this before adding the batch at @offset, and before sealing a segment that ends there.
+ * @internal_count is the number of internal entries that the log originally had before @offset.
+ *
+ * If some were removed between the previous batch and @offset, this writes one placeholder: an
+ * empty control batch at @offset - 1, whose base timestamp field holds the number removed. Returns
+ * PYR_ERR_CORRUPT if that number exceeds the number of offsets in the gap.
  */
 MUST_CHECK enum pyr_err segment_writer_pad(struct segment_writer *writer,
                                            int64_t offset,

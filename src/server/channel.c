@@ -48,7 +48,8 @@ static bool needs_buffer(const struct channel *channel)
            (!channel->frame || channel->frame_filled == channel->frame->count);
 }
 
-/* Return whether @channel must wait for its own requests or responses before it starts another. */
+/* Return whether @channel must stop reading new requests, because it has reached its limit on
+ * unfinished requests or on unsent responses. */
 static bool is_throttled(const struct channel *channel)
 {
     return !channel->frame && (channel->pending_count >= CHANNEL_PENDING_MAX ||

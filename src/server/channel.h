@@ -31,14 +31,14 @@
 #define SOCKET_SERVER_HOSTS       1024 /* Buckets for counting connections by IP address. */
 
 enum channel_state {
-    CHANNEL_NEW, /* Accepted by shard 0, and not yet seen by its processor. */
+    CHANNEL_NEW, /* Accepted by shard 0; the shard that will serve it has not seen it yet. */
     CHANNEL_OPEN,
     /* Nothing more is read. The pending requests get a short time to complete, because a producer
      * that wants no acknowledgement may close right after its last request. */
     CHANNEL_FINISHING,
-    /* The last responses are sent. Closing a socket with unread input resets the connection, which
-     * can discard them, so input is dropped until the client closes its end, or for a short
-     * time. */
+    /* The server is dropping the client, and sends its last responses. Closing a socket with unread
+     * input would reset the connection and could lose those responses. So the server reads and
+     * discards input until the client closes its end or a short timeout expires. */
     CHANNEL_REJECTING,
     CHANNEL_CLOSED,   /* The socket is closed, and the session is ending. */
     CHANNEL_RELEASED, /* The session has ended, and the channel can be freed. */
@@ -47,13 +47,13 @@ enum channel_state {
 /* The progress of a client in sending a request, or in reading its responses. */
 struct progress {
     uint32_t age_ms;  /* Since the current frame began. */
-    uint32_t slow_ms; /* Since the client last transferred CHANNEL_PROGRESS_BYTES. */
+    uint32_t slow_ms; /* Time the client has taken so far for its next CHANNEL_PROGRESS_BYTES. */
     size_t bytes;     /* Bytes transferred since `slow_ms` was reset. */
 };
 
-/* A client connection. Its timeouts advance by CHANNEL_TICK_MS at each periodic check, not by clock
- * time. Reads and writes thus never need the clock, and if the node stalls, the lost time does not
- * count against the client. */
+/* A client connection. To measure its timeouts, a periodic check adds CHANNEL_TICK_MS to its
+ * elapsed-time counters. Reads and writes thus never need the clock, and if the node stalls, the
+ * lost time does not count against the client. */
 struct channel {
     struct channel_stream stream; /* First, because epoll events point here. */
     struct processor *processor;
@@ -117,7 +117,9 @@ struct processor {
     uint64_t unsent_reserved;
     bool lacked_request_memory; /* True if memory for a request was refused since the last tick. */
     bool lacked_response_memory;
-    int64_t working_bytes; /* The change that is not yet in socket_server.working_bytes. */
+    /* Bytes that this thread's requests have allocated, minus those freed, since the thread last
+     * updated the node-wide total in socket_server.working_bytes. */
+    int64_t working_bytes;
 
     /* Other threads read these. */
     _Atomic uint32_t socket_count; /* Shard 0 increments this for each socket that it adds. */
@@ -151,7 +153,8 @@ struct socket_server {
 /** Return whether the channels of @processor must not start another request for now. */
 bool processor_is_overloaded(struct processor *processor);
 
-/** Add @bytes to the node's working memory, and return the total as @processor knows it. */
+/** Add @bytes to the node's count of memory used for processing requests. Return the count and its
+ * limit. The count is approximate, because each shard publishes its changes in batches. */
 struct working_memory processor_charge(struct processor *processor, int64_t bytes);
 
 /** Count the new @channel as open, and start its session unless @refusal is set. */
@@ -164,7 +167,8 @@ void channel_wake(struct channel *channel);
 /** Read @channel once, and pass the complete frames to its protocol. Return the bytes read. */
 size_t channel_read(struct channel *channel);
 
-/** Write the responses of @channel, and close or free it if that is due. */
+/** Write the queued responses of the client connection @channel. If it is shutting down, close it
+ * once it has finished or timed out. If it is closed and no longer in use, free it. */
 void channel_flush(struct channel *channel);
 
 /** Stop reading the open @channel, and close it within @within_ms. */

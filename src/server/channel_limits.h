@@ -13,8 +13,9 @@
 #define CHANNEL_SHARE_EIGHTHS 3
 #define CHANNEL_SMALL_BYTES   ((size_t)(16 * KIB))
 
-/* The node's working memory (protocol/protocol.h) comes in addition to the network memory. A shard
- * updates the node's total only when its own use has changed by CHANNEL_WORKING_STEP_BYTES. */
+/* Working memory holds decoded requests and responses that are being built. Its limit is half the
+ * size of the network buffer memory, and is in addition to it. A shard updates the node-wide usage
+ * count only when its own usage has changed by CHANNEL_WORKING_STEP_BYTES. */
 #define CHANNEL_WORKING_BYTES(network_bytes) ((network_bytes) / 2)
 #define CHANNEL_WORKING_STEP_BYTES           ((int64_t)(64 * KIB))
 
@@ -36,8 +37,9 @@
 #define CHANNEL_LEFTOVER_BYTES_MAX ((uint64_t)(1 * MIB))
 #define CHANNEL_CACHED_BYTES_MAX   ((uint64_t)(5 * MIB))
 
-/* One socket write to a client gathers response buffers until it has CHANNEL_WRITE_BYTES. Buffers
- * of at most CHANNEL_COPY_BYTES are merged by copying them into one of CHANNEL_GATHER_BYTES. */
+/* One socket write to a client gathers response buffers until it has CHANNEL_WRITE_BYTES. Small
+ * buffers, up to CHANNEL_COPY_BYTES each, are first copied together into a single buffer whose size
+ * is CHANNEL_GATHER_BYTES. */
 #define CHANNEL_WRITE_BYTES  ((size_t)(256 * KIB))
 #define CHANNEL_GATHER_BYTES ((size_t)(32 * KIB))
 #define CHANNEL_COPY_BYTES   ((size_t)512)
@@ -50,9 +52,9 @@
 #define CHANNEL_PROGRESS_MS    1000
 #define CHANNEL_PROGRESS_BYTES ((size_t)(64 * KIB))
 
-/* A node reports itself as stalled once it has left a client's request unread for CHANNEL_STALL_MS.
- * If the client has closed the connection, the unread request is dropped after
- * CHANNEL_HUNG_UP_MS. */
+/* A node pauses reading from a client while it lacks memory or a shard is busy. If a pause lasts
+ * longer than CHANNEL_STALL_MS, the node reports itself as stalled. If it lasts longer than
+ * CHANNEL_HUNG_UP_MS and the client has disconnected, the node drops the unread requests. */
 #define CHANNEL_STALL_MS   2500
 #define CHANNEL_HUNG_UP_MS 5000
 

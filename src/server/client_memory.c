@@ -166,8 +166,9 @@ struct request_buffer *request_acquire(struct request_pool *pool, size_t bytes, 
         step /= GROWTH_FACTOR;
     }
     if (step < bytes) {
-        /* Allocate the full size only while bytes that have not arrived take at most half of their
-         * budget. Otherwise start with a smaller buffer, which grows as data arrives. */
+        /* The request is still arriving. Allocate its full size only if the buffers of all
+         * incomplete requests then use at most half of `budget`. Otherwise start with a smaller
+         * buffer, which grows as data arrives. */
         buffer = acquire_provisional(pool, bytes, budget / 2);
         buffer = buffer ? buffer : acquire_provisional(pool, step, budget);
     }

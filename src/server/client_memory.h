@@ -54,7 +54,7 @@ struct client_memory {
 struct request_buffer {
     struct request_buffer *next; /* In the free list. */
     uint32_t count;              /* Usable size of `data`. */
-    uint32_t bytes;              /* Size of the allocation, plus CHANNEL_CALL_BYTES. */
+    uint32_t bytes;              /* Allocation size plus an allowance for per-request state. */
     uint8_t class;
     bool is_shared; /* Counted in client_memory.requests. */
     bool is_provisional;

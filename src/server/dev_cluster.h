@@ -4,8 +4,8 @@
  *
  * Each node is a full server that talks to the others over loopback. Node N keeps its data in
  * nodeN/ and logs to nodeN.log. The first node uses four consecutive ports (clients, peers, HTTP,
- * Kafka), and each further node's ports are ten higher. On the default ports, the Kafka listeners
- * start at 9092 instead.
+ * Kafka), and each further node's ports are ten higher. As an exception, if the first port is the
+ * default, 9192, the nodes' Kafka ports are 9092 (Kafka's usual port), 9102, and so on.
  *
  * Threads: start and stop from one thread.
  */

@@ -161,9 +161,10 @@ static enum pyr_err on_handshake(void *ctx,
     return PYR_OK;
 }
 
-/* Called when peer @node rejects the handshake because another process uses this node's id. Exit if
- * the rejections last longer than SERVER_DUPLICATE_ID_MS. A node that has already joined the
- * cluster never exits, because the other process is more likely the misconfigured one. */
+/* Called when peer @node rejects the handshake because another process uses this node's id. This
+ * process exits if the rejections last longer than SERVER_DUPLICATE_ID_MS and it has not joined the
+ * cluster yet. If it has joined, it keeps running: the other process is then more likely the
+ * misconfigured one. */
 static void on_id_in_use(struct network *network, struct node_id node, const char *reason)
 {
     struct network_peer *peer = peer_of(network, node);

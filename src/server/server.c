@@ -81,8 +81,9 @@ const char *server_health(const struct server *server)
     return NULL;
 }
 
-/* The HTTP health check. It reports a lack of network memory, which the systemd watchdog
- * deliberately ignores: a client could otherwise make systemd kill the node. */
+/* The HTTP health check. Unlike the check for the systemd watchdog, it also fails when network
+ * buffer memory runs out. The watchdog must ignore that condition, or a client could get the node
+ * killed by filling the buffers. */
 static const char *get_health(void *ctx)
 {
     const struct server *server = ctx;

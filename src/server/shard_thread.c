@@ -13,9 +13,9 @@
 /* An idle thread wakes this often to show that it is alive and to publish statistics. */
 #define IDLE_NS UINT64_C(1000000000)
 
-/* While the WAL cannot start another write, sockets are read only at this interval, so that
- * requests are batched. The interval lasts as long as one or two writes on a fast disk, and is
- * short enough that a slow disk does not delay fetches. */
+/* While the WAL is too busy to start another write, the shard thread reads its sockets only at this
+ * interval, so that requests arrive in larger groups. A fast disk completes one or two writes in
+ * this time. A longer interval would delay fetches. */
 #define GATHER_NS UINT64_C(200000)
 
 /* -- Mailboxes -- */
@@ -252,8 +252,8 @@ static void drain(struct worker *worker)
 static void work(struct worker *worker)
 {
     struct pyr_error error;
-    /* receive_begin() can make this thread, instead of the transport, read the sockets of other
-     * nodes. That must be set up before any node connects. */
+    /* receive_begin() may make this thread read the connections from other nodes, which the
+     * transport's threads read otherwise. It must be called before any node connects. */
     int result = processor_start(worker->options.processor, worker->broker,
                                  worker->options.receive_begin(worker->options.ctx));
     if (result != 0) {

@@ -82,7 +82,7 @@ struct worker {
     uint64_t received;
     bool is_draining; /* The replicas are closed. */
 
-    /* Result of opening the shard; valid once OPEN is reached. */
+    /* Result of opening the shard; valid once the thread has reached the state WORKER_OPEN. */
     enum pyr_err err;
     struct pyr_error error;
     struct shard_report report;

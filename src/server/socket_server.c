@@ -70,8 +70,8 @@ static int accept_one(struct client_listener *listener, struct processor *proces
                          colon ? (size_t)(colon - channel->address) : 0};
     channel->host = checksum_crc32c(0, host) % SOCKET_SERVER_HOSTS;
 
-    /* A new socket is writable, so the processor's shard gets an event at once and takes over the
-     * channel. */
+    /* A new socket is already writable, so EPOLLOUT fires at once. That event tells the thread that
+     * polls @processor's sockets to start serving this connection. */
     struct epoll_event event = {.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
                                 .data.ptr = channel};
     (void)atomic_fetch_add(&processor->socket_count, 1);
@@ -184,8 +184,8 @@ struct working_memory processor_charge(struct processor *processor, int64_t byte
                                    (int64_t)CHANNEL_WORKING_BYTES(server->options.network_bytes)};
 }
 
-/* Record the new events of all sockets. Return whether the `other_fd` of processor_start is
- * readable. */
+/* Poll all sockets and record their new events. Return whether the one extra descriptor in the
+ * epoll set (passed to processor_start() as @other_fd) is readable. */
 static bool poll_events(struct processor *processor)
 {
     struct epoll_event events[EVENTS_MAX];
@@ -251,8 +251,9 @@ static void tick(struct processor *processor, uint64_t now_ns)
     if (processor->lacked_request_memory) {
         server->memory.requests.short_until_ns = until_ns;
     }
-    /* Disconnect slow readers before their responses stop all reading or all fetches. A request
-     * also holds its working memory until its response is sent. */
+    /* A client that reads slowly ties up the memory of its unsent responses and of their requests.
+     * If that memory is running low, flag the shortage so that such clients are disconnected before
+     * the server has to stop reading requests or serving fetches. */
     if (processor->lacked_response_memory || responses->bytes > responses->bytes_max / 2 ||
         server->options.lacks_fetch_memory(processor->broker) ||
         working_memory_is_short(processor_charge(processor, 0))) {

@@ -116,8 +116,9 @@ struct stats_partition {
     int64_t end;          /* Log end offset. */
     uint64_t bytes;       /* Size on disk. */
     uint64_t quarantined; /* Number of quarantined files. */
-    /* Offset up to which the hash `digest` is computed. Unlike the offsets that clients see, it
-     * also counts the entries that Pyralog writes to the log for its own use. */
+    /* The field `digest` is a hash of the log's batches below this offset. Unlike the offsets that
+     * clients see, this offset also counts the entries that Pyralog writes to the log for its own
+     * use. */
     int64_t digest_offset;
     uint64_t digest; /* Hash of all batches before digest_offset; equal on every replica. */
     uint32_t follower_count;

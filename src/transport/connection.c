@@ -274,8 +274,8 @@ enum pyr_err connection_send(struct connection *connection,
     bool must_write = err == PYR_OK && !connection->is_writing && !is_deferred;
     bool must_list = err == PYR_OK && !connection->is_writing && is_deferred;
     if (must_write) {
-        /* Do not store to is_writing if it is already set: the writing thread reads it without the
-         * lock. */
+        /* Set is_writing only when it is false. While it is true, the writing thread reads it
+         * without the lock, so even storing the same value would be a data race. */
         connection->is_writing = true;
     }
     connection_unlock(connection);

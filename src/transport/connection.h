@@ -55,7 +55,8 @@ struct connection {
     struct transport *transport;
     uint32_t index; /* Slot in the connection table. */
 
-    /* Set on open. For an inbound peer connection, the handshake sets `node`. */
+    /* The fields in this group are set when the connection opens, except that an inbound connection
+     * from a peer learns `node` later, from the handshake. */
     enum transport_kind kind;
     struct node_id node;
     struct link *link; /* For TRANSPORT_PEER_OUT: the peer's address and reconnect state. */

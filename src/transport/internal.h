@@ -166,7 +166,7 @@ void transport_uncount(struct transport *transport, const struct connection *con
 /** Add @connection to the list for the next transport_flush. */
 void transport_defer_flush(struct transport *transport, struct connection *connection);
 
-/** Return the slot of the finalized @connection to the free list. */
+/** Put the fully closed @connection on the free list, so that its struct can be reused. */
 void transport_free_slot(struct transport *transport, struct connection *connection);
 
 /** Wait for a wakeup or until @until_ns. The caller must hold the transport's lock. */
@@ -176,7 +176,8 @@ void transport_wait(struct transport *transport, uint64_t until_ns);
 MUST_CHECK enum pyr_err dial_start(struct dial *dial, struct transport *transport, const char *url);
 
 /** Finish or abandon the connection attempt @dial and return its socket. On failure, the socket's
- * `ops` is NULL. Blocks; must not be called on a backend thread. */
+ * `ops` is NULL. Blocks, so do not call it on a network I/O thread (our epoll thread or one of the
+ * nng library's threads). */
 struct stream_socket dial_end(struct dial *dial);
 
 /** Start or finish connection attempts to peers as needed, and return the time at which to call

@@ -2,7 +2,7 @@
 /*
  * The stream backend built on nng's byte streams. No other file calls nng.
  *
- * Behavior of nng 1.5.2 (Debian 12) to 1.12, and how this file handles it:
+ * Pitfalls of the nng library, 1.5.2 (Debian 12) to 1.12, on the left; workarounds on the right:
  *
  *   concurrent writes interleave              one write and one read at a time
  *   reads and writes may be partial           the caller continues from there
@@ -11,7 +11,7 @@
  *   a timeout can hit the next operation      no timeouts; close the stream instead
  *   a write on a closed stream hangs          call stream_cancel until the write's callback runs
  *   loopback addresses may not resolve        url_for_nng rewrites the URL
- *   freeing waits for nng's own threads       those threads free nothing but streams
+ *   freeing objects can block on nng threads  nng callbacks free only streams, which is safe
  *
  * nng runs completion callbacks on a task thread even if the operation finished immediately, which
  * costs a needless thread switch per write. stream_write_now therefore uses an operation without a
@@ -126,9 +126,9 @@ static int write_now(struct stream *stream,
     spans_set(aio, spans, span_count);
     nng_stream_send(stream->stream_socket.nng, aio);
     if (nng_aio_count(aio) == 0 && nng_aio_result(aio) == 0) {
-        /* The socket took no bytes, or NNG would have completed the write, so cancel it. The write
-         * may still complete just before the cancellation. The byte count is correct either way, so
-         * it takes precedence over the result code below. */
+        /* NNG completes the write at once if the socket accepts any bytes. It accepted none, so
+         * cancel the write instead of waiting. The write may still succeed just before it is
+         * canceled, so the code below trusts the byte count over the result code. */
         nng_aio_cancel(aio);
     }
     nng_aio_wait(aio);
@@ -191,9 +191,9 @@ static bool family_is_configured(int family)
 }
 
 /* Return @url, or an equivalent written to @buffer that nng can resolve. nng calls getaddrinfo with
- * AI_ADDRCONFIG, which disables an address family (IPv4 or IPv6) if the machine has only loopback
- * addresses in it. If both families are disabled, a plain tcp:// URL still resolves. If only IPv4
- * is disabled, an IPv4-mapped IPv6 address does. */
+ * AI_ADDRCONFIG, which disables IPv4 or IPv6 if the machine has only loopback addresses of that
+ * family. If both are disabled, work around this by using tcp:// instead of tcp4:// or tcp6://. If
+ * only IPv4 is disabled, rewrite an IPv4 address as an IPv4-mapped IPv6 address. */
 static const char *url_for_nng(const char *url, char buffer[URL_BYTES])
 {
     bool is_four = strncmp(url, "tcp4://", SCHEME_BYTES) == 0;

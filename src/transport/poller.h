@@ -3,15 +3,15 @@
  * An edge-triggered epoll thread for the socket backend.
  *
  * Each socket is registered once, so the only system calls are epoll_wait and the I/O itself. A
- * registration is called a watch. It has a `ready` callback, and one atomic word holds its state:
+ * registration is called a watch. It has a callback, and one atomic word holds its state:
  *
  *      ready bits (in, out)    an edge arrived, or the last I/O transferred all it asked for
- *      wanted bits (in, out)   an operation is waiting
- *      BUSY                    a thread is serving the watch, and rechecks before it leaves
+ *      wanted bits (in, out)   a read or write is waiting
+ *      BUSY                    a thread is serving the watch, and will recheck the bits when done
  *
- * When a direction is both ready and wanted, the thread that owns BUSY calls `ready`. If a caller
- * wants a direction that is already ready and no thread is busy, it "kicks" the poller by putting
- * the watch on a list.
+ * When a direction is both ready and wanted, the thread that set BUSY runs the callback. If a
+ * caller wants a direction that is already ready, epoll will report no new edge. So unless BUSY is
+ * set, the caller "kicks" the poller: it puts the watch on a list for the poller to serve.
  *
  * Another thread can take over the polling (poller_borrow): it waits for the epoll descriptor to
  * become readable and calls poller_poll_once. The poller's own thread sleeps until the transport
@@ -96,9 +96,9 @@ void watch_want(struct watch *watch, enum watch_direction direction);
  * during the call is not lost. Return the old flags, to be passed to watch_tried. */
 uint32_t watch_try(struct watch *watch, enum watch_direction direction);
 
-/** Call after a read or write that did not block, with the flags that watch_try returned before it
- * as @previous_state. watch_try cleared the socket's ready flag. Set that flag again if the whole
- * buffer was transferred (@is_all), or if this was a read and the peer had hung up. */
+/** Call after a read or write that did not block. Mark the socket as ready again if the next call
+ * may also succeed without waiting: the whole buffer was transferred (@is_all), or this was a read
+ * and the peer had hung up. @previous_state is the result of the watch_try() before the I/O. */
 void watch_tried(struct watch *watch,
                  enum watch_direction direction,
                  uint32_t previous_state,

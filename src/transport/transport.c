@@ -99,8 +99,8 @@ struct connection *transport_find(const struct transport *transport, uint64_t id
     return index < transport->slots_max ? atomic_load(&transport->slots[index].connection) : NULL;
 }
 
-/* Allocate a connection in a new slot, under the lock. Return NULL if memory or slots are
- * exhausted. */
+/* Allocate a connection and append it to the transport's connection table (`slots`). The caller
+ * holds the transport's lock. Return NULL if the table is full or memory runs out. */
 static struct connection *slot_create(struct transport *transport)
 {
     ASSERT(transport->free_count == 0);
@@ -436,8 +436,9 @@ void transport_destroy(struct transport *transport)
 
 int transport_enable_inline_poll(struct transport *transport)
 {
-    /* Hold the lock while handing polling to the caller, so that a concurrent transport_stop either
-     * prevents the handover or undoes it. */
+    /* The calling thread takes over polling the sockets from the transport's own thread. Hold the
+     * lock, so that a concurrent transport_stop runs either before the takeover and prevents it, or
+     * after the takeover and undoes it. */
     (void)pthread_mutex_lock(&transport->lock);
     int fd = transport->poller && !transport->is_stopping ? poller_borrow(transport->poller) : -1;
     (void)pthread_mutex_unlock(&transport->lock);

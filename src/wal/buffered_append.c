@@ -4,12 +4,12 @@
  *
  * The WAL is normally written in flushes: block-aligned writes of a header and a group of entries.
  * A flush per entry would cost a block and a device write. Instead, an extent of the file is
- * reserved as an "open flush", and each entry is added to it by a small buffered write. Its header
- * is written before the entry count is known, so each entry is validated by its own checksum, and
- * the next flush's header records where the entries ended.
+ * reserved as an "open flush", and each entry is added to it by a small buffered write. The header
+ * of an open flush is written first, so it cannot describe the entries. Each entry is therefore
+ * validated by its own checksum, and the next flush's header records where the entries ended.
  *
  *   +--------+-------+-------+----+- - - - - - - - - -+--------------------------
- *   | header | entry | entry | e  |  not yet written   | next flush: records how
+ *   | header | entry | entry | .. |  not yet written   | next flush: records how
  *   | open   |       |       |    |                    | much of this one is used
  *   +--------+-------+-------+----+- - - - - - - - - -+--------------------------
  *   P                             P + used             P + extent
@@ -20,11 +20,11 @@
  * The WAL reports its end as P + used, never P + extent. If the unused part were recorded as
  * durable, replay would find no entries there and report data loss.
  *
- * The extent is closed when an entry does not fit or needs another policy, and before a sync, since
- * a block with durable bytes is never rewritten (WAL-2). Extents start small and double, so that
- * mixed sync policies waste little space.
+ * The open flush is closed when an entry does not fit in it or must go into a normal flush. It is
+ * also closed before a sync, since a block with durable bytes is never rewritten (WAL-2). Closing
+ * wastes the rest of the extent, so the first extent is small and later ones double in size.
  *
- * A write error fails the WAL.
+ * A write error puts the whole WAL in the failed state.
  */
 #include "base/assert.h"
 #include "wal/internal.h"

@@ -361,8 +361,8 @@ static void files_free(struct wal *wal)
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         if (file->state == WAL_FILE_USED && file->generation < generation) {
-            /* WAL-5: the WAL entry that records the checkpoint is durable and lies in a later file,
-             * so this file must have been synced too. */
+            /* The WAL becomes durable in order, and the entry that records the checkpoint is
+             * already durable in a later file. So this file has been synced (WAL-5). */
             ASSERT(!file->is_unsynced); /* WAL-5 */
             file->state = WAL_FILE_FREE;
         }

@@ -13,15 +13,16 @@
  *
  * A checkpoint has three steps:
  *   1. A job atomically replaces the `checkpoint` file.
- *   2. A mark with the checkpoint's number and position is appended to the WAL and made durable.
+ *   2. A mark (a WAL entry with the checkpoint's number and position) is appended and synced.
  *   3. Files entirely below that position become FREE and can be recycled.
  *
  * If an older `checkpoint` file is ever restored, replay finds a mark with a higher number and
  * fails, instead of reading files that have been recycled.
  *
  * Replay verifies each flush against the previous one, so a checkpoint must describe the flush just
- * before its starting point. The WAL remembers this for about 64 points per file, and a checkpoint
- * uses the last such point at or below the position that its caller asks for.
+ * before the position where replay starts. The WAL keeps such a description for only about 64
+ * positions per file, so a checkpoint rounds the position that its caller asks for down to one of
+ * these.
  *
  * Invariants:
  *   CHK-1  The caller that writes a checkpoint says from which WAL position replay is needed.

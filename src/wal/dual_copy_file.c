@@ -156,7 +156,8 @@ enum pyr_err wal_dual_file_write(struct io *io,
     }
     error = io_sync_dir(io, name->dir); /* TWIN-1 */
     if (error != 0) {
-        /* The rename may or may not be durable, so return a code that is not retried. */
+        /* The rename may or may not be durable, so a retry is unsafe. Always return PYR_ERR_IO,
+         * because callers retry after errors such as a full disk. */
         (void)err_set_errno(reterr, error, "cannot sync directory '%s'", name->dir);
         return err_recode(reterr, PYR_ERR_IO);
     }

@@ -22,9 +22,9 @@
  *   TWIN-1  After wal_dual_file_write() succeeds, the new contents survive any crash. Before that,
  *           a crash leaves either the old or the new contents.
  *   TWIN-2  Damage to one copy does not change what is read.
- *   TWIN-3  The file `<name>.new` reserves enough disk space to rewrite the file `<name>` at its
- *           current size. A full disk therefore prevents neither startup nor the checkpoint that
- *           frees WAL files.
+ *   TWIN-3  After each replacement, `<name>.new` is created again and preallocated to the size of
+ *           `<name>`, ready for the next one. A full disk therefore prevents neither startup nor
+ *           the checkpoint that frees WAL files.
  *
  * Threads: any; blocks.
  */
@@ -68,15 +68,16 @@ void wal_dual_file_seal(struct bytes_mut image,
                         const struct wal_identity *identity,
                         uint64_t body_bytes);
 
-/** Replace the file @name with two copies of @image, which wal_dual_file_seal() must have prepared
- * (TWIN-1). Blocks. */
+/** Atomically replace the file @name (TWIN-1). The new file holds @image twice, so that it survives
+ * a bad sector. @image must have been prepared by wal_dual_file_seal(). Blocks. */
 MUST_CHECK enum pyr_err wal_dual_file_write(struct io *io,
                                             const struct wal_dual_file_name *name,
                                             struct bytes image,
                                             struct pyr_error *reterr);
 
 /**
- * Read the file @name (TWIN-2). The caller must free the result with wal_dual_file_free(). Blocks.
+ * Read the file @name, which stores two copies of its contents in case one is damaged (TWIN-2). The
+ * caller must free the result with wal_dual_file_free(). Blocks.
  *
  * Errors: PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT if both copies are bad, PYR_ERR_VERSION, and
  * PYR_ERR_FOREIGN if the storage ID or shard differs from @identity, which may be NULL.

@@ -79,8 +79,8 @@ static enum pyr_err identity_check(const struct wal_files *files,
     return PYR_OK;
 }
 
-/* Copy from @identity whatever @files does not know yet about its WAL: the storage id, the shard
- * number and the file size. */
+/* Copy from @identity whatever @files does not know yet about its WAL: the storage id (which
+ * identifies the node's disk), the shard number and the file size. */
 static void identity_adopt(struct wal_files *files, const struct wal_identity *identity)
 {
     if (files->identity.file_bytes == 0) {

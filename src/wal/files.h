@@ -178,9 +178,10 @@ void wal_prepare_run(struct wal_prepare *prepare);
  * failed. */
 void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare);
 
-/** Extend the file in prepare->header.slot from prepare->zeros_done to prepare->header.bytes, then
- * record the new length in both headers. After PYR_ERR_DISK_FULL or PYR_ERR_NO_MEMORY the file is
- * still usable at its old length. Touches nothing but @prepare. Blocks; any thread. */
+/** Grow the WAL file that @prepare describes from prepare->zeros_done to prepare->header.bytes
+ * bytes, then record the new length in both copies of the file's header. After PYR_ERR_DISK_FULL or
+ * PYR_ERR_NO_MEMORY the file is still usable at its old length. Modifies no memory outside
+ * @prepare. Blocks; may be called from any thread. */
 void wal_prepare_grow(struct wal_prepare *prepare);
 
 #endif /* WAL_FILES_H */

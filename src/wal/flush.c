@@ -146,9 +146,9 @@ static enum pyr_err find_space(struct wal *wal,
     ASSERT(bytes <= wal_file_capacity(&wal->identity));
 
     bool is_roll = bytes > space_left(wal, wal->active, wal->link.position, class);
-    /* If client data would fit once the current WAL file is extended, wait for the extension. If
-     * the disk is full, write the data to the next file instead, so that a checkpoint can recycle
-     * the current one. */
+    /* If client data would fit once the current WAL file is extended, wait for the extension. A
+     * full disk prevents extending, so then use the next WAL file, which is preallocated. That also
+     * lets a checkpoint recycle the current file. */
     bool fits_once_grown = is_roll && bytes <= wal_file_left(&wal->identity, wal->link.position);
     bool can_grow = !wal->growth.is_disk_full && !wal->files.is_low_space;
     bool is_allowed = class_is_allowed(wal, class, is_roll);

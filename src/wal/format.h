@@ -30,9 +30,9 @@
  *                               64  u64 checksum of 0-64        64  payload, padded to 8
  *                               72  entries
  *
- * "Short length" is 0 for a full-size file. For a file that is still growing it is the minimum
- * length, in units of WAL_GROWTH_UNIT_BYTES. durable_upto is the WAL's durable position when the
- * flush was closed.
+ * "Short length" is 0 for a full-size file. For a file that is still growing it is the length
+ * durably allocated so far, in units of WAL_GROWTH_UNIT_BYTES. durable_upto is the position up to
+ * which the WAL was durable when this flush stopped accepting entries.
  *
  * An indirect append is an entry that refers to a batch stored in a segment. Its payload starts
  * with i64 segment base, i64 position, u32 count, u32 crc and u64 zero. The payload of an entry
@@ -77,13 +77,14 @@
 #define WAL_GROWTH_UNIT_BYTES  (64 * KIB)
 
 enum wal_flush_flag {
-    /* This WAL write has no new entries. It records the durable position, and repeats any entries
-     * of the previous write that truncate a log, empty it, or raise the lowest leader epoch that
-     * its replica accepts. */
+    /* This WAL write adds no new entries; its header records how much of the WAL is durable. Like
+     * any WAL write, it may carry backup copies of entries from the previous write, in case that
+     * write is damaged (see WAL_ENTRY_REPEAT). */
     WAL_FLUSH_EMPTY = 1 << 0,
     WAL_FLUSH_CLEAN = 1 << 1, /* The last WAL write of a clean shutdown. */
-    /* This group of WAL entries is written one entry at a time, through the page cache. Its header
-     * has no entry count; the next group's header records where the entries end. */
+    /* This header is written first, and its entries are then appended one at a time through the
+     * page cache. So it cannot say how many entries follow; the next header in the WAL records
+     * where they end. */
     WAL_FLUSH_OPEN = 1 << 2,
     WAL_FLUSH_CUT = 1 << 3, /* Written by a WAL repair, which discarded everything after it. */
 };
@@ -211,8 +212,8 @@ bool wal_flush_header_decode(const struct wal_identity *identity,
 uint64_t wal_entry_seed(const struct wal_identity *identity,
                         const struct wal_flush_location *place);
 
-/** Return the payload size of @entry, including the segment reference if its batch is stored in a
- * segment instead of the WAL. */
+/** Return the payload size of @entry. If the entry's batch is stored in a segment instead of the
+ * WAL, the payload includes the bytes that record the batch's location. */
 uint64_t wal_entry_payload_bytes(const struct wal_entry *entry);
 
 /** Return the encoded size of @entry in the WAL, or UINT64_MAX if it is too large to store. */

@@ -217,8 +217,8 @@ static void record_end(struct wal_inspect *inspect, enum pyr_err err, const stru
         err == PYR_ERR_CORRUPT ? error->message : inspect->replay.report.truncate_reason;
     (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", reason);
     char refusal[PYR_ERROR_MESSAGE_MAX];
-    /* True unless replay reported an error in a specific file. Such an error is more precise than
-     * the text from is_refused(), so it is kept in `end.reason`. */
+    /* If replay reported an error in a specific file, `end.reason` keeps that precise message.
+     * Otherwise this flag is true, and a message from is_refused() may replace `end.reason`. */
     bool is_silent = err == PYR_OK || !file;
     if (is_refused(inspect, file, refusal)) {
         inspect->end.is_corrupt = true;
@@ -361,7 +361,8 @@ static const struct wal_file *find_repair_position(const struct wal_inspect *ins
 }
 
 /* Update the checkpoint for a WAL repair: lower its durable position to the end of the last valid
- * WAL write, and move the start of replay if the file that held it is missing. */
+ * WAL write. If the checkpoint says to start replay in a file that is missing, start replay where
+ * the repaired WAL continues instead. */
 static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);

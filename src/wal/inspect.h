@@ -115,8 +115,9 @@ MUST_CHECK enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
                                               const struct wal_flush_header **ret_header,
                                               struct pyr_error *reterr);
 
-/** Truncate the WAL after the last write that replay can reach (INSP-2). First read up to there
- * with wal_inspect_flush(). Does nothing if startup would accept the WAL. Blocks. */
+/** Truncate the WAL after the last write that replay can reach (INSP-2). Before this, the caller
+ * must call wal_inspect_flush() repeatedly until it reports the end of the WAL or corruption. Does
+ * nothing if startup would accept the WAL as it is. Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *reterr);
 
 #endif /* WAL_INSPECT_H */

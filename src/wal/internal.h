@@ -59,8 +59,9 @@ struct wal_flush {
     struct io_transfer transfer;
 };
 
-/* A copy of a WAL entry that records a truncation, a promised epoch or a log reset. The copy goes
- * into the next WAL write, so that a repair can recover the entry if the original is damaged. */
+/* A copy of a WAL entry that records a log's truncation, reset or new epoch (Raft's currentTerm).
+ * The copy goes into the next WAL write, so that a repair can recover the entry if the original is
+ * damaged. */
 struct wal_repeat {
     struct wal_entry entry;
     uint8_t payload[WAL_STATE_PAYLOAD_BYTES_MAX];
@@ -141,7 +142,7 @@ struct wal {
     struct wal_replay replay;
 
     /* Flushes. */
-    /* The end of the last WAL flush (one group-commit write) that no longer accepts entries. */
+    /* Where the WAL ends, not counting the group-commit write that is still collecting entries. */
     struct wal_link link;
     uint64_t entries_end; /* WAL position after the last entry. */
     struct wal_flush *flushes;
@@ -156,8 +157,8 @@ struct wal {
     struct wal_flush *order_last;
     struct wal_flush *queue_first;
     struct wal_flush *gathering;
-    /* The group of WAL entries that appends are currently adding to, by writing one entry at a time
-     * through the page cache. NULL if there is none. */
+    /* The range of the WAL that is currently reserved for buffered appends, or NULL. Each such
+     * append writes its entry into the range through the page cache. */
     struct wal_flush *open;
     /* Size of the WAL range reserved for appends that go through the page cache; doubles with each
      * new range. */
@@ -165,15 +166,15 @@ struct wal {
     /* The WAL position just past the last write that is closed to new entries. */
     uint64_t tail_end;
     uint32_t in_flight;
-    /* The last WAL flush (one group-commit write) that stopped accepting entries had none. */
+    /* True if the most recent WAL write that is closed to new entries contains no entries. */
     bool is_last_empty;
     /* Copies of the entries that change a log's state, such as truncations. The next WAL write
      * repeats them for redundancy. Holds two lists of WAL_STATE_ENTRIES_MAX entries, used
      * alternately. */
     struct wal_repeat *repeats;
-    /* Entries such as truncations are written again in the next WAL write, for redundancy. This is
-     * the index (0 or 1) of the list in `repeats` that is collecting them from the current
-     * write. */
+    /* For redundancy, each WAL write repeats the previous write's non-append entries, such as
+     * truncations. `repeats` holds two lists of such entries: one from the previous write and one
+     * from the current write. This is the index (0 or 1) of the current write's list. */
     uint32_t repeat_list;
     /* Number of non-append entries in the previous WAL write. The next write repeats them for
      * redundancy. */

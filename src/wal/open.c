@@ -347,8 +347,8 @@ static enum pyr_err files_classify(struct wal *wal, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Read the `run` and `checkpoint` files and open the WAL files, creating the WAL first if
- * necessary. */
+/* Read the files `run` (how many times the WAL was started) and `checkpoint` (where replay starts),
+ * and open the WAL files. Create the WAL first if necessary. */
 static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->files.count == 0);
@@ -471,9 +471,10 @@ enum pyr_err wal_replay_next(struct wal *wal,
     if (err != PYR_OK || !*ret_entry) {
         return err;
     }
-    /* Record this write as a point where replay can begin. Replay checks that run numbers (the
-     * count of WAL opens, stored in each write) never decrease, so it needs the preceding write's
-     * run number or an upper bound for it. This write's own run number serves as that bound. */
+    /* Record this WAL write as a point where a later replay can start. Each write stores a run
+     * number, which counts how often the WAL has been opened. Replay rejects a write whose run
+     * number is below the previous write's. The previous number is not known here, so store this
+     * write's own number, which passes that check. */
     const struct wal_flush_header *header = &wal->replay.header;
     wal_resume_point_add(wal, &(struct wal_link){
                                   .position = header->position,
@@ -522,8 +523,9 @@ static enum pyr_err activate_files(struct wal *wal, struct pyr_error *reterr)
             return err;
         }
         if (file->state == WAL_FILE_USED && file->generation > generation) {
-            /* Reuse the file. Its contents are from before this WAL startup, so replay will ignore
-             * them. */
+            /* Reuse this file, which lies past the end of the WAL. Each WAL write holds the
+             * checksum of the previous one, so replay cannot mistake the file's old contents for
+             * new writes. */
             file->state = WAL_FILE_READY;
         }
     }

@@ -2,16 +2,16 @@
 /*
  * Paces the preallocation of spare WAL files.
  *
- * Recycling a file takes two small writes, but a new file must be filled with zeros on the device
- * that appends use. With a write cache, the next durable write waits for all zeros submitted before
- * it. A spare is therefore filled gradually, at 1.5 times the rate of the active file:
+ * A new WAL file, unlike a recycled one, must be filled with zeros before use. Writing them all at
+ * once would stall appends, because the next fsync waits for every zero in the disk's write cache.
+ * A spare is therefore filled gradually, 1.5 times as fast as appends fill the active file:
  *
  *      active   |#########.....................|      written
  *      spare    |0000000000000.................|      zero-filled
  *
  * When the spare is ahead of that target, filling slows to one chunk every PREPARE_PAUSE_NS. A file
- * is filled at full speed if an append is waiting for it, or if it is reserved for truncations,
- * epoch changes and checkpoint markers (WAL-8).
+ * is filled at full speed if an append is waiting for it, or if it will be one of the empty files
+ * that the WAL keeps in reserve for entries other than appends, such as truncations (WAL-8).
  *
  * Lack of space or memory is retried; any other error fails the WAL.
  *
@@ -25,8 +25,8 @@
 /* Delay before retrying a failed file creation. */
 #define PREPARE_RETRY_NS (100 * NS_PER_MS)
 
-/* Pause between the writes that zero-fill a new WAL file, when ahead of schedule; fills 64 MiB in
- * two seconds. */
+/* Pause between the writes that zero-fill a new WAL file, unless the file will be needed soon. At
+ * this pace, zero-filling 64 MiB takes two seconds. */
 #define PREPARE_PAUSE_NS (4 * NS_PER_MS)
 
 /* Empty WAL files to keep ready: one spare, plus those reserved for entries other than appends. */

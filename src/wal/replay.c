@@ -193,8 +193,8 @@ struct scan {
     /* Highest WAL position known to have been durable, from the checkpoint or a scanned header; 0:
      * none. */
     uint64_t proof_upto;
-    /* Position of the WAL write whose header says that the WAL was durable up to `proof_upto`; 0 if
-     * that value came from the checkpoint. */
+    /* Where `proof_upto` was read from: the position of a WAL write's header, or 0 for the
+     * checkpoint. */
     uint64_t proof_where;
     /* Total size of the WAL writes found past the point where replay stopped, which are discarded.
      * Writes already discarded at an earlier restart are not counted. */
@@ -409,8 +409,8 @@ static void flush_accept(struct wal_replay *replay)
 {
     const struct wal_flush_header *header = &replay->header;
     ASSERT(header->bytes % BLOCK_BYTES == 0);
-    /* Not inside ASSERT, whose text would put the name of the injected test bug in release
-     * builds. */
+    /* MUTANT() enables a deliberate bug in tests. It stays outside ASSERT, which would put the
+     * bug's name into release builds as part of the assertion's text. */
     bool may_follow = header->run >= replay->link.run || MUTANT(recycled_flush_accepted);
     ASSERT(may_follow);
 

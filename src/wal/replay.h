@@ -3,10 +3,10 @@
  * WAL replay: follows the chain of flushes (group-commit writes), and distinguishes a torn tail
  * from corruption. Each flush carries a run number, which counts the starts of the WAL.
  *
- * Replay starts at the checkpoint's resume point. The next flush is either directly after the last
- * one or at the start of the next file. It continues the chain if its header is valid at that
- * position, holds its predecessor's checksum and used bytes, has the next sequence number, and does
- * not have a lower run number. A flush is verified completely before its first entry is returned.
+ * Replay starts at a position stored in the checkpoint. Each flush directly follows the last one or
+ * starts the next file. It continues the chain if its header is valid at that position, holds its
+ * predecessor's checksum and length, has the next sequence number, and does not have a lower run
+ * number. A flush is verified completely before its first entry is returned.
  *
  *   run    4        4         5             5          4 (left over)    5
  *        +------+ +------+ +------+      +------+    +------+        +------+
@@ -14,10 +14,11 @@
  *        +------+ +------+ +------+      +------+    +------+        +------+
  *                                 P
  *
- * At the first bad flush, at P, replay scans the rest of the WAL for proof that P was once durable:
- * a durable_upto past P in the checkpoint, or in a valid header of the same or a later run. With
- * proof, it reports corruption. Without proof, it treats the tail as torn by a crash and discards
- * it; P cannot have been durable for longer than the idle flush interval.
+ * The checkpoint and each flush header record how far the WAL was durable (durable_upto). At the
+ * first bad flush, at P, replay scans for a durable_upto past P, in the checkpoint or in a valid
+ * header of the same or a later run. If there is one, it reports corruption. If not, it discards
+ * the tail as torn by a crash. An idle WAL soon writes an empty flush to record durable_upto, so
+ * only damage to a flush written just before a crash can be mistaken for a torn tail.
  *
  * Flushes of lower runs are left over from an earlier crash and are ignored. Suppose that a crash
  * loses flush A but keeps its successor B, and the next run writes A' in place of A. B must not be
@@ -63,8 +64,8 @@ struct wal_replay {
     /* The end and identity of the last valid WAL write, which the next write must name as its
      * predecessor. */
     struct wal_link link;
-    /* End of the last valid flush (a group of WAL entries). If entries were still being added to
-     * that flush when the WAL stopped, this is the end of its last valid entry. */
+    /* WAL position where the last valid WAL write ends. If entries were still being added to that
+     * write when the node stopped, this is the end of its last valid entry. */
     uint64_t good_end;
     bool is_ended;
     /* The last valid WAL write has no new entries. It may repeat entries of the previous write. */
@@ -97,8 +98,9 @@ MUST_CHECK enum pyr_err wal_replay_flush(struct wal_replay *replay,
                                          const struct wal_flush_header **ret_header,
                                          struct pyr_error *reterr);
 
-/** Read the next entry of the current WAL flush (one group-commit write), including redundant
- * copies and checkpoint entries. Return false if there is none. */
+/** Read the next entry of the current WAL flush (one group-commit write), or return false if there
+ * is none. Checkpoint entries are not skipped, nor are entries that were repeated from the previous
+ * flush in case that flush gets damaged. */
 bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view);
 
 /** Return the next entry that was appended with wal_append(), or NULL at the end of the valid data.
@@ -113,8 +115,8 @@ MUST_CHECK enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
 void wal_replay_scan_start(struct wal_replay *replay);
 
 /** Return the header of the next WAL write found past the point where replay ended, or NULL after
- * the last file. Replay did not reach that write either because corrupt data precedes it, or
- * because it is stale data from before the WAL was last restarted. Blocks. */
+ * the last file. There are two reasons why replay may not have reached such a write: corrupt data
+ * precedes it, or an earlier recovery discarded it and it has not been overwritten yet. Blocks. */
 MUST_CHECK enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
                                              const struct wal_flush_header **ret_header,
                                              struct pyr_error *reterr);

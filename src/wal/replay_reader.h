@@ -19,8 +19,9 @@
  *     received. They would disappear at the next power loss.
  *   - Some file systems keep a stale cached page after a direct write.
  *
- * The caller therefore trusts the cache only for a valid flush that was written with O_DIRECT.
- * Otherwise it calls wal_window_bypass_cache() and rereads from the device (REPL-4).
+ * So a cached flush may be missing from the device if it was a buffered write, and may only look
+ * corrupt if it fails validation. In either case the caller calls wal_window_bypass_cache() and
+ * rereads the flush from the device (REPL-4).
  *
  * Invariants:
  *   WIN-1  While a read-ahead job runs, nothing else touches the WAL range that it reads, its

@@ -153,14 +153,15 @@ static inline int64_t wal_entry_commit(const struct wal_entry *entry)
     return is_recorded ? entry->offset + 1 - (int64_t)entry->commit_lag : -1;
 }
 
-/* The durability that an append requires, and by when. Non-append entries are synced at once. */
+/* How durable a WAL entry must become, and by when. Entries that truncate a log, reset it or raise
+ * its leader epoch ignore this and are always synced at once. */
 enum wal_need_kind {
     WAL_NEED_DURABLE_NOW, /* Sync policy `always`. */
     WAL_NEED_DURABLE_BY,  /* Sync policy `batch`: the durable write starts by the deadline. */
     WAL_NEED_WRITTEN_BY,  /* Sync policy `os`: a non-durable write starts by the deadline. */
-    /* Sync policy `os`, written at once: the entry is in the page cache when the call returns. To
-     * survive a process crash, it also needs all earlier WAL writes to have completed, which
-     * wal_written_position() reports. */
+    /* Sync policy `os` with no delay: the entry is in the page cache when wal_append() returns. The
+     * entry survives a process crash only once all earlier WAL writes have completed too;
+     * wal_written_position() tells how far they have completed. */
     WAL_NEED_WRITTEN_NOW,
 };
 
@@ -192,8 +193,8 @@ struct wal_options {
      * WAL. */
     uint64_t file_bytes;
     uint64_t
-        /* Initial length of the first files, and the step by which they grow. A multiple of 64 KiB;
-         * 0 means WAL_FILE_BYTES_INITIAL. */
+        /* A new WAL's files start at this length and grow in multiples of it, to save disk space. A
+         * multiple of 64 KiB; 0 means WAL_FILE_BYTES_INITIAL. */
         file_bytes_initial;
     /* Maximum number of WAL files, not counting the WAL_FILES_RESERVED spares; 0: the default. */
     uint32_t files_max;
@@ -242,8 +243,8 @@ struct wal_usage {
     uint64_t position_end;    /* Position of the next WAL write. */
     uint64_t file_bytes;
     uint32_t files_used; /* Files that a replay would read. */
-    /* Empty preallocated files. The count includes the two that are kept from appends so that a
-     * full WAL can still be checkpointed (WAL_FILES_RESERVED). */
+    /* Number of empty preallocated files. This includes two reserved files (WAL_FILES_RESERVED),
+     * which appends cannot use, so that a checkpoint can still be written when the WAL is full. */
     uint32_t files_ready;
     uint32_t files_max; /* As opened. */
 };
@@ -311,8 +312,9 @@ MUST_CHECK enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr);
 /**
  * Copy @entry into the buffer for the next WAL write (flush).
  *
- * The entry is as durable as @need requires once the written or durable position reaches
- * *@ret_position. Nothing is submitted before wal_kick(), unless a buffer fills up.
+ * *@ret_position receives the WAL position of the entry's end. The entry is written once
+ * wal_written_position() reaches it, and synced once wal_durable_position() does. @need says which
+ * is required, and by when. Nothing is submitted before wal_kick(), unless a buffer fills up.
  *
  * After an error nothing was appended. PYR_ERR_BUSY means that no space or buffer is ready: run the
  * event loop and retry. Other errors: PYR_ERR_DISK_FULL, PYR_ERR_TOO_LARGE, PYR_ERR_FAILED,

@@ -77,7 +77,7 @@ static enum pyr_err fields_put(struct wire_walk *walk,
     return PYR_OK;
 }
 
-/* Return the schema row for @message, or NULL if its kind, payload or version is invalid. */
+/* Return the schema for @message's kind, or NULL if the kind, payload or version is invalid. */
 static const struct wire_kind_row *kind_check(const struct wire_message *message,
                                               struct pyr_error *reterr,
                                               enum pyr_err *ret_err)

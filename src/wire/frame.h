@@ -94,8 +94,9 @@ MUST_CHECK enum pyr_err frame_open(struct bytes data,
                                    struct frame *ret_frame,
                                    struct pyr_error *reterr);
 
-/** Write the header, sender and checksum of @frame to @data, which must already hold the fields at
- * frame_fields_at(). The size includes the payload, which is not copied. */
+/** Complete the encoding of @frame in @data by writing the header, the sender's identity and the
+ * checksum. The message fields must already be in @data, at offset frame_fields_at(). The payload
+ * is counted in the header's frame size, but is not copied to @data. */
 void frame_seal(const struct frame *frame, uint8_t *data);
 
 #endif /* WIRE_FRAME_H */

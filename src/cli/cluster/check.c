@@ -52,9 +52,9 @@ static bool is_safe_to_stop(const struct stop_check *stop_check)
 
 /* -- Text -- */
 
-/* Print one line about the partitions that stopping the node would affect in the way given by
- * @parting: the first one's name, how many more there are, and the text @what. Prints nothing if
- * there are none. */
+/* Print one line about the partitions on which stopping the node would have one kind of impact,
+ * such as leaving them without a leader. @parting selects the kind. The line has the first
+ * partition's name, the number of others, and @what. Prints nothing if no partition is affected. */
 static void reason_print(const struct stop_check *stop_check,
                          enum stop_impact parting,
                          const char *what)

@@ -13,7 +13,7 @@
 #include "cli/common/format.h"
 #include "quorum/sizes.h"
 
-/* Maximum number of partitions named in one finding. */
+/* Maximum number of partitions that the report lists by name for one problem. */
 enum { NAMED_MAX = 3 };
 
 /* Interval between the two snapshots. */
@@ -207,8 +207,8 @@ static int32_t awaited_node(const struct view *view, const struct view_partition
         const struct view_replica *its =
             awaited.value > 0 ? view_replica(partition, awaited) : NULL;
         if (its && its->has_response && !its->is_joining && is_available(view, its)) {
-            /* The node that this replica waits for is available. Return it only if no replica waits
-             * for an unavailable node. */
+            /* The awaited node is available. Remember it, but keep looking: an awaited node that is
+             * unavailable takes priority. */
             node = node > 0 ? node : awaited.value;
         } else if (awaited.value > 0) {
             return awaited.value;

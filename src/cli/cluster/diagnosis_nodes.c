@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Node findings: unresponsive nodes, disk problems, network links, clock skew and replication lag.
+ * The part of cluster diagnosis that reports problems with nodes: unresponsive nodes, disk and
+ * network problems, clock skew and replication lag.
  */
 #include <inttypes.h>
 #include <string.h>

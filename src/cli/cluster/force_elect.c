@@ -3,10 +3,11 @@
  * `pyralog cluster elect`: forces a leaderless partition to elect a leader, excluding nodes that
  * are permanently lost (unsafe recovery).
  *
- * The request goes to each surviving replica. A replica checks that there is no leader, that no
- * quorum is reachable, and that no node declared lost is still responding, unless that node's disk
- * has been replaced (replication/force_reconfigure.c). The replica cannot verify that the nodes are
- * really lost, so this command also checks the nodes that it can reach, and requires --accept-loss.
+ * The request goes to each surviving replica. A replica refuses it if there is a leader, if a
+ * quorum is reachable, or if a node declared lost still responds (replication/force_reconfigure.c).
+ * A node whose disk was replaced counts as lost even if it responds. A replica cannot tell a lost
+ * node from one that it merely cannot reach, so this command also tries to contact those nodes
+ * itself, and requires --accept-loss.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -124,10 +125,10 @@ static bool is_heard_by_all(const struct elect_options *options,
 }
 
 /* Fail if a node that the operator declared lost still responds and has a voting replica of
- * @partition. Replicas that cannot reach that node would accept the forced election, allowing two
- * leaders. Exception: during a membership change, the node may hold a new replica that replaces its
- * lost one. That is safe if all surviving nodes can reach the node, because they then see that the
- * replica is new. */
+ * @partition. Forcing an election then could produce two leaders: one on that node, and one among
+ * the replicas that cannot reach it. There is one exception. The node may have lost its old replica
+ * and be getting a new one through a membership change. That is safe if every surviving node can
+ * reach the node, because each can then see for itself that the old replica is gone. */
 static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
                                          const struct view *view,
                                          const struct view_partition *partition,
@@ -137,9 +138,9 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
         const struct view_replica *replica = &partition->replicas[index];
         bool votes =
             replica->has_response && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
-        /* In a large cluster, some replicas of the metadata log are permanent learners, and they do
-         * not set is_joining. So that they are not taken for voters, count a replica of that log
-         * only if it has data. */
+        /* is_joining marks only learners that will become voters. In a large cluster, the metadata
+         * log also has permanent learners, which that flag misses. So treat a replica of the
+         * metadata log as a voter only if it has data. */
         votes = votes && (partition != view->meta || replica->is_written);
         if (votes && is_named(options, replica->node) &&
             !(replica->is_changing && is_heard_by_all(options, view, replica->node))) {

@@ -78,8 +78,9 @@ void view_print_reassignments(const struct view *view, uint32_t first, uint32_t 
 
 /* -- Quarantine -- */
 
-/* Print line number @line of the list: @count quarantined files of @log on @node. An empty @log
- * means the node's own quarantine directory. */
+/* Report that @node has quarantined (set aside as damaged or unrecognized) @count files of @log. If
+ * @log is "", the files belong to the node itself. @line counts the earlier reports; only the first
+ * NAMED_MAX are printed. */
 static void print_quarantine_line(struct node_id node,
                                   const char *log,
                                   uint64_t count,

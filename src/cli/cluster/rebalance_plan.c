@@ -33,8 +33,8 @@ static uint32_t index_of(const struct plan_row *row, struct node_id node)
     return place;
 }
 
-/* Count the replicas that @row plans for its partition in the same rack as the node @node_load. A
- * replica on the node @excluded does not count. */
+/* @row holds the planned replicas of one partition. Count those that are in the same rack as the
+ * node @node_load, ignoring a replica on the node @excluded. */
 static uint32_t in_rack(const struct planner *planner,
                         const struct plan_row *row,
                         const struct node_load *node_load,

@@ -115,8 +115,8 @@ static bool side_walk(struct side *side, struct record_iter *ret_walk)
     return true;
 }
 
-/* Compare the records that survive compaction in both batches. Return the first offset that
- * differs, or -1. */
+/* Compare two replicas' copies of a batch, skipping records that compaction has removed from either
+ * copy. Return the first offset whose records differ, or -1. */
 static int64_t records_compare(struct side *one, struct side *two)
 {
     struct record_iter walks[SIDES];

@@ -89,9 +89,9 @@ static bool may_lack(const struct replica_keys *replica,
         newest.offset_end <= other->log->offset_start) {
         return true;
     }
-    /* If @other has no record of the key, compaction may have removed the key's records and then
-     * its tombstone. This is possible if @newest is a tombstone, or if @other has compacted past
-     * the commit offset of @replica. */
+    /* A key may be missing from @other because it was deleted and compaction then dropped the
+     * tombstone. Either @newest is that tombstone, or @replica has not committed the tombstone yet,
+     * which is possible if @other has compacted past the commit offset of @replica. */
     return had.offset_end == 0 && (newest.is_tombstone || other->removed_end > replica->committed);
 }
 

@@ -259,8 +259,9 @@ enum pyr_err cursor_open(const struct offline *offline,
     struct io_entries entries;
     ASSERT(offline->keeps_batches);
 
-    /* Segments normally hold the log up to offset_segments. But if an unreplicated log was
-     * truncated below that offset, its batches in the WAL start earlier and take precedence. */
+    /* Normally, read the segment files up to offset_segments and the WAL from there on. But if an
+     * unreplicated log was truncated below that offset, the segments still hold the removed
+     * batches. In that case, switch to the WAL earlier, at the log's first batch in the WAL. */
     int64_t wal_start = log->batch_count > 0 ? log->batches[0].offset : log->offset_end;
     *cursor = (struct cursor){
         .offline = offline,

@@ -112,8 +112,9 @@ MUST_CHECK enum pyr_err offline_open(const char *path,
                                      struct offline *ret_offline,
                                      struct pyr_error *reterr);
 
-/** Open like offline_open, and also record the location of each batch that is stored in a
- * checkpoint or a WAL, so that those batches can be read later. */
+/** Open like offline_open, and also record where each batch lies in the WAL files and in the
+ * checkpoint files (a shard's saved state, which can include batches), so that those batches can be
+ * read later. */
 MUST_CHECK enum pyr_err offline_open_batches(const char *path,
                                              struct offline *ret_offline,
                                              struct pyr_error *reterr);

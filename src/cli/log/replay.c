@@ -172,7 +172,8 @@ enum pyr_err offline_log_init(struct offline_log *log,
     log->digest = state->digest;
     enum pyr_err err = checkpoint_batches_keep(log, state->cached, reterr);
     if (err == PYR_OK && log->is_replicated && log->offset_end > 0) {
-        /* Seed the epoch list with the last record in the segments, which is never truncated. */
+        /* Start the list of leader epochs with the epoch of the last record in the segment files.
+         * That record is committed, so no truncation can remove this first list entry. */
         err = epoch_add(log, log->epoch, log->offset_end - 1, state->internal_count, reterr);
     }
     struct bytes batches = state->cached;

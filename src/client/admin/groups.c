@@ -399,8 +399,8 @@ static size_t rows_max(const struct description *description)
     return count;
 }
 
-/* Add the partition @row to the consumer group's @description, unless @topic is NULL or has no such
- * partition. */
+/* Add @row, which describes one partition, to the consumer group's @description. Do nothing if
+ * @topic is NULL or has no such partition. */
 static void row_add(struct description *description, const struct wire_topic *topic, struct row row)
 {
     if (topic && row.number < topic->partition_count) {

@@ -225,9 +225,9 @@ static bool divergence_check(struct client_reader *reader)
 
     reader->diverged_at = -1;
     if (reader->fetch.response.kind == WIRE_FETCH_RESPONSE && response->has_diverged) {
-        /* Computing the divergence offset truncates the epoch history, so use a copy. With the
-         * reader's own history unchanged, every fetch reports the divergence until the caller seeks
-         * back. */
+        /* epoch_history_truncate() modifies the history, so give it a copy. The reader must keep
+         * its old history, so that every later fetch reports the same divergence until the
+         * application seeks back to the divergence offset. */
         struct epoch_history history = reader->history;
         reader->diverged_at = epoch_history_truncate(
             &history, reader->offset_next, response->divergence.epoch, response->divergence.end);

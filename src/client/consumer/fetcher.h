@@ -111,8 +111,8 @@ MUST_CHECK enum pyr_err client_reader_batches(struct client_reader *reader,
 /** Seek to @offset, which must not be negative. */
 void client_reader_seek(struct client_reader *reader, int64_t offset);
 
-/** Rewind to the divergence point and return true if the last PYR_ERR_OUT_OF_RANGE was caused by
- * log truncation. */
+/** If the last PYR_ERR_OUT_OF_RANGE was caused by log truncation, seek to the offset at which the
+ * leader's log diverges from what @reader has read, and return true. Otherwise return false. */
 bool client_reader_rewind(struct client_reader *reader);
 
 /** Seek to @position (see client_find_offset). For CLIENT_POSITION_TIME, seek to the log end if all
@@ -127,8 +127,8 @@ MUST_CHECK enum pyr_err client_reader_resolve(struct client_reader *reader,
                                               uint32_t timeout_ms,
                                               struct pyr_error *reterr);
 
-/** Return the offset of the next record. While a lookup is pending, this is the previous
- * position. */
+/** Return the offset of the next record. After client_reader_seek_position(), this stays the offset
+ * from before the seek until the new offset has been looked up. */
 int64_t client_reader_offset(const struct client_reader *reader);
 
 /** Return the leader epoch of the record before @offset, or 0 if @reader is NULL or has not read

@@ -151,8 +151,8 @@ MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
 /* The internal topic that stores group state and offsets. */
 #define GROUPS_TOPIC "__offsets"
 
-/* A group's coordinator: the leader of `partition`. Send calls to it with the target
- * CLIENT_LEADER. */
+/* Identifies a consumer group's coordinator, which is the leader of the group's `partition` of the
+ * offsets topic. To call the coordinator, address that partition with CLIENT_LEADER. */
 struct client_coordinator {
     struct client_topic *topic; /* The offsets topic. The caller must close it. */
     struct client_partition *partition;

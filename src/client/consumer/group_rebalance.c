@@ -60,8 +60,8 @@ static bool has_grown(const struct client_group *group)
 
 /* -- Joining -- */
 
-/* Encode the member's subscription into new memory, and claim the first @owned_count partitions of
- * its last assignment. Return NULL if out of memory. */
+/* Encode the member's subscription into newly allocated memory. It lists the first @owned_count
+ * partitions of the member's last assignment as still owned. Return NULL if out of memory. */
 static uint8_t *subscription_make(struct client_group *group,
                                   uint32_t owned_count,
                                   size_t *ret_bytes)
@@ -149,9 +149,9 @@ static enum pyr_err join_send(struct client_group *group,
         io_free(group->io, data);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while joining a group");
     }
-    /* List the cooperative protocol last, for groups whose Kafka clients support no other. Its
-     * subscription claims no partitions: in that protocol, a claim means that the member is still
-     * reading the partition, and this member has revoked all of its partitions. */
+    /* Also offer the cooperative rebalance protocol, as the last choice, in case the group's Kafka
+     * clients support no other. Its subscription lists no owned partitions: listing one would mean
+     * that this member is still reading it, but the member has already revoked them all. */
     struct wire_group_protocol protocols[PROTOCOLS + 1] = {
         [PROTOCOLS] = {.name = bytes_of_text(ASSIGNOR_COOPERATIVE),
                        .metadata = {bare, bare_bytes}}};
@@ -233,10 +233,10 @@ static enum pyr_err join_step(struct client_group *group,
     ASSERT(group->join.response.kind == WIRE_GROUP_JOIN_RESPONSE);
     enum wire_verdict verdict =
         (enum wire_verdict)group->join.response.as.group_join_response.verdict;
-    /* `is_new` tells the coordinator that this member ID has never joined. Keep it set while the
-     * join is pending, because the coordinator stores the ID only when the join completes. Without
-     * the flag, a coordinator that takes over would see an unknown ID, mistake a restarted static
-     * member for its previous process, and fence it. */
+    /* `is_new` tells the coordinator to accept a member ID that it does not know. Keep the flag set
+     * until the join completes, because only then is the ID persisted. If the coordinator fails
+     * over before that, its successor knows a restarted static member only by its old ID, and would
+     * fence the new ID if the flag were clear. */
     group->is_new = group->is_new && verdict == WIRE_VERDICT_WAIT;
     return verdict == WIRE_VERDICT_DONE ? on_joined(group, reterr)
                                         : on_rejected(group, verdict, reterr);

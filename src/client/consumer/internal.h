@@ -103,9 +103,10 @@ MUST_CHECK enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
                                             uint64_t deadline_ns,
                                             struct pyr_error *reterr);
 
-/** Commit the offset from which the consumer will read the partition @source, before it reads
- * anything. PYR_ERR_TIMEOUT: the commit is in flight; call again after the next wakeup. A permanent
- * failure is returned by the next consumer_group_step(). */
+/** Commit the consumer's starting offset in the partition @source, before it reads any records.
+ * Does not wait: PYR_ERR_TIMEOUT means that the commit has not finished, and the caller must call
+ * again later. If the commit fails permanently, the next consumer_group_step() returns the
+ * error. */
 MUST_CHECK enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
                                                            struct source *source);
 

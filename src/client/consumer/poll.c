@@ -128,7 +128,8 @@ static enum pyr_err gap_handle(struct source *source, struct pyr_batch *batch)
     int64_t next = is_deleted ? start : committed;
 
     if (!is_deleted && committed >= offset) {
-        /* The log now includes the offset that was out of range, so the caller can retry it. */
+        /* The offset was out of range when it was fetched, but the log has reached it since. There
+         * is no gap to skip, so pass the error on; the caller can retry the same offset. */
         return PYR_ERR_OUT_OF_RANGE;
     }
     client_reader_seek(source->reader, next);
@@ -222,9 +223,9 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
     uint32_t first = consumer->next_source;
     ASSERT(first < consumer->source_count || first == 0);
 
-    /* Every active partition may already have reported its end while the application has not seen
-     * is_end. This happens when the last partition with unread records is paused or unassigned.
-     * Make one partition report its end again, so that this poll returns is_end. */
+    /* A poll sets pyr_batch.is_end when the last unfinished partition reports its end. If that
+     * partition is paused or unassigned first, the application would never see the flag, because
+     * the others have already reported. In that case, make one of them report its end again. */
     bool is_end_pending = !consumer->is_end_reported && all_ends_reported(consumer);
     for (uint32_t step = 0; step < consumer->source_count; step++) {
         uint32_t index = (first + step) % consumer->source_count;

@@ -9,9 +9,9 @@
 
 #define REPEAT_NS UINT64_C(500000000)
 
-/* A node that joins an existing cluster sets its incarnation (start count) to at least the Unix
- * time in milliseconds divided by START_MS. The aim is to exceed any incarnation that the node used
- * on a lost disk. */
+/* A node's incarnation counts its starts and must never repeat, even if its disk is lost. A node
+ * that joins a cluster with an empty disk therefore continues from Unix time in ms / START_MS. That
+ * exceeds its earlier incarnations unless it restarted more than once per START_MS on average. */
 #define START_MS 8000
 
 /* -- Persistent state -- */
@@ -404,8 +404,8 @@ static void cluster_join(struct broker_shard *broker, const struct wire_message 
 {
     struct identity identity = *broker->node->identity;
 
-    /* Raise the incarnation (start count) above any that this node used on a lost disk, so that no
-     * value is used twice. */
+    /* The node's incarnation (start count) must never repeat, but the last value may have been lost
+     * with a disk. Continue from a value based on the clock, which should be higher. */
     uint64_t passed = (uint64_t)io_now_wall_ms(broker->io) / START_MS;
     identity.incarnation = passed > identity.incarnation ? passed : identity.incarnation;
     identity.state = IDENTITY_FORMED;

@@ -20,9 +20,10 @@
  *
  * A node with an empty data directory, for example after a disk replacement, sends
  * BOOTSTRAP_RESPONSE to all configured nodes and joins if one replies BOOTSTRAP_DONE. It does not
- * vote until the controller has added its new storage id to the metadata log. A node with a pending
- * proposal may also join this way if the reply comes from a voter of that proposal: that voter is
- * already in a different cluster, so the proposal can never succeed.
+ * vote until the controller has added the id of its new disk to the metadata log. A node that has
+ * accepted a proposal may also join this way, if one of the proposed voters replies BOOTSTRAP_DONE
+ * with a different cluster id. The proposal needs every voter, and that one already belongs to
+ * another cluster, so the proposal can never succeed.
  *
  * A node that has always run alone, and now finds more nodes in its configuration, also waits for
  * all of them. Either the cluster is growing, or the directory is a backup from before it grew.

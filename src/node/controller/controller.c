@@ -264,8 +264,8 @@ static enum pyr_err complete_reassignments(struct metadata_manager *manager,
     uint32_t count = manager->completed_move_count;
     ASSERT(count <= COMPLETED_MOVES_MAX);
 
-    /* If this metadata change fails, partition leaders report their finished reassignments
-     * again. */
+    /* The list of finished reassignments can be cleared before the metadata change commits: if the
+     * change fails, the partition leaders report them again. */
     manager->completed_move_count = 0;
     return cluster_complete_reassignments(&ctx, manager->completed_moves, count, &manager->change,
                                           reterr);
@@ -342,7 +342,8 @@ static bool evaluate_periodic_tasks(struct metadata_manager *manager)
 
 /* -- Metadata changes -- */
 
-/* Append the prepared batch. On PYR_ERR_BUSY, evaluate the change again later (DCN-1). */
+/* Append the batch in manager->change to the metadata log. On PYR_ERR_BUSY, the caller must compute
+ * the batch again later, from the metadata that is current by then (DCN-1). */
 static enum pyr_err append_change(struct metadata_manager *manager, struct pyr_error *reterr)
 {
     const struct controller_result *decision = &manager->change;
@@ -455,9 +456,9 @@ static bool process_next_request(struct metadata_manager *manager)
     return true;
 }
 
-/* Append records for the nodes whose registration changed. Return true if topic requests must wait
- * for those records. Without that wait, a replica could be placed on a disk that was replaced, and
- * a two-replica partition would never start. */
+/* Append a record for the first node whose registration changed, for example because its disk was
+ * replaced. Return true if there is such a node. Topic requests must then wait, or a new partition
+ * could be assigned to the old disk; with two replicas, it would never reach a quorum. */
 static bool append_registrations(struct metadata_manager *manager)
 {
     const struct controller_ctx ctx = make_context(manager);

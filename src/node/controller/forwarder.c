@@ -229,7 +229,7 @@ static enum pyr_err build_request(struct broker_shard *broker,
     return wire_check_limits(ret_message, reterr);
 }
 
-/* Send @topic to the controller, unless that was done recently. */
+/* Forward the topic admin request @topic to the controller, unless it was sent there recently. */
 static void send_if_due(struct broker_shard *broker, struct topic_op *topic)
 {
     struct node_id controller = manager_controller(broker->manager);
@@ -262,9 +262,9 @@ static bool is_electing(const struct metadata_view *view, const struct view_part
     return view_leader(partition).node.value == 0 && 2 * alive > partition->replica_count;
 }
 
-/* Return whether the operation @topic, which the controller has answered, must still wait for the
- * leaders of new partitions. The wait ends after three quarters of the operation's timeout, so that
- * the client learns in time that the topic exists. */
+/* Return whether the response to @topic, a request that creates a topic or adds partitions, must be
+ * held back until the new partitions have leaders. The wait ends after three quarters of the
+ * request's timeout, so that the client still gets the controller's result before it times out. */
 static bool awaits_leaders(struct broker_shard *broker, struct topic_op *topic)
 {
     const struct op *op = &topic->op;

@@ -2,11 +2,11 @@
 /*
  * Lets any node accept changes to topics, by forwarding them to the controller.
  *
- *     shard 0 of the client's node                       shard 0 of the controller
- *     unanswered: send, and resend   --- ADMIN ------->  submit a copy of the operation
- *                                    <-- ADMIN_RESPONSE  when the copy has completed
- *     answered: wait for the change
- *     to reach this node's metadata
+ *     1. The node sends the client's operation to the controller in an ADMIN message, and resends
+ *        it until the controller responds.
+ *     2. The controller runs the operation and then sends an ADMIN_RESPONSE.
+ *     3. The node waits until its own copy of the cluster metadata includes the change, and then
+ *        responds to the client.
  *
  * Each operation gets a random request id, so the controller makes its change only once, however
  * often it is sent and whichever node is the controller by then (metadata/topics.h). The controller
@@ -41,9 +41,10 @@ void forwarder_on_message(struct broker_shard *broker,
                           struct node_id from,
                           const struct wire_message *message);
 
-/** Send, complete and expire the waiting operations. The caller guarantees that this node's
- * published cluster metadata reflects the metadata log below offset @view_end. Return whether any
- * operation is still waiting. */
+/** Advance the topic operations that this node forwards to the controller: send new ones, complete
+ * answered ones and fail those that timed out. This node's copy of the cluster metadata must
+ * reflect the metadata log below offset @view_end. Return whether any operation is still
+ * waiting. */
 bool forwarder_step(struct broker_shard *broker, int64_t view_end);
 
 /** Fail all waiting operations, because the node is stopping. */

@@ -48,8 +48,9 @@ static void reset_image(void *ctx, int64_t offset)
 {
     struct metadata_manager *manager = ctx;
 
-    /* If metadata was already applied, this running node fell behind the log start offset and must
-     * catch up before serving metadata again. At startup, applying the local log is enough. */
+    /* If the node has already applied metadata, this reset means that it lagged and missed records
+     * that are now deleted. It must catch up with the cluster before it serves metadata again. If
+     * not, the node is starting, and only needs to apply its local log. */
     bool was_behind = metadata_image_end(manager->meta) > 0;
     manager->known_end = was_behind ? INT64_MAX : manager->log->partition->offset_committed;
     metadata_image_reset(manager->meta, offset);
@@ -108,10 +109,11 @@ static uint64_t segment_age_ms(const struct cluster_settings *settings)
                                                                        : settings->segment_age_ms;
 }
 
-/* Return the configuration that @self uses until it reads one from the log. A replica that was
- * created with the partition uses the initial configuration. A replica added later starts as a
- * non-voter beside the current replicas, because the initial ones may all be gone, and at startup
- * it must ask a peer whether its own disk has lost data (replication/rollback_check.c). */
+/* Return the membership that replica @self assumes until it reads one from the log. A replica that
+ * was created with the partition assumes the initial voters. A replica added later assumes that the
+ * other current replicas are the voters. It needs reachable voters, because at startup it asks them
+ * whether its disk has lost acknowledged data (replication/rollback_check.c), and the initial
+ * voters may all be gone. */
 static struct quorum_config first_config(const struct cluster_topic *topic,
                                          const struct cluster_partition *partition,
                                          const struct replica_id *self)
@@ -131,8 +133,9 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     for (int32_t index = 0; index < held && others.rules.voter_count < REPLICATION_FACTOR_MAX;
          index++) {
         int32_t left = index - partition->replica_count;
-        /* `left` is negative for a current replica, which is always eligible as a voter. A replica
-         * that is being removed is eligible only if no voter has been found so far. */
+        /* Take the current replicas (`left` < 0) on other nodes as the voters. If there are none,
+         * take one replica that is being removed, so that the new replica has a peer to ask at
+         * startup. */
         bool is_needed = left < 0 || others.rules.voter_count == 0;
         const struct replica_id *one =
             left < 0 ? &partition->replicas[index] : &partition->removed[left];
@@ -160,8 +163,8 @@ static void fill_start_msg(const struct metadata_manager *manager,
     uint64_t interval_ns_max = manager->broker->node->timeout_ns / 2;
     uint64_t interval_ns = (uint64_t)settings->interval_ms * 1000000;
     msg->options = (struct partition_options){
-        /* Consumers see only fsynced records, so replace the sync policy `os` (never fsync) with
-         * `batch` (fsync periodically). */
+        /* In a cluster, consumers see a record only after fsync. Under the sync policy `os` (never
+         * fsync) they would see nothing, so use `batch` (fsync periodically) instead. */
         .policy =
             settings->policy == PARTITION_POLICY_OS ? PARTITION_POLICY_BATCH : settings->policy,
         .interval_ns = interval_ns < interval_ns_max ? interval_ns : interval_ns_max,
@@ -220,8 +223,9 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
     if (msg->kind == SHARD_MSG_START_REPLICA) {
         fill_start_msg(manager, topic, partition, holder, msg);
     }
-    /* The assignment epoch numbers the reassignments of the partition. A stop message for a moved
-     * partition applies to any local replica with this assignment epoch or a lower one. */
+    /* The assignment epoch increases each time the partition is reassigned. If the partition has
+     * moved off this node, @msg stops the local replica only if that replica's assignment epoch is
+     * at most the value set here. */
     msg->options.assignment_epoch =
         is_over   ? partition->reassignments
         : is_here ? storage_id_assignment_epoch(&holder->storage, &self->storage)
@@ -409,8 +413,8 @@ static void log_open(struct metadata_manager *manager)
 /* -- Entry points -- */
 
 /* Return whether log @id was reassigned away from this node. If so, set *@ret_assignment_epoch to
- * the partition's reassignment count; a local replica created at that count or earlier is
- * obsolete. */
+ * the partition's assignment epoch, which counts its reassignments. A local replica that was
+ * created in that epoch or an earlier one is obsolete. */
 static bool has_left(const struct metadata_manager *manager,
                      const struct log_id *id,
                      uint32_t *ret_assignment_epoch)

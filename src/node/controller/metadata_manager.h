@@ -58,8 +58,8 @@ struct metadata_manager {
     struct metadata_image *meta;
     struct hosted_partition *log; /* The replica of __meta; NULL before the cluster is formed. */
     struct applier applier;       /* Applies the metadata log to the metadata image. */
-    /* Memory ran out in the middle of a change to the image. Only a restart repairs that, so
-     * broker_health makes the process exit. */
+    /* An allocation failed partway through a change to the in-memory cluster metadata (`meta`).
+     * Only a restart repairs that, so broker_health makes the process exit. */
     bool has_partial_change;
 
     /* Progress of notifying the shards (OFC-2). */
@@ -70,8 +70,8 @@ struct metadata_manager {
     struct cluster_partition walked;
     struct shard_msg *undelivered; /* Message to resend because the shard's mailbox was full. */
     bool is_current; /* All metadata records committed before startup have been applied. */
-    /* After the in-memory metadata is reset, requests for topics are served only once this offset
-     * is applied. */
+    /* While the in-memory metadata is being rebuilt from the metadata log, this node serves no
+     * requests for topics until it has applied that log up to this offset. */
     int64_t known_end;
 
     struct producer_ids producer_ids;
@@ -123,8 +123,8 @@ struct quorum_config manager_config(const struct replica_id *members,
 /** Fail all admin operations, because the node is stopping. */
 void manager_fail_requests(struct metadata_manager *manager);
 
-/** Handle a SHARD_MSG_CHECK_STRAY message: if the log's topic is gone, tell the shard to remove
- * it. */
+/** Handle @msg, in which a shard asks whether one of its logs is still needed. Tell the shard to
+ * remove the log if its topic was permanently deleted or the replica has moved to another node. */
 void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *msg);
 
 /** Return the controller, or node 0 if none is known. This node names itself only after it has

@@ -39,7 +39,9 @@ struct failure_detector {
     uint64_t paused_ns; /* How long this process has been stalled since the last heartbeat. */
     uint64_t mean_ns;
     uint64_t deviation_ns;
-    uint64_t longest_ns[2]; /* Longest interval in the current and the previous window. */
+    /* Longest gap between heartbeats in the current and in the previous window of WINDOW_HEARTBEATS
+     * heartbeats. */
+    uint64_t longest_ns[2];
     uint32_t window_heartbeats;
     bool has_mean;
 };

@@ -82,8 +82,8 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
     peer->pairs = NULL;
 }
 
-/* Record that a heartbeat was late. Followers check rarely whether their leaders are alive while
- * heartbeats are on time; make those on this shard check frequently again. */
+/* Record that a heartbeat was late. While heartbeats arrive on time, followers check their leader's
+ * liveness at long intervals. Switch this shard's followers back to short intervals. */
 static void on_late_heartbeat(struct broker_shard *broker)
 {
     bool was_steady = is_steady(broker);
@@ -419,8 +419,8 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     if (!pair) {
         return;
     }
-    /* First run the local followers of the logs that the sender no longer leads. They need the time
-     * of its last heartbeat for those logs, which heartbeats_in_apply() discards. */
+    /* Applying this heartbeat discards the previous heartbeat's time for each log that the sender
+     * no longer leads. Let this node's replicas of those logs read that time first. */
     wake_unled_replicas(broker, &heartbeat);
     if (heartbeats_in_apply(&pair->in, &heartbeat, broker->now_ns, &is_new, &error) != PYR_OK) {
         broker_log(broker, "heartbeat_error", "node %d: %s", from.node.value, error.message);

@@ -3,21 +3,21 @@
  * Heartbeats between the shards of two nodes, and peer liveness.
  *
  * Every heartbeat_ns, each shard sends one heartbeat to each shard of every peer. It covers all
- * logs that the sender leads and the receiver replicates (node/peer/heartbeat_list.h). Replicas are
- * notified only of changes. They ask for the time of the last heartbeat or response when they need
- * it (replica_options.heard_ns and confirmed_ns).
+ * logs that the sender leads and the receiver replicates (node/peer/heartbeat_list.h). A replica is
+ * not notified of every heartbeat. Instead it polls this module for the time of the last heartbeat
+ * or response (replica_options.heard_ns and confirmed_ns).
  *
- * The timeout adapts to each peer (node/peer/failure_detector.h), but replicas use a fixed election
- * timeout. To make a follower wait longer, the leader's last heartbeat is reported to it as later
- * than it was. This is safe, because trusting a leader for longer cannot violate its lease. If the
- * leader's port refuses connections, the true time is reported. The follower still waits out the
- * lease, since the refusal may come from a firewall while the leader is alive.
+ * The failure detector adapts its timeout to each peer, but a replica's election timeout is fixed.
+ * To give a slow leader more time, this module tells the follower that the last heartbeat arrived
+ * later than it did. That only delays elections, so it cannot violate the leader's lease. A leader
+ * whose port refuses connections gets no extra time. Even then the follower waits for the lease to
+ * expire, because the refusal may come from a firewall while the leader is alive.
  *
- * Two optimizations keep idle nodes cheap. While all heartbeats are on time, replicas poll rarely;
- * they are woken before their timeout when a heartbeat is late or a leader steps down. And the
- * response to a heartbeat without changes is sent along with the next outgoing heartbeat. A
- * response confirms leadership as of the heartbeat's send time, so the delay only shortens the
- * lease.
+ * Two optimizations keep idle nodes cheap. First, replicas poll rarely while all heartbeats are on
+ * time; this module wakes them when a heartbeat is late or a leader steps down. Second, if a
+ * heartbeat reports no changes, the receiver delays its response and sends it with its own next
+ * heartbeat. The delay cannot extend the leader's lease, which counts from the time when the leader
+ * sent its heartbeat.
  *
  * Threads: the shard's thread only. Memory: one list entry per log in each direction.
  */
@@ -66,9 +66,9 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
  * Implements replica_options.heard_ns. */
 uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t epoch);
 
-/** Return when this node sent the latest heartbeat in whose response @voter accepted it as the
- * leader of the partition @ctx in @epoch, or 0 if there is none. Implements
- * replica_options.confirmed_ns. */
+/** Find the latest heartbeat that @voter answered by accepting this node as the leader of the
+ * partition @ctx in @epoch. Return the time when that heartbeat was sent, or 0 if there is none.
+ * Implements replica_options.confirmed_ns. */
 uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch);
 
 /** Return whether heartbeat monitoring will wake the hosted partition @ctx when a node that it

@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A node keeps a list with one row (log, epoch, high watermark) per log that it leads. Changes get
- * increasing version numbers, and heartbeats carry the rows that a peer has not acknowledged. Rows
- * are ordered by version; one that changes again before it is sent keeps its place. A removed row
- * stays until the peer acknowledges the removal. If the peer has no valid copy, all rows are resent
- * with new versions, and responses to older heartbeats are ignored.
+ * A node keeps a list with one row (log, epoch, high watermark) per log that it leads, and its
+ * heartbeats copy that list to a peer. A changed row gets the list's next version number, unless it
+ * is already waiting to be sent. Heartbeats carry the unacknowledged rows in version order. A
+ * removed row stays until the peer acknowledges the removal. If the peer has no valid copy, all
+ * rows are resent with new versions, and responses to older heartbeats are ignored.
  *
- * The peer's copy of a row is current once the peer acknowledges the row's version. A busy log's
- * row changes with every heartbeat, so that may never happen. The peer still knows the log's epoch
- * if it acknowledged a complete heartbeat (one with all pending changes) sent after the epoch
- * changed. A heartbeat with only some of the changes proves nothing about rows whose version is now
- * higher than the last version that it carried.
+ * A response renews the leader's lease on a log only if the peer knows the log's current epoch.
+ * That is certain if the peer has acknowledged the row's latest version. But a busy log's high
+ * watermark keeps changing, so the acknowledgements may never catch up. It is therefore also enough
+ * that the peer has acknowledged a heartbeat that was sent after the epoch changed and carried all
+ * pending rows. A heartbeat that hit its size limit does not count: it may have left this row out.
  *
- * Sequence numbers and versions start from a random number chosen at startup, so values from before
- * a restart are recognized.
+ * Heartbeat sequence numbers and row versions start from a random number chosen at startup, so
+ * values from before a restart are recognized.
  */
 #include "node/peer/heartbeat_list.h"
 
@@ -28,7 +28,8 @@ static struct bytes key_of(const struct log_id *log)
     return (struct bytes){.data = log->value, .count = LOG_ID_BYTES};
 }
 
-/* Return the index of @log in the list of logs that this shard leads, or 0 if it is absent. */
+/* Return the index of @log in the list of logs that this shard leads. Indexes start at 1; return 0
+ * if @log is absent. */
 static uint32_t find(const struct heartbeats_out *out, const struct log_id *log)
 {
     struct kv_view view;
@@ -240,7 +241,8 @@ void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log)
 }
 
 /* @out lists the logs that this shard's heartbeats to a peer cover. Return the index of the first
- * entry that changed after version @version of that list, or 0 if none did. */
+ * entry that changed after version @version of that list. If none did, return 0, which is the index
+ * of the list's sentinel. */
 static uint32_t first_after(const struct heartbeats_out *out, uint64_t version)
 {
     ASSERT(out->rows);
@@ -296,9 +298,9 @@ void heartbeats_out_build(struct heartbeats_out *out,
     *ret_heartbeat = heartbeat;
 }
 
-/* Heartbeats send the peer a versioned list of the logs that this shard leads. Free the entries of
- * logs that it no longer leads, once the peer has acknowledged their removal. Entries up to list
- * version @before were handled earlier. */
+/* Heartbeats keep a peer informed of which logs this shard leads. Free the list entry of each log
+ * that the shard no longer leads, if the peer has acknowledged that change. Every change to the
+ * list has a version number; changes up to version @before have already been handled. */
 static void free_acked_removals(struct heartbeats_out *out, uint64_t before)
 {
     ASSERT(out->rows || out->unled_count == 0);
@@ -559,8 +561,8 @@ void heartbeats_in_follow(struct heartbeats_in *in,
     if (is_followed && !row.is_followed) {
         end_exception(in, &row);
     } else if (!is_followed && row.is_followed && begin_exception(in, &row, NULL) != PYR_OK) {
-        /* Out of memory. Forget which logs the peer leads, and so stop confirming it as their
-         * leader, until it resends the whole list. */
+        /* Out of memory. Discard this node's copy of the list of logs that the peer leads. Until
+         * the peer resends that list, heartbeat responses will not renew its leader leases. */
         drop_list(in);
         return;
     }

@@ -22,7 +22,8 @@
  * confirms the leader's lease on all remaining logs, as of the heartbeat's send time, provided that
  * the acknowledged list already has the log's current epoch.
  *
- * Replicas are not notified of unchanged heartbeats, so they must ask. A follower calls
+ * A heartbeat that changes nothing for a log is not passed to that log's replica, so the replica
+ * must itself look up when the last heartbeat arrived or was confirmed. A follower calls
  * heartbeats_in_heard when its timer expires and before granting a PREVOTE or VOTE; skipping that
  * call would violate the lease. A leader calls heartbeats_out_confirmed_ns when its timer expires
  * and before serving a read under its lease.
@@ -72,8 +73,8 @@ struct heartbeat {
 /* A log for which the receiver of a heartbeat does not accept the sender as leader. */
 struct heartbeat_exception {
     struct log_id log;
-    /* The receiver's promised epoch. If it is above the leader's epoch, the leader must step
-     * down. */
+    /* The receiver's promised epoch (Raft's currentTerm). If it is above the leader's epoch, the
+     * leader must step down. */
     int32_t promise;
 };
 
@@ -115,12 +116,12 @@ struct heartbeats_out {
     uint64_t version;
     uint64_t version_sent;  /* Highest version sent. */
     uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
-    /* Up to this version of the heartbeat list (the logs that this shard leads), the peer has
-     * received every leader epoch change. */
+    /* The peer has received all leader epoch changes up to this version number. Versions count
+     * changes to the list of logs that this shard leads, which heartbeats carry to the peer. */
     uint64_t covered;
-    /* Each heartbeat carries changes to the versioned list of logs that this shard leads. If the
-     * changes do not fit in one heartbeat, this field is UINT64_MAX until the rest has been sent.
-     * It then holds the list version of the heartbeat that sent the last of them. */
+    /* Heartbeats send the peer numbered changes to the list of logs that this shard leads. A
+     * backlog of changes can take several heartbeats. The peer has the whole latest backlog once it
+     * acknowledges this change number. UINT64_MAX while part of the backlog is unsent. */
     uint64_t whole_first;
     uint64_t responses;
     uint64_t acked_sequence;
@@ -228,19 +229,20 @@ MUST_CHECK enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
                                             bool *ret_is_new,
                                             struct pyr_error *reterr);
 
-/** Record whether the local replica of @log follows the peer as leader of @epoch. @promise is the
- * replica's highest persisted epoch. Call this when the peer first claims to lead @log, again while
- * the replica does not follow it, and before voting in a higher epoch. Does nothing if the peer has
- * not claimed to lead @log in @epoch. */
+/** Record whether the local replica of @log accepts the peer as its leader in @epoch. @promise is
+ * that replica's persisted current epoch (Raft's currentTerm). Call this when the peer first claims
+ * to lead @log, on each heartbeat while the replica rejects that claim, and before the replica
+ * votes in a higher epoch. Does nothing if the peer has not claimed to lead @log in @epoch. */
 void heartbeats_in_follow(struct heartbeats_in *in,
                           const struct log_id *log,
                           int32_t epoch,
                           bool is_followed,
                           int32_t promise);
 
-/** Return entry @index in the list of logs that the peer claims to lead, but whose local replica
- * does not follow it. On every heartbeat, the caller repeats the claim to those replicas. Iterate
- * from last to first, because heartbeats_in_follow may remove the current entry. */
+/** Return exception number @index. An exception is a log that the peer claims to lead, while this
+ * node's replica does not follow the peer. On every heartbeat, the caller tells each such replica
+ * again that the peer leads. Iterate from last to first, because heartbeats_in_follow may remove
+ * the current exception. */
 struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index);
 
 /** Build the response to @heartbeat. The response renews the sender's leader leases, except for the

@@ -10,18 +10,21 @@
 enum {
     IDLE_TIMEOUTS = 2,   /* A peer gets a message at least this often. */
     SILENT_TIMEOUTS = 2, /* Election timeouts from suspecting a peer to declaring it dead. */
-    /* A deposed leader steps down within this time. A node that still claims to lead afterward is
-     * the real leader. */
+    /* A deposed leader steps down within this many election timeouts. A node that keeps claiming
+     * leadership for longer than that cannot have been deposed. */
     DEPOSED_TIMEOUTS = 2 * FAILURE_DETECTOR_TIMEOUTS_MAX,
 };
 
-/* A node sends a peer the list of all partitions that it leads in pages. Building one page examines
- * at most this many entries of the leader table, so that the event loop is not held up. */
+/* A node tells each peer which partitions it leads, and splits that list into pages. To avoid
+ * stalling the event loop, it scans at most this many entries of its table of partition leaders for
+ * one page. */
 enum { PAGE_ENTRIES_MAX = 8 * WIRE_LEADERS_MAX };
 
 struct entry {
     struct leader_report report;
-    uint32_t list;     /* Which of the peer's full leader lists was current on arrival. */
+    /* How many times the peer had begun to list all partitions that it leads when `report` arrived.
+     * Once a later list is complete, an entry that still has the old count is stale. */
+    uint32_t list;
     uint64_t since_ns; /* When `report` arrived, or when its leader was found to be gone. */
 };
 
@@ -105,9 +108,9 @@ static bool is_led_by(const struct leader_report *report, struct node_id node)
     return report->is_leading && node_id_equal(epoch_node(report->epoch), node);
 }
 
-/* If the leader of @epoch is another node, ask it to list all partitions that it leads, but only
- * after DEPOSED_TIMEOUTS, by when a deposed leader has stepped down. A leader on this node need not
- * be asked, because it reports repeatedly. */
+/* Schedule a request that asks the leader of @epoch which partitions it still leads. Delay it by
+ * DEPOSED_TIMEOUTS, so that a deposed leader has time to step down first. Do nothing if that leader
+ * is on this node, since local leaders report their status repeatedly without being asked. */
 static void request_later(struct broker_shard *broker, int32_t epoch)
 {
     struct link *link = link_of(broker, epoch_node(epoch));
@@ -247,8 +250,9 @@ static void send_page(struct broker_shard *broker, uint32_t index)
 
 void leaders_on_report(struct broker_shard *broker, const struct leader_report *report)
 {
-    /* If this node already knows of a newer epoch, drop a report that it leads. Still send a report
-     * that it has stepped down, because a peer may not know of the newer epoch. */
+    /* @report says that this node leads a partition or has stepped down. If a newer leader epoch is
+     * already known here, a claim to lead is stale, so drop it. Still tell the peers about a
+     * step-down, because they may not know of the newer epoch. */
     if (!entry_update(broker, report, 0) && report->is_leading) {
         return;
     }

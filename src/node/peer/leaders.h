@@ -20,9 +20,9 @@
  *     10: first page of the list ------->
  *     11: last page              ------->        A no longer leads what it has not listed
  *
- * A follower is in sync if its node is alive, and if it has recently had everything that was
- * committed a second earlier. Unlike in Kafka, commits and elections do not depend on this: they
- * use quorums.
+ * Once a second, the leader checks whether each follower has all records that were committed at the
+ * previous check. A follower is in sync if its node is alive and it passed one of the last ten
+ * checks. Unlike in Kafka, commits and elections use quorums, not the in-sync replicas.
  *
  * Invariants:
  *   LTB-1  once the nodes can reach each other and elections have ended, every node knows the

@@ -23,7 +23,8 @@ static enum broker_priority priority_of(enum consensus_message_kind kind)
     case CONSENSUS_APPEND_RESPONSE:
     case CONSENSUS_GET_LOG_END:
     case CONSENSUS_GET_LOG_END_RESPONSE:
-    case CONSENSUS_PREVOTE: /* All logs may pre-vote at once, which must not delay heartbeats. */
+    /* Pre-votes get a lower priority than heartbeats, because all logs may send them at once. */
+    case CONSENSUS_PREVOTE:
     case CONSENSUS_PREVOTE_RESPONSE:
         return BROKER_PRIORITY_ACK;
     case CONSENSUS_VOTE:

@@ -21,7 +21,9 @@ struct topic_op {
     struct topic_id topic; /* If all zeros, `name` selects the topic. */
     struct bytes name;
     int32_t partition_count;
-    struct quorum_rules rules; /* Unless `is_direct` is set, only the voter count is used. */
+    /* Replication factor and quorum sizes. Quorum sizes are used only if the client sends its
+     * request straight to the controller (`is_direct`). */
+    struct quorum_rules rules;
     struct topic_config_changes configs;
     struct cluster_assignment assignment;
     /* For OP_REASSIGN: the partition's expected number of earlier reassignments, which detects a

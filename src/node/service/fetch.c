@@ -19,8 +19,9 @@
 
 enum {
     REPAIR_RETRIES = 20,
-    /* A fetch does not start a segment read while its shard has this many unfinished. New reads,
-     * and replicas that are closing, then wait only seconds for earlier reads to finish. */
+    /* Maximum unfinished segment reads per shard; further fetches wait. This keeps the disk queue
+     * to a few seconds of work, which bounds how long a new read or the closing of a replica must
+     * wait. */
     SEGMENT_READS_MAX = 1024,
 };
 
@@ -72,9 +73,9 @@ static bool has_diverged(const struct hosted_partition *hosted,
         return false;
     }
     if (fetch->offset > bounds.committed && fetch->level == READ_LOCAL) {
-        /* This replica may merely be behind the consumer, and its uncommitted batches may still be
-         * truncated. Report divergence only if its committed data reaches a newer epoch than the
-         * consumer's. */
+        /* The consumer is past this replica's commit offset, which may only mean that the replica
+         * is lagging. The two have certainly diverged only if this replica has already committed a
+         * batch from a newer epoch than the last batch that the consumer read. */
         const struct epoch_table *epochs = &replica_consensus(hosted->replica)->epochs;
         return epochs_before(epochs, hosted->partition->offset_committed) > fetch->last_epoch;
     }
@@ -263,8 +264,9 @@ static void fetch_segment(struct hosted_partition *hosted,
 }
 
 /* Find the requested offset in the cache or a segment, and set @ret_view to refer to that data.
- * *@ret_raw receives the offset in the log's own numbering, which also counts control batches.
- * Returns PYR_ERR_BUSY until the consistency level of @fetch is satisfied. */
+ * Client offsets count only records; *@ret_raw receives the matching storage offset, which also
+ * counts control batches. Returns PYR_ERR_BUSY until the read consistency level that @fetch asks
+ * for is satisfied. */
 static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct fetch_op *fetch,
                                struct partition_view *ret_view,
@@ -302,15 +304,17 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
          * tombstones that compaction removed. Disable the check for missed tombstones. */
         fetch->cleaned_to_given = INT64_MAX;
     }
-    /* Restore the client's value: an earlier attempt may have changed it but returned no
+    /* Reset `cleaned_to` (the compaction progress that the client has seen) to the value that the
+     * client sent. An earlier try at this fetch may have changed it without returning any
      * records. */
     fetch->cleaned_to = fetch->cleaned_to_given;
     return partition_view_continue(partition, *ret_raw, NULL, &fetch->cleaned_to, ret_view, reterr);
 }
 
-/* Update the deadline of @fetch, and return when it must stop waiting. The deadline is extended
- * until the requested consistency level is satisfied. If no leader is known, the fetch gives up
- * before its deadline, except at level `local`, which needs no leader. */
+/* Update the deadline of @fetch, and return when it must stop waiting. A fetch that is still
+ * waiting for its read consistency level to be satisfied gets FETCH_READ_INDEX_NS of extra time. If
+ * the fetch needs a leader (any level but `local`) and none is known, the returned time may be
+ * earlier than the deadline. */
 static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted, struct fetch_op *fetch)
 {
     struct op *op = &fetch->op;
@@ -428,7 +432,8 @@ bool fetch_poll(struct hosted_partition *hosted)
     const struct op *last = hosted->fetching.last;
     bool needs_poll = false;
 
-    /* A fetch that keeps waiting goes to the back of the queue, behind @last. */
+    /* Run each queued fetch once. Stop at @last, because fetches that must keep waiting are queued
+     * again behind it. */
     for (bool is_last = !last; !is_last;) {
         struct op *op = queue_pop(&hosted->fetching);
         is_last = op == last;

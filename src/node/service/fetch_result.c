@@ -62,7 +62,7 @@ struct source {
     struct bytes batches;
     /* The cache chunk that holds the batches; NULL if they were read from a segment. */
     struct cache_chunk *chunk;
-    /* Batches from later cache chunks are returned only below this log offset. */
+    /* The commit offset. A fetch that continues into the cache chunks after `chunk` stops here. */
     int64_t committed;
     /* batches.data if the batches may be modified in place; otherwise NULL. */
     uint8_t *writable;

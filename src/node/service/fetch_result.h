@@ -6,14 +6,15 @@
  * (partition/log/offsets.h). The base offset in the first 8 bytes of every batch must therefore be
  * rewritten. There are three ways to return a batch:
  *
- *     from a segment read     the offset is changed in the read buffer, which the result takes over
- *     large, from the cache   a copy of the offset, then a slice of a referenced cache chunk
- *     anything else           a copy, which for a small batch costs less than two more iovecs
+ *   - A batch read from a segment file is modified in its read buffer, which the fetch takes over.
+ *   - A large batch in the write cache is sent as two iovecs: the new offset, and the rest of the
+ *     batch, which stays pinned in the cache.
+ *   - Any other batch is copied. For a small batch, that is cheaper than two more iovecs.
  *
- * Slow clients hold results for a long time. Results may therefore reference only a quarter of the
- * write cache; beyond that, batches are copied. Copies and read buffers count against the shard's
- * fetch memory limit. One client may hold no more than the amount still free, so that a few slow
- * clients always leave some to the others.
+ * Slow clients keep these buffers in use for a long time. Fetches may therefore pin only a quarter
+ * of the write cache; beyond that, batches are copied. Copies and read buffers count against the
+ * shard's fetch memory limit. A client gets more of that memory only while it holds less than
+ * remains free, so a few slow clients cannot use it all.
  *
  * Threads: the partition's shard. Any thread may read the buffers.
  */
@@ -22,8 +23,8 @@
 
 #include "node/internal.h"
 
-/* Keeps alive the memory of the byte ranges that one fetch returns. The array of those ranges, and
- * any bytes copied for them, follow `chunks` in the same allocation. */
+/* Keeps a fetch's data in memory until the result is released. One allocation holds this struct,
+ * then an array of the byte ranges to return, then any data that had to be copied. */
 struct fetch_result {
     struct op_mail mail; /* Carries the result back to its shard when it is released. */
     uint32_t account;

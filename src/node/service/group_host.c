@@ -31,7 +31,8 @@ static int64_t applied_end(void *ctx)
     return offsets_end(groups->offsets);
 }
 
-/* Reset the offset table. This never happens on an active coordinator, which is fully caught up. */
+/* Clear the table of committed offsets, so that it is rebuilt from the log starting at @offset.
+ * Only a replica that is behind in applying the log needs this, so never an active coordinator. */
 static void reset_offsets(void *ctx, int64_t offset)
 {
     struct groups *groups = ctx;
@@ -304,7 +305,8 @@ static void on_expiry_result(struct groups *groups, enum pyr_err err)
     }
 }
 
-/* Delete one consumer group that has been idle too long, or renew its timestamp if it is in use. */
+/* Check the consumer group that has gone longest without a commit. If that is longer than
+ * GROUP_IDLE_MS, delete the group, or restart its idle timer if it still has members. */
 static void expire_idle_group(struct groups *groups)
 {
     const struct hosted_partition *hosted = groups->hosted;
@@ -379,9 +381,9 @@ static void poll_waiting(struct groups *groups)
     }
 }
 
-/* Process queued requests in order, keeping those that must wait. Offset commits wait behind a
- * pending group deletion, which could otherwise starve, and behind an earlier commit, which would
- * otherwise overwrite them. */
+/* Process queued requests in order, keeping those that must wait. An offset commit never overtakes
+ * a waiting group deletion, because the deletion could starve. Nor does it overtake an older
+ * commit, because the older offsets would then overwrite the newer ones. */
 static void process_queued(struct groups *groups, bool is_ready)
 {
     struct broker_shard *broker = groups->hosted->broker;

@@ -36,8 +36,8 @@ struct groups {
     int32_t epoch;      /* Leader epoch of the running coordinator; 0 if none. */
     uint64_t since_ns;  /* When this node first saw that it leads this `__offsets` partition. */
     uint64_t expiry_ns; /* Next check for expired groups. */
-    /* Offset commits are paused until this time. The append that deletes an expired group fails if
-     * a commit gets in first, so steady commits would block it forever. */
+    /* Offset commits are paused until this time so that an expired group can be deleted. The
+     * deletion fails if any other group commits first, so steady commits would block it forever. */
     uint64_t pause_ns;
     uint64_t due_ns;            /* Earliest deadline. */
     struct op_queue queued;     /* Requests waiting to be processed or retried. */
@@ -69,7 +69,8 @@ void groups_wait(struct groups *groups, struct group_op *op);
 /** Make the join or sync @op stop waiting for the other members. */
 void group_cancel(struct hosted_partition *hosted, struct op *op);
 
-/** Wake the partitions whose group deadlines have passed. */
+/** Wake each `__offsets` partition whose consumer group coordinator has a timer that is due, such
+ * as a member's session timeout. */
 void groups_wake(struct broker_shard *broker);
 
 /* -- groups.c -- */

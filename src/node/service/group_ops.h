@@ -20,8 +20,8 @@ struct group_summary {
     uint32_t member_count;
 };
 
-/* All group operations. A join or sync waits up to op.timeout_ms for the other members, and then
- * completes with STATUS_GROUP_PENDING. */
+/* The arguments and results of any consumer group operation. A join or sync that is still waiting
+ * for other members after op.timeout_ms completes with STATUS_GROUP_PENDING. */
 struct group_op {
     struct op op;
 
@@ -35,8 +35,9 @@ struct group_op {
      * the longest rebalance timeout of any member. */
     bool waits_for_rebalance;
 
-    /* Arguments of OP_GROUP_JOIN; see struct group_join_request. */
-    bool is_new; /* If `member` is empty, the service generates an id and stores it there. */
+    /* True if the client is joining as a new member. In that case, if `member` is empty, this node
+     * generates a member id and stores it in `member`. */
+    bool is_new;
     bool only_reserves_id;
     struct bytes client;
     uint32_t session_ms;

@@ -165,8 +165,9 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
     struct replica_response response;
     memory.data = stale.row_count > 0 ? io_alloc_raw(broker->io, memory.count, 1) : NULL;
     if (memory.data && offsets_delete(groups->offsets, &stale, memory, &batch, NULL) == PYR_OK) {
-        /* Append only if the log ends where the offset table has applied it. If the caller retries
-         * before this batch is applied, that condition fails and prevents a duplicate. */
+        /* Append only if every batch in the log has been applied to the in-memory table of consumer
+         * offsets. So a retry cannot append a duplicate while this batch is still waiting to be
+         * applied. */
         enum pyr_err err = hosted_append(groups->hosted, batch.batch, offsets_end(groups->offsets),
                                          &response, NULL);
         (void)err;

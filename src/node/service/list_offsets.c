@@ -70,8 +70,8 @@ static void complete_with_epoch_end(struct hosted_partition *hosted, struct find
     op_complete(hosted->broker, &find->op, STATUS_OK);
 }
 
-/* Fail @find and return true unless @hosted, which is NULL if the replica was closed, is a leader
- * that can answer it. */
+/* Check that the replica @hosted is the leader and can answer the offset lookup @find. If not, fail
+ * the lookup and return true. @hosted is NULL if the replica was closed. */
 static bool reject_unless_leader(struct broker_shard *broker,
                                  struct hosted_partition *hosted,
                                  struct find_offset_op *find)

@@ -307,7 +307,7 @@ static bool is_being_added(const struct draft *draft,
                        partition->reassignments;
 }
 
-/* Read partition @number of @topic from the image. */
+/* Fill in partition @number of @topic from the cluster metadata image. */
 static void partition_load(const struct draft *draft,
                            const struct view_topic *topic,
                            int32_t number)
@@ -387,8 +387,8 @@ static void index_replace(struct view_version *version,
     }
 }
 
-/* Update topic @id, except for its existing partitions, in @draft, the metadata snapshot being
- * built. Return the snapshot's copy of the topic, or NULL if the topic is deleted or unknown. */
+/* Update topic @id in @draft, the metadata snapshot being built. Partitions that the topic already
+ * had are copied unchanged. Return the updated topic, or NULL if it is deleted or unknown. */
 static const struct view_topic *topic_update(struct draft *draft, const struct topic_id *id)
 {
     struct view_version *next = draft->next;

@@ -35,9 +35,9 @@ struct produce_op {
     /* True to refuse the batch if the log cannot rule out that it is a duplicate or out of order,
      * because it has no record of the producer (partition/state/producers.h). */
     bool is_strict;
-    /* 0, unless the batch is resent after STATUS_UNKNOWN_PRODUCER: then the producer asserts that
-     * the log has no copy of the batch below this offset. With that status, this field also returns
-     * the offset to use in the retry. */
+    /* Normally 0. If the batch is refused with STATUS_UNKNOWN_PRODUCER, the leader returns its
+     * commit offset here. The producer sends that offset back with its retry, to declare that the
+     * log has no copy of the batch below it. */
     int64_t resume_position;
     /* For OP_DELETE_RECORDS: the new log start offset, or -1 for the high watermark. */
     int64_t delete_before;
@@ -61,7 +61,7 @@ struct produce_op {
 enum read_level {
     READ_LOCAL,  /* Any replica returns what it knows to be committed. */
     READ_LEADER, /* The leader returns everything acknowledged before the fetch arrived. */
-    READ_QUORUM, /* Same guarantee from any replica: it first polls voters for their log ends. */
+    READ_QUORUM, /* Like READ_LEADER, but any replica can answer after polling the voters. */
 };
 
 /* A limit on the total size of several fetches, which may run on different shards. */
@@ -79,8 +79,8 @@ struct epoch_end {
 };
 
 /* OP_FETCH. Waits up to op.timeout_ms until at least one batch and `bytes_min` bytes are available.
- * The fetch may return fewer batches, or none, if `budget` or the shard's fetch memory is used
- * up. */
+ * The result may still be smaller than that, or empty, if `budget` (a byte limit shared by several
+ * fetches) or the shard's memory for fetches is used up. */
 struct fetch_op {
     struct op op;
 
@@ -88,7 +88,7 @@ struct fetch_op {
     int64_t offset;
     enum read_level level;
     uint32_t bytes_min;
-    uint32_t bytes_max;          /* If `budget` is NULL, the first batch may exceed this. */
+    uint32_t bytes_max;          /* Size limit of the result; its first batch may be larger. */
     struct fetch_budget *budget; /* May be NULL. */
     int32_t last_epoch;          /* The epoch of the last batch that the client read, or 0. */
     /* Input and output: how far the log had been compacted when the client's earlier fetches read
@@ -114,8 +114,8 @@ struct fetch_op {
     /* When the fetch arrived, the leader may have acknowledged writes up to this offset before
      * fsync. */
     int64_t relaxed_ack_end;
-    /* How far the log had been compacted at the client's earlier fetches, as the client sent it.
-     * The fetch overwrites `cleaned_to`, so each attempt starts from this copy. */
+    /* A copy of the `cleaned_to` value that the client sent. Reading the log updates `cleaned_to`,
+     * so a retry of the fetch first restores it from this copy. */
     int64_t cleaned_to_given;
     /* The fetch's size limit, lowered to what is left of `budget` (a limit shared by several
      * fetches) and of the shard's memory for fetches. */

@@ -118,9 +118,10 @@ static enum status authorize(const struct op *op,
     return STATUS_OK;
 }
 
-/* Return PYR_OK if @hosted can serve @op, or else the reason. A sole voter has no peer to tell it
- * that the log was reassigned, so it serves operations only once the node's metadata is current.
- * Local reads, and the offset lookups that they start with, are exempt. */
+/* Return PYR_OK if @hosted can serve @op, or else the reason. A partition's only replica has no
+ * peer to tell it that the partition has moved to another node, so it refuses operations until this
+ * node's cluster metadata is up to date. That rule does not apply to offset lookups or READ_LOCAL
+ * fetches. */
 static enum pyr_err check_available(const struct hosted_partition *hosted,
                                     const struct op *op,
                                     struct pyr_error *reterr)

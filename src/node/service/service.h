@@ -126,8 +126,9 @@ struct op {
     struct op_mail mail;
     struct op_mail cancellation;
     uint32_t shard; /* The shard that runs the operation. */
-    /* How many messages have yet to return to the thread that serves the client's connection: one
-     * for this operation, and one for its cancellation if that was sent. */
+    /* This operation, and any request to cancel it, each travel as a message to the thread that
+     * runs the operation and then come back. This counts those that have not come back yet (0 to
+     * 2). */
     uint8_t away_count;
     bool is_long_poll;
     bool was_cancel_called;

@@ -2,9 +2,10 @@
 /*
  * Runs OP_NODE_STATUS, which returns a shard's status as JSON.
  *
- * Each shard responds for itself, so a hung shard is visible. Partitions are paginated by hash
- * bucket, with the cursor in "next", so every replica that exists throughout is listed exactly
- * once.
+ * Each shard (server thread) answers its own request, so a hung shard shows up as a missing
+ * response. The shard lists its partitions in pages by walking its hash table; the JSON field
+ * "next" says at which bucket the next page starts. A partition that exists during the whole
+ * listing therefore appears exactly once.
  *
  * Counters are cumulative since startup; clients compute rates and latencies from two samples. A
  * histogram bucket is [upper bound, count], with eight buckets per power of two.
@@ -143,7 +144,7 @@ static void put_partition(const struct hosted_partition *hosted, struct strbuf *
     if (partition->quarantined > 0) {
         strbuf_format(text, ",\"quarantine\":%" PRIu64, partition->quarantined);
     }
-    if (partition->offset_end > 0) { /* Anything was ever appended, even if not by a client. */
+    if (partition->offset_end > 0) { /* The log has had a record or a control batch. */
         strbuf_put(text, ",\"written\":1");
     }
     if (is_joining(hosted)) {

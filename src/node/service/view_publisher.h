@@ -3,12 +3,12 @@
  * Publishes and frees views: numbered, read-only versions of the cluster metadata
  * (metadata_view.h). It works like read-copy-update.
  *
- * Shard 0 builds and publishes each view. At the end of each event loop iteration, every shard
- * stops using its view and records the number of the newest one. Shard 0 frees an old view's memory
- * once all shards have recorded a view that does not share that memory.
+ * A new view shares memory with the previous one. If topics have changed, it copies only the
+ * partitions of those topics, plus two pointers for every topic in the cluster.
  *
- * A new view copies two pointers per topic if any topic has changed, and the partitions of only
- * those topics.
+ * Shard 0 builds and publishes each view. At the end of each event loop iteration, every shard
+ * stops using its view and records the number of the newest one. Shard 0 frees a block of memory
+ * once every shard has moved past the last view that uses the block.
  *
  * Threads: shard 0, unless a function says otherwise.
  */

@@ -1,18 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Buddy allocator for the write cache's large chunks.
+ * Buddy allocator for the large buffers (chunks) in which the write cache holds batches.
  *
  * The first touch of fresh memory is expensive: the kernel clears a huge page, and in a virtual
  * machine the host must also map it, which can take milliseconds. Touched memory is therefore kept
  * and reused, even for chunks of another size. Per-size free lists would miss whenever a log's
  * batch size changes.
  *
- * An arena is one allocation from the kernel. It is halved repeatedly, down to a unit of
- * CACHE_CHUNK_BYTES_MAX, and a freed block is merged with its free buddy at once (Knuth 2.5).
+ * An arena is one allocation from the kernel. It is halved repeatedly into blocks, the smallest of
+ * which is one unit (1 MiB). A freed block is merged with its free buddy at once (Knuth 2.5).
  *
  * Each arena tracks which units have been touched. Allocation prefers touched memory, most recently
- * freed first, even if the block is smaller than the preferred size. Untouched ("cold") blocks can
- * be handed to a prefault job (prefault.h).
+ * freed first. The caller gives a range of sizes, and a small touched block wins over a large
+ * untouched ("cold") one. A background job can touch cold blocks in advance (prefault.h).
  *
  * A request larger than an arena gets an allocation of its own size, which is never split and is
  * reused for requests of similar size.
@@ -94,8 +94,8 @@ struct arena_block *arena_alloc(struct arenas *arenas, size_t bytes_min, size_t 
  * faulted in. */
 void arena_free(struct arenas *arenas, struct arena_block *block, size_t bytes_touched);
 
-/** Add a free arena of @bytes. An arena of nonstandard size can be allocated only as one block.
- * Returns false if out of memory. */
+/** Add a free arena (memory region) of @bytes. If @bytes is not the standard arena size, the arena
+ * is never split into smaller blocks. Returns false if out of memory. */
 bool arena_grow(struct arenas *arenas, size_t bytes);
 
 /** Release entirely free arenas, oldest first, while more than @bytes_kept are free. */

@@ -81,8 +81,8 @@ static size_t cache_make_space(struct cache *cache, size_t needed, size_t wanted
     return has_no_log_chunks ? needed : 0;
 }
 
-/* Return whether @growth more bytes keep total memory within the limit plus @free_max, releasing
- * free arenas if that helps. */
+/* Return whether the cache can take @growth more bytes without its memory, used or unused,
+ * exceeding cache->bytes_max + @free_max. Frees unused memory regions (arenas) if that helps. */
 static bool cache_may_grow(struct cache *cache, size_t growth, uint64_t free_max)
 {
     ASSERT(free_max <= CACHE_FREE_BYTES_MAX); /* CCH-6 */
@@ -418,8 +418,9 @@ static void log_shrink_chunk_bytes(struct cache_log *log)
     log->chunk_bytes = preferred < log->chunk_bytes ? preferred : log->chunk_bytes;
 }
 
-/* A partition's cache chunks are written to segments in order, so the next chunk to evict is always
- * the oldest of its partition. */
+/* Cache chunks are evicted in the order in which they became evictable. A partition's chunks become
+ * evictable oldest first, as they are written to segments, so the chunk evicted here is always the
+ * oldest of its partition. */
 bool cache_evict_one(struct cache *cache)
 {
     struct cache_chunk *chunk = cache->evictable_first;

@@ -20,13 +20,13 @@
  *
  * Invariants:
  *   CCH-1  the write cache stays within its size limit, with two exceptions. First, it may exceed
- *          the limit by one batch if only readers keep its remaining memory from being freed.
- *          Second, the limit is raised temporarily to fit uncommitted batches that are loaded at
- *          startup or restore, or that must be accepted before anything can commit
- *          (partition/shard/backpressure.c).
+ *          the limit by one batch if everything has been evicted but readers still hold the memory.
+ *          Second, the limit is raised temporarily to fit uncommitted batches: those loaded at
+ *          startup or when a deleted log is restored, and those that a replica must accept after
+ *          a leader change before anything can commit (partition/shard/backpressure.c).
  *   CCH-2  a chunk of memory in the write cache can be evicted once all its data has been written
- *          to segments and no space in it is reserved. An empty chunk must also be the first chunk
- *          of its log
+ *          to segments and no batch is being built in it. An empty chunk can be evicted only if its
+ *          log has no earlier chunk
  *   CCH-3  the filled part of a write cache chunk (below `bytes_used`) never changes while a
  *          reference to the chunk is held
  *   CCH-5  a saved read position (cursor) belongs to one chunk of the write cache. It is never used
@@ -63,7 +63,7 @@ struct cache_chunk {
     struct cache *cache;
     uint64_t serial;        /* Changes on truncation, which invalidates cursors. */
     atomic_uint references; /* The log's chunk list holds one reference while the chunk is in it. */
-    struct cache_chunk *next; /* Next chunk of the log, or next spare descriptor. */
+    struct cache_chunk *next; /* Next chunk of the same log, or in the cache's free list. */
     struct cache_chunk *prev;
     struct arena_block *block;      /* The memory that holds `data`; NULL if on the heap. */
     struct cache_chunk *evict_prev; /* Links in the eviction list. */

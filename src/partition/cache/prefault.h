@@ -4,8 +4,9 @@
  *
  * The first touch of a huge page clears 2 MiB and, in a virtual machine, faults on the host too,
  * which can take milliseconds. So a job touches the cache's unused memory in advance, one huge page
- * at a time. If little memory is free, the cache allocates another region to touch. It does so even
- * at its size limit, because eviction may free less than the next buffer for appends needs.
+ * at a time. When unused memory runs low, the cache allocates more for the job to touch. Even a
+ * cache that has reached its size limit does this, because evicting old data may not free enough
+ * space for the next append buffer.
  *
  * This is only an optimization: if memory is short or the job falls behind, appends use untouched
  * memory.

@@ -10,10 +10,10 @@
  * to a compacted file. If a compaction fails, the segments that it already replaced stay compacted.
  *
  * To bound its disk use, a compacted log limits each segment to an eighth of its clean (already
- * compacted) data. With the default dirty ratio, the log holds its clean segments, the same amount
- * of dirty segments, and four more segments: the newest dirty one, the active one, the preallocated
- * one and the output of the compaction. That is at most 2.5 times the live data plus 64 MiB, plus
- * the records that arrive while a compaction runs.
+ * compacted) data, or 16 MiB if that is more. By default, compaction is due when the log has as
+ * much dirty data as clean data. Four more segments need space: the one that crossed that
+ * threshold, the active one, a preallocated one and the compaction's output. The total is at most
+ * 2.5 times the live data plus 64 MiB, plus the records that arrive while a compaction runs.
  *
  * A tombstone is needed while an older record of its key exists in the log, in the application's
  * snapshot, or in a reader's memory. It is therefore purged in three steps:
@@ -97,7 +97,8 @@ static void tombstones_age(struct partition *partition)
     if (retention_ms == PYR_FOREVER) {
         return;
     }
-    /* Restart the tombstone timer if compacted segments were lost or the time moved backward. */
+    /* `retaining_since_ms` is when the tombstones below `retaining_to` began their retention time.
+     * Start that wait over if compacted segments were lost or the clock moved backward. */
     if (partition->retaining_to > partition->cleaned_to ||
         partition->retaining_since_ms > clock_now_ms(partition) + CLOCK_STEP_MS_MAX) {
         partition->tombstones_end = partition->cleaned_to;
@@ -120,9 +121,9 @@ static void tombstones_age(struct partition *partition)
     partition_purge_below(partition, partition->retained_to);
 }
 
-/* Return whether purging the tombstones below offset @horizon justifies a compaction even without
- * new data. It never does if tombstone retention is unlimited, as for a key-value table. Such a
- * table advances @horizon each time it saves a snapshot, and would be compacted too often. */
+/* Return whether to compact just to remove the tombstones below offset @horizon. Always false if
+ * tombstones have no time limit, as in a key-value table. There, each saved snapshot makes more
+ * tombstones removable, and compacting after every snapshot would be too frequent. */
 static bool purge_is_worth_it(const struct partition *partition, int64_t horizon)
 {
     return partition->options.compaction.tombstone_retention_ms != PYR_FOREVER &&
@@ -146,8 +147,9 @@ static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
     return partition->options.is_compacted && done > before && 2 * (done - before) >= held;
 }
 
-/* Return the size of the key map for the records up to @limit, so that a small log gets a small
- * map. A record needs at most two entries, for its key and its producer. */
+/* Return the size of the hash map needed to compact the records up to @limit; a small log gets a
+ * small map. The map holds the latest offset of each key and of each producer, so a record adds at
+ * most two entries. */
 static uint64_t map_bytes(const struct partition *partition, int64_t limit)
 {
     uint64_t records =
@@ -450,7 +452,7 @@ void shard_compaction_step(struct shard *shard, bool is_check_due)
         shard->position_end - cleaner->position >= segment_bytes_min(shard)) {
         compactions_check(shard);
     }
-    /* If a compaction ends in the first round, the second starts the next one. */
+    /* Run a second time if a compaction finishes, so that the next compaction starts at once. */
     for (int round = 0; round < 2; round++) {
         compactions_start(shard);
         uint32_t running = cleaner->running;

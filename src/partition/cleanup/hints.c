@@ -95,8 +95,9 @@ void hints_load(struct shard *shard)
     }
     int error = io_open(io, path, IO_OPEN_READ, &file);
     shard->hints.may_exist = error != ENOENT;
-    /* The hints file records how long ago each deleted log was deleted. Until it has been read,
-     * assume the worst: that it still lists a log that has since been restored. */
+    /* The hints file records how long ago each deleted log was deleted. Until it is read, assume
+     * that it lists a log that has since been restored. Such an entry must be removed before that
+     * log is deleted again, or the log's files would be removed too early. */
     shard->hints.may_list_live_logs = shard->hints.may_exist;
     if (error != 0) {
         return;
@@ -119,13 +120,15 @@ void hints_load(struct shard *shard)
 
 /* -- Writing -- */
 
-/* Encode the hints file: the scrub position and each deleted log's elapsed grace period. The caller
- * must free the result with io_free(). Returns NULL if out of memory. */
+/* Encode the hints file. It records how far the background checksum scan has got, and how long each
+ * deleted log has been waiting for its files to be removed. The caller must free the result with
+ * io_free(). Returns NULL if out of memory. */
 static uint8_t *hints_encode(struct shard *shard, size_t *ret_count)
 {
     struct shard_hints *hints = &shard->hints;
     uint32_t rows = shard->deleted_count;
-    /* Omitting a deleted log from the file is safe: it only delays the log's final removal. */
+    /* Save at most HINTS_ROWS_MAX deleted logs. Leaving one out is safe: after a restart, it merely
+     * waits longer before its files are removed. */
     rows = rows < HINTS_ROWS_MAX ? rows : HINTS_ROWS_MAX;
     size_t count = FILE_BYTES_MIN + (size_t)rows * ROW_BYTES;
     uint8_t *data = io_alloc(shard->io, count, 1);
@@ -188,8 +191,9 @@ static void hints_job_run(struct work *work)
     hints_write_file(&work->as.hints);
 }
 
-/* Record the result of the background job that wrote the hints file, which saves the scrub position
- * and the grace periods of deleted logs. */
+/* Record the result of the background job that wrote the hints file. That file saves the position
+ * of the background checksum scan, and how long each deleted log has been waiting for its files to
+ * be removed. */
 static void hints_apply(struct shard *shard, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FINISHED);
@@ -294,8 +298,9 @@ enum pyr_err hints_remove(struct shard *shard, struct pyr_error *reterr)
     }
     hints->may_exist = false;
     hints->may_list_live_logs = false;
-    /* The removed file also recorded how long each of the other deleted logs has been waiting for
-     * permanent removal. Write a new file soon, so that a restart does not reset those times. */
+    /* The hints file, removed above, held the time since deletion of every deleted log that is
+     * still on disk. Write it again soon, or a restart would reset those times and keep the logs on
+     * disk for longer. */
     uint64_t soon_ns = io_now_mono_ns(shard->io) + HINTS_INTERVAL_NS;
     hints->due_ns = hints->due_ns == 0 || hints->due_ns > soon_ns ? soon_ns : hints->due_ns;
     return PYR_OK;

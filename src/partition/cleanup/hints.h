@@ -11,10 +11,11 @@
  * clock set forward would end a grace period early and destroy data. Monotonic time can only err on
  * the late side.
  *
- * A log that is deleted, restored and deleted again starts a new grace period under the same log
- * id, and must not inherit the old elapsed time. So the file is removed durably before a restore,
- * and before a deletion if it may list a log that was restored by hand. It is stored in the WAL
- * directory, which gets a new name when the shard count changes, so a stale file cannot reappear.
+ * A log that is deleted, restored and deleted again must start a full new grace period. So the
+ * hints file is removed durably before a restore. An operator who restores a log by hand skips that
+ * step, so the file is also removed before a deletion if it may still list a live log. Changing the
+ * shard count creates new WAL directories; the file is kept in the shard's WAL directory so that a
+ * file from before such a change is never read.
  *
  * Invariants:
  *   NTE-1  the hints file records how long ago each deleted log was deleted, and never overstates
@@ -34,17 +35,18 @@ struct shard;
 #define HINTS_FILE_NAME     "notes"
 #define HINTS_NEW_FILE_NAME "notes.new" /* Temporary name of the file while it is being written. */
 
-/** Load the scrub position and the deleted logs' elapsed grace periods from the hints file of
- * @shard. Call after the deleted logs have been found. A missing or unreadable file is ignored.
- * Blocks. */
+/** Load the state that hints_save() stored for @shard: how far the background scrub has come, and
+ * how long each deleted log has been waiting for its files to be removed. Call after the shard has
+ * built its list of deleted logs. A missing or unreadable hints file is ignored. Blocks. */
 void hints_load(struct shard *shard);
 
 /** Start saving two things, if they have changed and a save is due: how far the background scrub
  * has come, and how long each deleted log has been waiting for its files to be removed. */
 void shard_hints_step(struct shard *shard);
 
-/** At close, synchronously save the hints file: the scrub position, and how much of each deleted
- * log's grace period has elapsed. Errors are ignored. */
+/** At close, save the hints file and wait for the write. The file records how far the background
+ * scan for corruption has come, and how long ago each deleted log was deleted. Errors are
+ * ignored. */
 void hints_save(struct shard *shard);
 
 /**

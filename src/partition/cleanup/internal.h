@@ -16,8 +16,9 @@ void shard_retention_step(struct shard *shard);
 /** Convert an age or byte @limit to a signed value, saturating at INT64_MAX. */
 int64_t retention_limit(uint64_t limit);
 
-/** Return @limit_ms plus a safety margin, for comparing with the age of a segment. The log stores
- * the current time only periodically, so a record can be younger than its computed age. */
+/** Return @limit_ms plus a margin that keeps retention from deleting records too early. The log
+ * stores the time only periodically, and a record's age counts from the last time stored before it.
+ * A record can therefore appear older than it is. */
 int64_t retention_age_ms(uint64_t limit_ms);
 
 /** Start and advance compactions. If @is_check_due is true, also check which logs need

@@ -60,9 +60,9 @@ int64_t retention_limit(uint64_t limit)
 
 int64_t retention_age_ms(uint64_t limit_ms)
 {
-    /* The log stores the time only periodically, and a record's age counts from the last time
-     * stored before that record. A record may therefore be up to CLOCK_RECORD_INTERVAL_MS younger
-     * than it appears. */
+    /* Retention measures a record's age from the last clock reading that the log stored before the
+     * record. Readings are stored only periodically, so the age can be too high by up to
+     * CLOCK_RECORD_INTERVAL_MS. Add that much to the limit, so that no record expires early. */
     int64_t age_ms = retention_limit(limit_ms);
     bool has_space =
         age_ms < INT64_MAX - CLOCK_RECORD_INTERVAL_MS && !MUTANT(expires_by_stamp_alone);
@@ -80,8 +80,10 @@ static bool has_only_clock_records(const struct partition *partition, int64_t of
            offset >= partition->clock_only_start;
 }
 
-/* Return the time that must be recorded in the log for the next segment to expire or roll by age,
- * or INT64_MAX if none will. Ages are measured against this recorded time, not the wall clock. */
+/* Return the time at which the next segment expires or rolls by age, or INT64_MAX if none will.
+ * Ages are measured against the newest clock reading that was written to the log, not against the
+ * wall clock, so the segment expires or rolls only once such a reading reaches the returned
+ * time. */
 static int64_t next_expiry_ms(const struct partition *partition)
 {
     ASSERT(partition->offset_start <= partition->offset_end);
@@ -106,8 +108,8 @@ static int64_t next_expiry_ms(const struct partition *partition)
     }
     int64_t base = 0;
     int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
-    /* Consider rolling the segment only if no appended data is still waiting to be written to it.
-     * Otherwise that write rolls the segment, or this check runs again after the write. */
+    /* Consider rolling the segment only if all appended data has been written to it. A pending
+     * write may roll the segment itself, and if it does not, this check runs again after it. */
     bool may_roll = partition->offset_written == partition->offset_end &&
                     !has_only_clock_records(partition, base);
     return may_roll && roll_ms < wanted_ms ? roll_ms : wanted_ms;

@@ -493,7 +493,8 @@ static bool deleted_is_forgotten(struct shard *shard, const struct deleted *dele
     return shard->checkpoints >= deleted->checkpoint && usage.position_oldest >= deleted->position;
 }
 
-/* Return the deleted log whose grace period ends first, or NULL while one is being removed. */
+/* Return the deleted log that is next in line to have its files removed. Returns NULL if the
+ * removal of any log is already in progress. */
 static struct deleted *deleted_first(struct shard *shard)
 {
     struct deleted *first = NULL;

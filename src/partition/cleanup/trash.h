@@ -12,9 +12,10 @@
  * shortened and followed by '~' and, in hexadecimal, the number that selects the log's shard. The
  * full name is in deleted.state.
  *
- * Recovery ignores checkpoint and WAL entries for the log id in such a name. The directory is
- * therefore removed only after a checkpoint that started after the rename. Removal deletes
- * deleted.state first, then the segments, then the metadata file.
+ * The checkpoint and the WAL may still mention a deleted log, and the renamed directory is what
+ * tells recovery to ignore those entries. So the directory is kept until a checkpoint that started
+ * after the rename has completed. Removal deletes deleted.state first, then the segments, then the
+ * metadata file.
  *
  * Invariants:
  *   DEL-1  deleting a log renames its directory. Once that rename is durable, only an explicit

@@ -8,7 +8,7 @@
  *   at  bytes
  *    0   4  size of this entry
  *    4  16  log id
- *   20   4  promised epoch
+ *   20   4  promised epoch (Raft's currentTerm)
  *   24   4  epoch of the last batch in segments, or -1
  *   28   8  log start offset
  *   36   8  recovery point: end offset of the synced segments
@@ -21,16 +21,16 @@
  *   88   4  epoch count, then for each: epoch (4), start offset (8)
  *    .   2  name size, then the name
  *    .   2  tail size, then the tail (see below)
- *    .   4  flags: 1 replicated, 2 relaxed acks (partition/replica/relaxed_ack.c)
- *    .   4  size of the cached batches
+ *    .   4  flags: 1 replicated, 2 may acknowledge before fsync (partition/replica/relaxed_ack.c)
+ *    .   4  size of the cached batches (see below)
  *    .   8  offset below which tombstones may have been purged
- *    .   4  size of the peer acknowledgements (partition/replica/peer_acks.c)
+ *    .   4  size of the log positions that peers have acknowledged (partition/replica/peer_acks.c)
  *    .  12  epoch and end offset of the log before it lost a damaged last segment, or zeros
  *           (partition/log/lost_tail.c)
  *    .   8  log start offset, not counting internal entries (partition/log/offsets.h)
  *    .   8  number of internal entries before the recovery point
  *    .  16  only with flag 4: an offset, and the time when the tombstones below it were compacted
- *    .      the peer acknowledgements, then the cached batches
+ *    .      the positions that peers have acknowledged, then the cached batches
  *
  * The tail is the partial block before the recovery point. A later append rewrites that block and a
  * power failure may tear it after the WAL has dropped its entries, so the checkpoint holds a copy.
@@ -100,7 +100,8 @@ struct log_state {
     /* When encoding: bytes to leave after this encoded state for the log's uncommitted batches,
      * which the caller copies there. */
     size_t cached_bytes;
-    /* After decoding: the uncommitted batches stored in the entry. Borrowed. */
+    /* After decoding: the log's uncommitted batches, which the checkpoint stores along with this
+     * state. Points into the buffer that was decoded. */
     struct bytes cached;
 };
 

@@ -2,9 +2,9 @@
 /*
  * The file pyralog.store marks a directory as a data directory. It is plain text, so that a person
  * can read it. Its lines are, in order: the format version, the directory's unique id, the shard
- * count, the number that names the current set of WAL directories, the state (`new` until the WALs
- * exist, then `ready`), the Pyralog version that created the directory, and a CRC32C of the lines
- * above. See marker_print().
+ * count, the WAL generation (each shard's WAL is in wal/<generation>.<shard>), the state (`new`
+ * until the WALs exist, then `ready`), the Pyralog version that created the directory, and a CRC32C
+ * of the lines above. See marker_print().
  */
 #include "partition/datadir/datadir.h"
 

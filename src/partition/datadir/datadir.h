@@ -49,7 +49,7 @@ struct dir {
     /* The store is new and not all of its WALs exist yet, so a missing one is not an error. */
     bool is_new;
     uint64_t quarantined; /* Entries quarantined since opening. */
-    /* Entries already in the quarantine directory when the data directory was opened. */
+    /* Number of unexpected files that earlier runs moved to the quarantine/ subdirectory. */
     uint64_t quarantined_before;
 };
 

@@ -9,12 +9,13 @@
  * newest is over a second old. One is also written when advancing the clock would expire or roll a
  * segment, unless the log holds nothing but clock records.
  *
- * The expected time is the last clock record plus the elapsed monotonic time. A new record uses the
- * wall clock if it is within an hour of that, and the expected time otherwise. A badly wrong wall
- * clock thus only delays expiry. The operator can accept a larger jump when opening the store.
+ * A new clock record normally holds the wall clock time. If that is over an hour away from the
+ * expected time (the last record plus the monotonic time since), the expected time is used instead.
+ * A badly wrong wall clock can thus delay expiry, but cannot expire data much too early. The
+ * operator can accept a larger jump when opening the store.
  *
- * A log without time-based retention or rolling needs no clock records. Once it has one it keeps
- * getting them, because later batches would otherwise appear as old as that record.
+ * A log without time-based retention or rolling needs no clock records. But a log that already has
+ * one keeps writing them, because a batch's age is measured from the clock record before it.
  *
  * A follower uses only its leader's clock records, and truncation sets the clock back to the last
  * remaining one. Replicas with the same batches thus expire the same data.
@@ -43,8 +44,9 @@ static bool is_single_clock_record(const struct partition *partition, const stru
            clock_read(batch, &header, &clock_ms);
 }
 
-/* Start the log's retention clock from the newest time recorded in the log. Use the wall clock
- * instead if no time is recorded, or if the operator has accepted a clock jump (@accepts_step). */
+/* Initialize the log's own clock, which retention uses, to the newest time recorded in the log. Use
+ * the wall clock instead if no time is recorded, or if the operator has confirmed that a large jump
+ * in the wall clock is correct (@accepts_step). */
 static void clock_set_base(struct partition *partition, bool accepts_step)
 {
     struct io *io = partition->shard->io;
@@ -59,9 +61,9 @@ void clock_start(struct partition *partition, bool accepts_step)
     ASSERT(partition->clock_ms >= 0);
 
     clock_set_base(partition, accepts_step);
-    /* Detect a last segment that holds only a clock record (a control batch that stores the time).
-     * With no data to expire, it needs no further clock records. Failing to detect this is
-     * harmless: one more clock record is written. */
+    /* Retention measures age by clock records, which are control batches that store the time. If
+     * the last segment holds only one such record, note that it has no data to expire, so that
+     * retention appends no more of them. Missing this case only costs one extra clock record. */
     struct segment_end end = segment_log_end(partition->segments);
     if (partition->clock_only_end == 0 && partition->clock_ms > 0 &&
         end.offset == partition->offset_end && is_single_clock_record(partition, &end)) {

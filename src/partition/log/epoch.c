@@ -77,8 +77,9 @@ enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error
     if (partition->entry_number > 0) {
         return PYR_OK;
     }
-    /* Make the log's first WAL entry record the current promised epoch. Recovery may replay it on
-     * top of a checkpoint that already holds that epoch, and must not lower it. */
+    /* The log has no WAL entry yet, so write one that records the replica's current epoch (Raft's
+     * currentTerm). A checkpoint may already hold this epoch; replaying the entry is harmless,
+     * because recovery keeps the highest epoch that it finds. */
     const struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
                                     .log = partition->id,
                                     .epoch = partition->epoch,

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Log operations for use within src/partition: writing WAL entries, recording the time in a log for
- * retention, and working out where a log ended before recovery dropped its damaged tail.
+ * Log operations for use within src/partition. They write WAL entries, append records of the
+ * current time (which retention uses to tell the age of data), and compute where a log ended before
+ * recovery dropped a damaged last segment.
  *
  * Threads: only the thread that owns the shard.
  */
@@ -15,19 +16,20 @@
  * entry. */
 uint32_t append_commit_lag(const struct partition *partition, int64_t offset);
 
-/** Start computing where @partition ended before recovery dropped its damaged last segment. @state
- * is its checkpoint entry. Returns false if out of memory. */
+/** Recovery has dropped the damaged last segment of @partition. Start computing where the log ended
+ * before that loss, beginning with the log's @state as saved in the last checkpoint. Returns false
+ * if out of memory. */
 bool lost_tail_start(struct partition *partition, const struct log_state *state);
 
-/** Record a batch seen in WAL replay, to work out where @partition ended before its damaged tail
- * was dropped. */
+/** Note that WAL replay found a batch of @partition. If recovery has dropped the partition's
+ * damaged last segment, these calls are used to compute where the log ended before that loss. */
 void lost_tail_on_append(struct partition *partition,
                          int32_t epoch,
                          int64_t offset,
                          int64_t offset_end);
 
-/** Note that WAL replay truncated the log at @offset. Used to compute where the log ended before
- * recovery dropped a damaged segment. */
+/** Note that WAL replay truncated the log at @offset. If recovery has dropped the partition's
+ * damaged last segment, this call helps to compute where the log ended before that loss. */
 void lost_tail_on_truncate(struct partition *partition, int64_t offset);
 
 /** Note that WAL replay reset the log to @position. Used to compute where the log ended before
@@ -84,9 +86,9 @@ bool clock_is_due(struct partition *partition);
  * cache space reserved for another batch. Errors are those of partition_append(). */
 MUST_CHECK enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr);
 
-/** Note that the control batch just appended at @offset holds no user data, so retention need not
- * expire it. Otherwise an idle log would never stop writing: expiring one control batch appends
- * another, which stores the current time. */
+/** Mark the control batch just appended at @offset as having no user data, so that retention does
+ * not start a deletion just for this batch. Deleting old batches itself appends a control batch, so
+ * without this mark an idle log would keep deleting and appending forever. */
 void clock_note_idle(struct partition *partition, int64_t offset);
 
 /** Advance the log's clock to @clock_ms, a time that the leader recorded in the log. */
@@ -96,9 +98,9 @@ void clock_follow(struct partition *partition, int64_t clock_ms);
  * is still recorded in the log. */
 void clock_on_truncate(struct partition *partition);
 
-/** Set the time that retention uses as "now" for this log back to @clock_ms, the newest time
- * recorded in the log, if "now" is later. That happens when "now" was taken from a segment that
- * recovery dropped (partition/log/lost_tail.c). */
+/** Each log has a clock by which retention measures ages. If that clock is ahead of @clock_ms, the
+ * newest time recorded in the log, set it back to @clock_ms. The clock can be ahead if it was read
+ * from a damaged segment that recovery then dropped (partition/log/lost_tail.c). */
 void clock_rewind(struct partition *partition, int64_t clock_ms);
 
 /** Set the time that retention uses as "now" for this log to @clock_ms. Call this after the log's

@@ -2,16 +2,16 @@
 /*
  * Lets a replica start without its damaged newest segment, while remembering how long its log was.
  *
- * The segment is moved to quarantine/. Other replicas may have committed data based on this
- * replica's acknowledgements. So until its log is as long as before, the replica does not campaign
- * or vote for a candidate with a shorter log, and it reports its previous log end to quorum reads
- * (replication/rollback_check.c). The replica knows how much it lost, and its promised epoch is
- * intact in the WAL and the checkpoint, so it need not rejoin as a new member.
+ * The segment is moved to quarantine/. The replica may have acknowledged the lost records, so they
+ * may be committed. Until it has caught up to its old log end, it therefore does not campaign,
+ * votes only for candidates whose log reaches that end, and reports that end when asked where its
+ * log ends (replication/rollback_check.c). It need not rejoin as a new member, because it knows how
+ * much it lost and still knows the highest epoch in which it has voted or followed a leader.
  *
- * WAL replay computes the previous log end, starting from the checkpoint and applying the appends
- * and truncations in the WAL. The result must be checkpointed before the replica takes part in
- * replication (config_open). Otherwise, a second restart would compute it from WAL entries written
- * both before and after the segment was dropped.
+ * Startup computes the old log end by applying the WAL's appends and truncations to the log end in
+ * the checkpoint. The result must be checkpointed before the replica takes part in replication
+ * (config_open). Otherwise, replication would add WAL entries for the shortened log, and a second
+ * restart would apply them to the old log end and get a wrong result.
  */
 #include "partition/log/internal.h"
 #include "replication/epoch_cache.h"
@@ -73,8 +73,9 @@ void lost_tail_on_truncate(struct partition *partition, int64_t offset)
     ASSERT(partition->is_replicated);
     ASSERT(offset >= 0);
 
-    /* If this replica lost the end of its log earlier, it can now forget how long the log was: the
-     * leader that ordered this truncation had all committed data. */
+    /* A replica that lost the end of its log to corruption remembers its old log end, and refuses
+     * to vote for shorter logs, which might lack committed data. A truncation ends that
+     * restriction, because it comes from an elected leader, which has all committed data. */
     if (!partition->lost_tail) {
         partition->previous_log_end = (struct quorum_position){0};
     } else if (offset > 0 && offset < partition->lost_tail->epochs.offset_end) {

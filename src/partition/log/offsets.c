@@ -10,9 +10,9 @@ struct target {
     bool is_record_offset;
 };
 
-/* Return whether @offset is at or before @target. @offset counts the control entries that users
- * never see, such as leader changes, but @target may not. @internal_count is the number of those
- * entries before @offset. */
+/* Return whether @offset is at or before @target. @offset counts all log entries, including those
+ * hidden from users, such as leader changes. If target.is_record_offset, @target counts only user
+ * records, so the @internal_count hidden entries before @offset are subtracted first. */
 static bool is_reached(struct target target, int64_t offset, int64_t internal_count)
 {
     return offset - (target.is_record_offset ? internal_count : 0) <= target.offset;

@@ -111,10 +111,10 @@ MUST_CHECK enum pyr_err partition_check_leader_batches(const struct partition *p
 /**
  * Append a leader's batches unchanged. They must have passed partition_check_leader_batches().
  *
- * They must start at the log end, with non-decreasing epochs no higher than the promised epoch
- * (PAR-8); otherwise this returns PYR_ERR_CONDITION. *@ret_bytes receives the size of the whole
- * batches appended, even on error. @since_ns and other errors are as for partition_reserve() and
- * partition_append().
+ * They must start at the log end, and their epochs must not decrease or exceed this replica's
+ * current epoch (PAR-8); otherwise this returns PYR_ERR_CONDITION. *@ret_bytes receives the total
+ * size of the batches that were appended, even on error. @since_ns is when the batches arrived
+ * (0: now). Other errors are those of partition_reserve() and partition_append().
  */
 MUST_CHECK enum pyr_err partition_append_follower(struct partition *partition,
                                                   struct bytes batches,
@@ -212,13 +212,14 @@ MUST_CHECK enum pyr_err partition_view_acquire(struct partition *partition,
 void partition_view_release(struct partition *partition, struct partition_view *view);
 
 /*
- * A reader must not miss the tombstone of a record that it has read (CMP-1). Each replica purges
- * tombstones on its own schedule, and a reader may switch replicas. So the reader keeps an offset,
- * `cleaned_to`, up to which compaction had run on all the batches that it has read. It may safely
- * miss tombstones below that offset: the records that they delete were gone before it read.
+ * A reader that has read a record must also see the tombstone that deletes it (CMP-1). But each
+ * replica purges tombstones on its own schedule, and a reader may switch replicas. So each read
+ * reports the offset up to which the log had been compacted, and the reader keeps the lowest such
+ * offset in `cleaned_to`. Missing a tombstone below `cleaned_to` is harmless: compaction had
+ * already removed the records that it deletes, so the reader never saw them.
  *
- * A reader that starts at the log start has read nothing, so its `cleaned_to` begins at INT64_MAX.
- * One that starts elsewhere may have read anything before, so its `cleaned_to` begins at 0.
+ * A reader that starts at the log start has seen no records, so its `cleaned_to` begins at
+ * INT64_MAX. Any other reader may have seen any earlier record, so its `cleaned_to` begins at 0.
  */
 
 /* How far compaction had progressed for the batches that one read returns. */
@@ -229,22 +230,24 @@ struct compaction_marks {
     int64_t purged_to; /* The batches may lack tombstones below this offset. */
 };
 
-/** Return how far compaction had progressed for the batches read from @segment. Call this right
- * after acquiring @segment, before compaction can progress further. */
+/** Return the log's compaction progress, which a reader of @segment needs to detect that it missed
+ * a removed tombstone. Call this right after taking the reference to @segment: a later call could
+ * report compaction that the referenced data does not reflect. */
 struct compaction_marks partition_compaction_marks(const struct partition *partition,
                                                    const struct segment_view *segment);
 
-/** Return whether a reader can use the batches read at @offset without missing a tombstone that
- * compaction removed (CMP-1). @marks says how far those batches were compacted. On success, update
- * *@cleaned_to, the lowest compaction progress among the batches that the reader has used. */
+/** Return false if a reader that continues at @offset may miss a tombstone that compaction removed
+ * (CMP-1). @marks says how far the batches at @offset were compacted. All batches read so far were
+ * compacted up to offset *@cleaned_to; on success, lower it if needed to cover the new ones too. */
 MUST_CHECK bool compaction_marks_accept(struct compaction_marks marks,
                                         int64_t offset,
                                         int64_t *cleaned_to);
 
-/** Like partition_view_acquire(), but return PYR_ERR_OUT_OF_RANGE if compaction may have removed a
- * tombstone that the reader needs; the reader must then restart at the log start. Checks and
- * updates *@cleaned_to, the offset up to which everything read so far had been compacted. @cursor
- * may be NULL. */
+/** Acquire a reference to the committed batches from @offset on, as partition_view_acquire() does.
+ * Return PYR_ERR_OUT_OF_RANGE if compaction may have removed the tombstone of a record that the
+ * reader has already read; the reader must then restart at the log start. The reader keeps
+ * *@cleaned_to between calls: all batches that it has read were compacted up to that offset.
+ * @cursor may be NULL. */
 MUST_CHECK enum pyr_err partition_view_continue(struct partition *partition,
                                                 int64_t offset,
                                                 struct cache_cursor *cursor,

@@ -85,8 +85,9 @@ bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int6
     if (marks.purged_to > offset && marks.purged_to > *cleaned_to) { /* CMP-1 */
         return false;
     }
-    /* Only a record at @offset + 1 or later can replace the record at @offset. The data read is
-     * therefore trivially compacted up to @offset + 1, even if compaction has not got that far. */
+    /* Data counts as compacted up to X if no record in it has a newer record with the same key
+     * below X. Data that starts at @offset always meets this for X = @offset + 1, even if
+     * compaction never ran, because it has at most one record below X. */
     int64_t clean = marks.cleaned_to > offset ? marks.cleaned_to : offset + 1;
     *cleaned_to = clean < *cleaned_to ? clean : *cleaned_to;
     return true;

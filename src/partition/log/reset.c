@@ -83,10 +83,10 @@ enum pyr_err partition_reset_check(struct partition *partition, struct pyr_error
     return err == PYR_OK ? segment_log_reset_check(partition->segments, reterr) : err;
 }
 
-/* Call when @partition's log is discarded to continue at a later offset. Its unsynced WAL entries
- * are then obsolete, so set their end offsets to @durable, its new durable offset: syncing them
- * must not advance that offset. If @is_new, skip the last entry, which records the discarding
- * itself. */
+/* Call after @partition's log is emptied to restart at a later offset. Syncing a WAL entry normally
+ * advances the log's durable offset to the entry's end offset. The entries still queued describe
+ * discarded data, so set their end offsets to @durable, the new durable offset. If @is_new, the
+ * last queued entry records the emptying itself and is left unchanged. */
 static void pending_set_offsets(struct partition *partition, int64_t durable, bool is_new)
 {
     struct shard *shard = partition->shard;

@@ -9,9 +9,10 @@
  * lowered to the new end: later appends reuse the truncated offsets, and syncing the old entries
  * must not mark the new data as durable.
  *
- * A checkpoint in progress is retargeted to the truncation offset and made to cover the
- * truncation's WAL entry. Otherwise recovery would re-append truncated batches, or mistake them for
- * a gap (partition/recovery/recovery.c).
+ * If a checkpoint is in progress, it saves the log only up to the truncation offset, and tells
+ * recovery to skip the log's WAL entries up to and including the truncation. Replaying those
+ * entries would bring back truncated batches, or hit an append that starts past the end of the
+ * saved log, which recovery reports as corruption.
  */
 #include <inttypes.h>
 
@@ -93,8 +94,8 @@ void truncate_cache(struct partition *partition, int64_t offset)
     if (partition->offset_durable > offset) {
         partition->offset_durable = offset;
     }
-    /* [clock_only_start, clock_only_end) holds only control batches that record the time. If it is
-     * truncated, forget the range; at worst one unneeded such batch is appended later. */
+    /* Forget the range of control batches that only store the time if the truncation reaches it.
+     * This is safe: at worst, retention later stores the time once more than necessary. */
     if (partition->clock_only_end > offset) {
         partition->clock_only_start = 0;
         partition->clock_only_end = 0;

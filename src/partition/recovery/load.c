@@ -209,8 +209,9 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
     return PYR_OK;
 }
 
-/* Open @partition without its segments from @damaged on; see lost_tail.c. If the log starts in one
- * of them, open it empty; the leader supplies the start offset. */
+/* Open @partition with only the segments below the offset @damaged (see lost_tail.c). If the log
+ * start offset is at or past @damaged, no records remain, so open the log empty. The leader will
+ * then supply the start offset. */
 static enum pyr_err partition_open_without_tail(struct partition *partition,
                                                 const struct log_state *state,
                                                 int64_t damaged,
@@ -225,8 +226,8 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
         left = *state;
         left.offset_end = damaged;
     }
-    /* An earlier attempt to open this log may have failed because it dropped too few damaged
-     * segments. Discard the state of that attempt. */
+    /* This function runs a second time if its first run found more damage in an earlier segment.
+     * Free the first run's record of which part of the log was lost. */
     lost_tail_free(partition);
     if (!lost_tail_start(partition, state)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s'", partition->name);

@@ -85,8 +85,9 @@ MUST_CHECK enum pyr_err log_load_add_to_shard(struct log_load *load,
  * log_loader_finish(). */
 MUST_CHECK enum pyr_err log_loader_init(struct log_loader *loader, struct pyr_error *reterr);
 
-/** Return a free log_load for the next log to open, with only its `shard` field set. Waits if all
- * are in use. Returns NULL once any log has failed to open. */
+/** Return an unused struct in which the caller describes the next log to open. Only its `shard`
+ * field is set. Waits if all of @loader's structs are in use. Returns NULL once any log has failed
+ * to open. */
 struct log_load *log_loader_next(struct log_loader *loader);
 
 /** Start opening the log described in the struct that log_loader_next returned. */

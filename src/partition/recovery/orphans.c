@@ -50,8 +50,9 @@ static enum pyr_err dir_has_segments(struct io *io,
     return PYR_OK;
 }
 
-/* Check whether @path has a valid deleted.state file. Deleting a log writes this file, and it
- * remains for a while if the deletion is undone, so it identifies a log that was just restored. */
+/* Check whether the log directory @path has a valid deleted.state file. Deleting a log writes this
+ * file. Undoing the deletion moves the directory back but removes the file only later, so finding
+ * the file here means that the log was recently restored. */
 static enum pyr_err dir_has_state(struct io *io,
                                   const char *path,
                                   const struct log_id *id,
@@ -70,9 +71,9 @@ static enum pyr_err dir_has_state(struct io *io,
     return PYR_OK;
 }
 
-/* Inspect a log directory that the checkpoint does not list, on the thread pool, and return whether
- * to open it. Only an empty log is opened here, because opening truncates segments and the
- * directory might be a user's backup copy. */
+/* Inspect a log directory that the checkpoint does not list, and return whether to open it now.
+ * Runs on the thread pool. Returns true only for an empty log: opening a log can truncate its
+ * segments, which must not happen if the directory is a user's backup copy. */
 static bool orphan_inspect(struct log_load *load)
 {
     struct shard_orphan *orphan = load->ctx;
@@ -101,9 +102,10 @@ static bool orphan_inspect(struct log_load *load)
     return err == PYR_OK && !orphan->has_state && !orphan->has_segments;
 }
 
-/* Handle a log directory that the checkpoint does not list: quarantine it or add it to the shard.
- * Two cases are left for later: a log that was deleted and then restored (it has a deleted.state
- * file), and any other log that has segments, which WAL replay handles. */
+/* Handle a log directory that the checkpoint does not list. If it is invalid or duplicates another
+ * log's id, move it to quarantine. Otherwise, if its log is empty, add the log to the shard. A
+ * later recovery step opens logs that have segments or that were being restored after a
+ * deletion. */
 static enum pyr_err orphan_on_loaded(struct log_loader *loader,
                                      struct log_load *load,
                                      struct pyr_error *reterr)

@@ -2,20 +2,21 @@
 /*
  * Recovery has three steps.
  *
- * Step 1 opens each log in the checkpoint, in parallel (load.h), and truncates its segments to the
- * recovery point. The WAL has everything after that.
+ * Step 1 opens the logs listed in the checkpoint, in parallel (load.h). It truncates each log's
+ * segments to the recovery point, the end that the checkpoint records. The WAL has all later data.
  *
- * Step 2 replays the WAL. Each entry number must follow the previous one or be covered by the
- * checkpoint. Each append is compared with the log end:
+ * Step 2 replays the WAL. Each log numbers its WAL entries, and after the checkpoint these numbers
+ * must have no gaps. The offset of each append is compared with the log end:
  *
  *   offset == end                 appended to the cache
  *   offset <  end, same epoch     already in a segment: skipped
  *   offset <  end, higher epoch   replaces the tail: the log is truncated first
  *   offset >  end                 a gap: reported as corruption
  *
- * A replicated log's segments are never truncated (PAR-9). For such a log, an append below the end
- * or with an older epoch is skipped, and a truncation removes only cached batches. A WAL entry that
- * emptied the log and restarted it at a later offset is applied again (partition/log/reset.c).
+ * A replicated log's segments hold only committed batches, so step 2 never truncates them (PAR-9).
+ * For such a log, an append below the end or with an older epoch is skipped, and a truncation
+ * removes only cached batches. A WAL entry that emptied the log and restarted it at a later offset
+ * is applied again (partition/log/reset.c).
  *
  * Step 3 quarantines directories with data that neither the checkpoint nor the WAL mentions
  * (FLD-3).
@@ -324,9 +325,9 @@ static enum pyr_err recover_truncate(struct partition *partition,
     return PYR_OK;
 }
 
-/* Check that the sequence number of the WAL @entry follows the log's previous one (PAR-5). Numbers
- * covered by the checkpoint may have gaps: a crash can lose unsynced WAL entries whose data is
- * already in segments. */
+/* Each log numbers its WAL entries consecutively. Check that @entry has the next number for its log
+ * (PAR-5). Gaps are allowed up to the number saved in the checkpoint: those entries' data is
+ * already in segments, so a crash may have lost them from the WAL without harm. */
 static enum pyr_err recover_number(struct partition *partition,
                                    const struct wal_entry *entry,
                                    struct pyr_error *reterr)

@@ -17,9 +17,9 @@ MUST_CHECK enum pyr_err recovery_run(struct shard *shard,
 /** Return whether the payload of a WAL entry is an intact batch; see wal_verify_fn. */
 bool recovery_verify(void *ctx, const struct wal_replay_entry *entry);
 
-/** Inspect the log directories that are missing from the list of logs in the shard's checkpoint
- * file. Open those that hold an empty log, or one that was restored after deletion. Quarantine
- * those that hold no log, and leave the rest for WAL replay. Blocks. */
+/** Inspect the log directories that the shard's checkpoint file does not list. Open a log that is
+ * empty, or that was restored after deletion. Leave any other valid log for WAL replay. Move a
+ * directory without valid log metadata to the quarantine directory. Blocks. */
 MUST_CHECK enum pyr_err orphans_find(struct shard *shard,
                                      struct shard_report *report,
                                      struct pyr_error *reterr);

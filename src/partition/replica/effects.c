@@ -37,8 +37,8 @@ void replica_send_to(struct replica *replica,
     const struct peer_msg msg = {.envelope = replica->consensus.self,
                                  .message = *message,
                                  .batches = batches};
-    /* A recipient with this node's own id is the replica that was on the node's previous disk, and
-     * no longer exists. */
+    /* If the recipient has this node's own id, it is an old replica that was lost when this node's
+     * disk was replaced. Drop the message. */
     bool is_former = node_id_equal(to->node, replica->options.self.node);
     if (!replica->is_stopping && !is_former) {
         replica->options.send(replica->options.ctx, to, &msg);
@@ -214,9 +214,10 @@ static enum pyr_err effect_run(struct replica *replica,
 
 /* -- Deferred effects -- */
 
-/* If an append is waiting for space and a commit is queued behind it, apply the commit now, up to
- * the current log end. Only committed batches can be flushed to segments, which frees cache and WAL
- * space. */
+/* The replica carries out the actions that consensus requests in order. If an append is waiting for
+ * cache or WAL space, let later commit offset updates skip ahead of it, capped at the current log
+ * end. Committing lets batches be flushed to segments, which frees the space that the append
+ * needs. */
 static void commit_early(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -245,8 +246,9 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
     ASSERT(replica_has_deferred(replica));
     ASSERT(partition->offset_committed <= partition->offset_end);
 
-    /* An append that is waiting for space has already passed the log-matching check, so a commit
-     * offset from the same leader is safe to apply (RPL-5). */
+    /* If the append that is waiting for space came from the sender of @committed, its log-matching
+     * check has already shown that this log matches that leader's. The commit offset can then
+     * safely advance, up to the local log end (RPL-5). */
     bool is_known = replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND &&
                     epoch == consensus->promised_epoch && number == consensus->leader;
     if (is_known) {
@@ -313,8 +315,8 @@ static void effects_defer(struct replica *replica, uint32_t index, struct bytes 
     commit_early(replica);
 }
 
-/* If commits depend on log writes that were postponed for lack of cache space, force the cache to
- * make space and retry them at once. */
+/* An append has failed with @err and was postponed. If the cause is a full cache, and nothing more
+ * can commit without that append, raise the cache limit and retry at once. */
 static void resume_if_forced(struct replica *replica, enum pyr_err err)
 {
     ASSERT(is_retryable(err));
@@ -403,8 +405,8 @@ void effects_abandon_append(struct replica *replica)
 
 bool effects_allow_durable(const struct replica *replica)
 {
-    /* MEM-2: the log may be reported as durable while an append to it is postponed, but not while a
-     * truncation is: the log then still holds the records that are to be removed. */
+    /* MEM-2: do not report the durable offset while a truncation is waiting to run, because that
+     * offset may cover records that are about to be removed. A waiting append is harmless. */
     return !replica_has_deferred(replica) ||
            replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
 }

@@ -14,10 +14,11 @@
  *   to repair     The replica replaces its own segments, up to the damaged or the last
  *                 compacted one. The rest of the log stays, and the replica keeps working.
  *
- * The batches are committed, so any replica may supply any range, including this one. Sources have
- * compacted to different offsets, and may compact during the copy. The copy is therefore treated
- * like any other reader of a compacted log: it rejects a range that may lack a tombstone for a
- * record that it has already copied (CMP-1). If no source is acceptable, it starts over.
+ * The batches are committed, so any replica, even the local one, may supply any offset range. But
+ * replicas compact independently: after a record has been copied, the source of a later range may
+ * already have dropped the tombstone that deletes it. The deleted key would then reappear, so a
+ * range that may lack such a tombstone is rejected (CMP-1). If no replica can supply an acceptable
+ * range, the copy starts over.
  *
  * Invariants:
  *   CMP-2  a replica neither acknowledges nor votes with copied segments before they are durable
@@ -36,9 +37,9 @@ enum install_state {
     INSTALL_STARTING, /* Waiting for compaction to stop. */
     INSTALL_ASKING,   /* Waiting for batches. */
     INSTALL_WRITING,  /* Job: stage the batches. */
-    /* The new segments are written but not yet in use. A follower that is catching up now waits for
-     * the leader to resend INSTALL_SNAPSHOT. A replica that is repairing corrupt data waits for a
-     * checkpoint. */
+    /* The copied segments are written, but the log has not switched to them. A follower that is
+     * catching up switches when the leader repeats its INSTALL_SNAPSHOT message. A replica that is
+     * repairing corrupt data switches after a new checkpoint has completed. */
     INSTALL_STAGED,
     INSTALL_DISCARDING, /* Job: delete the staged files. */
     INSTALL_COMMITTING, /* Job: save the snapshot and install.state. */
@@ -247,8 +248,8 @@ void install_free(struct replica *replica)
     if (!install) {
         return;
     }
-    /* Cancel the pending switch to the segments copied from a peer. The log stays open and may
-     * change, so recovery must not complete that switch after a restart. */
+    /* A file on disk may tell recovery to replace the log's segments with copies from a peer.
+     * Remove that file: the log stays open and may change, which would make the copies stale. */
     if (install_is_committing(replica) &&
         segment_install_forget(install->io, install->dir, &error) != PYR_OK) {
         shard_fail(replica->partition->shard, &error);
@@ -513,8 +514,9 @@ static void switching_step(struct replica_install *install, bool is_due)
             job_start(install, INSTALL_FINISHING);
         }
     } else {
-        /* When repairing corrupt data, switch to the copied segments now. A follower that copied
-         * them to catch up switches later, when it resets its log and calls install_apply(). */
+        /* The segments copied from other replicas are complete. If they repair corrupt data, start
+         * using them now. If this follower copied them to catch up, it starts using them later,
+         * when it resets its log and calls install_apply(). */
         install->state = INSTALL_COMMITTED;
         if (install->is_repair) {
             (void)!install_apply(replica, &error);

@@ -2,14 +2,15 @@
 /*
  * Resets a follower that needs data the leader has already deleted (Raft's InstallSnapshot).
  *
- * The leader sends the base offset of its first segment, the running hash of the log up to there,
+ * The leader sends the base offset of its first segment, a checksum of all the batches before it,
  * and a snapshot of the partition's state as of its commit offset. The follower empties its log,
  * restarts it at that base offset, and then replicates normally.
  *
- * The snapshot is needed because the producer state, fencing token, configuration and log start
- * cannot be rebuilt from the remaining log. It stays on disk until the log reaches its offset;
- * until then the replica lacks committed data and cannot lead (decisions/0010). Its configuration
- * applies at once, because removed voters of an older one could elect this replica.
+ * The remaining log is not enough to rebuild the producer state, fencing token, membership and log
+ * start, so the snapshot supplies them. The follower keeps the snapshot on disk until its log
+ * reaches the snapshot's offset; until then it lacks committed data and cannot lead
+ * (decisions/0010). The follower adopts the snapshot's membership at once. Under an older
+ * membership, voters that have since been removed could elect it.
  *
  * The follower first replaces its snapshot file and then records the reset in the WAL. After a
  * crash in between, it still has its old log. It then rebuilds the state from that log if the log

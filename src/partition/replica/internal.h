@@ -73,8 +73,8 @@ struct replica {
     uint64_t configured;
     int64_t catch_up_end; /* The offset that learners must reach to become voters. */
     uint64_t
-        /* When the leader chose catch_up_end, the offset that learners must reach to become voters.
-         * 0 if no learner is catching up. */
+        /* The time at which the leader set catch_up_end, the offset that learners must reach to
+         * become voters. 0 if no learner is catching up. */
         catch_up_ns;
     struct io_timer timer;
     /* The replica's status as last reported to the code that opened it. */
@@ -86,7 +86,7 @@ struct replica {
     bool is_stopping;
     bool has_reserved; /* Space at the log end is reserved for a batch that a caller is building. */
 
-    /* When the pending consensus actions, such as appends, began waiting for space. */
+    /* When the actions in `deferred`, such as appends, began waiting for cache or WAL space. */
     uint64_t deferred_ns;
     uint32_t deferred_first;
     uint32_t deferred_count;
@@ -123,8 +123,9 @@ struct replica {
     int64_t damage;     /* Offset of corrupt log data that needs repair, or -1. */
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
     struct replica_repair *repair;
-    struct peer_read *repair_sources; /* The reads for peers' repair requests, one per peer. */
-    uint64_t start_retry_ns;          /* When to retry advancing the log start, or UINT64_MAX. */
+    /* Local log reads for peers that asked for batches to repair their logs; one per peer. */
+    struct peer_read *repair_sources;
+    uint64_t start_retry_ns; /* When to retry advancing the log start, or UINT64_MAX. */
     /* On the leader: when it began waiting for the slowest voter in order to advance the log start
      * offset; 0 if it is not waiting. */
     uint64_t start_waits_ns;
@@ -148,7 +149,7 @@ void replica_sync_core(struct replica *replica);
  * if its status has changed, invokes its `changed` callback. */
 void replica_after_event(struct replica *replica);
 
-/** Stop participating permanently because of @error. */
+/** Mark @replica as failed with @error. It permanently stops taking part in replication. */
 void replica_fail(struct replica *replica, const struct pyr_error *error);
 
 /* -- scheduler.c -- */
@@ -160,7 +161,8 @@ void replica_schedule(struct replica *replica);
  * it requested earlier are waiting for cache or WAL space. */
 void replica_poll_heartbeats(struct replica *replica);
 
-/** Notify the owner if the status of @replica has changed. */
+/** Call the options.changed callback of @replica if its status (such as its leader, epoch or commit
+ * offset) has changed since the last notification. */
 void replica_notify_owner(struct replica *replica);
 
 /** Return whether actions of the consensus state machine are waiting for cache or WAL space. */
@@ -169,8 +171,8 @@ static inline bool replica_has_deferred(const struct replica *replica)
     return replica->deferred_count > 0;
 }
 
-/** Return whether the consensus state machine can accept an event now. If not, optional events are
- * dropped. */
+/** Return whether the consensus state machine can accept an event now. If not, callers drop events
+ * that are safe to lose, such as heartbeats. */
 static inline bool replica_accepts_events(const struct replica *replica)
 {
     return replica->failure.code == PYR_OK && !replica_has_deferred(replica) &&
@@ -203,9 +205,9 @@ struct quorum_position replica_first_position(const struct partition *partition)
 /** Fill @table with the epochs of @partition. Its capacity must be replica_epochs_count(). */
 void replica_epochs_fill(const struct partition *partition, struct epoch_table *table);
 
-/** Make space for more leader epochs in @replica's table of epochs, before the next consensus step.
- * If the table is full and at its maximum size, fail @replica and return false. If memory is short,
- * return true; the replica rejects appends and does not campaign until the table has space. */
+/** Grow @replica's table of leader epochs if it is nearly full. If the table is already at its
+ * maximum size, mark @replica as failed and return false. Running out of memory is not an error:
+ * the replica just rejects appends and does not campaign until a later call grows the table. */
 bool replica_epochs_grow(struct replica *replica);
 
 /** Make space in the epoch table for the @count epochs of new segments. Returns false if out of
@@ -261,7 +263,8 @@ void effects_resume(struct replica *replica);
  * freed. */
 void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int64_t committed);
 
-/** Return when to give up on the consensus actions that were deferred for lack of space. */
+/** @replica has log writes that wait for cache or WAL space. If the first is an append, return the
+ * time at which to abandon it. Otherwise return UINT64_MAX. */
 uint64_t effects_deadline_ns(const struct replica *replica);
 
 /** Drop the rest of a leader's APPEND message that is waiting for cache or WAL space. The batches
@@ -330,8 +333,8 @@ MUST_CHECK enum pyr_err quarantine_tail(const struct replica *replica,
  * acks before fsync or unclean elections, the offset that a write quorum holds. */
 int64_t propose_acknowledged_end(const struct replica *replica);
 
-/** Record in the next checkpoint whether @replica may acknowledge before fsync, if that has
- * changed. */
+/** If @replica has started or stopped acknowledging writes before fsync, arrange to record that in
+ * the shard's next checkpoint (the file that saves the state of its logs). */
 void relaxed_ack_update(struct replica *replica, bool is_stopping);
 
 /** Tell the consensus state machine which acknowledgements it may send before fsync. Returns false
@@ -346,8 +349,8 @@ MUST_CHECK enum pyr_err propose_check(const struct replica *replica, struct pyr_
 MUST_CHECK enum pyr_err propose_reserved(struct replica *replica, struct pyr_error *reterr);
 
 /** Encode @control as a control batch and append it like replica_append(). The caller must have
- * reserved write cache space for one batch. The control batch overwrites that space; on error, the
- * previous contents are restored. */
+ * reserved space for one batch in the write cache, and the control batch is built there. The caller
+ * may already have put a batch of its own in that space, so on error those bytes are restored. */
 MUST_CHECK enum pyr_err propose_control(struct replica *replica,
                                         const struct control *control,
                                         struct replica_proposal *ret_proposal,
@@ -396,9 +399,9 @@ MUST_CHECK enum pyr_err install_snapshot_apply(struct replica *replica,
  * case, the position in @msg is set to the end of the copied segments. */
 bool install_on_offer(struct replica *replica, struct peer_msg *msg);
 
-/** Start repairing a damaged segment by copying from other replicas. The copy replaces all segments
- * up to the damaged one or the last compacted one, whichever is later. Returns false if the repair
- * cannot start now. */
+/** Start repairing a damaged segment by copying from other replicas. The copy replaces the log from
+ * its start through the damaged segment, and also any later segments that have been compacted.
+ * Returns false if the repair cannot start now. */
 bool install_start_repair(struct replica *replica);
 
 /** Handle a peer's response to a segment copy request: write the batches in @msg to the new
@@ -433,8 +436,8 @@ void install_free(struct replica *replica);
 
 /* -- repair.c -- */
 
-/** Ask the replica @to for the batches of @range. While whole segments are being copied
- * (install_segments.c), @to may be this replica, which then reads the batches from its own log. */
+/** Send a request for the batches in @range to the replica @to. If @to is this replica itself, the
+ * request is served from the local log; install_segments.c uses this. */
 void repair_send_request(struct replica *replica,
                          const struct replica_id *to,
                          struct consensus_repair range);
@@ -468,7 +471,8 @@ int64_t replica_replay_start(const struct replica *replica);
 /** Return whether a durable snapshot covers @offset. If not, start writing one if possible. */
 bool replica_snapshot_covers(struct replica *replica, int64_t offset);
 
-/** Record that a durable snapshot exists at a position that the log has not reached yet. */
+/** Record that the snapshot on disk is at position @cursor, beyond the end of the local log. The
+ * replica cannot load the snapshot until its log has caught up to @cursor. */
 void replica_snapshot_await(struct replica *replica, struct quorum_position cursor);
 
 /** Rebuild the state derived from the log (such as producer sequences), from the snapshot or the

@@ -11,8 +11,9 @@
  * log, so the snapshot comes first (STR-2).
  *
  * A follower that needs deleted data must discard its log and copy the leader's whole log
- * (install_snapshot.c). The leader therefore waits for the slowest voter, but at most
- * START_WAIT_NS, so that a dead node cannot stop deletion until the other nodes' disks fill up.
+ * (install_snapshot.c). To avoid that, the leader first waits for the slowest voter to reach the
+ * new start offset. It waits at most START_WAIT_NS; otherwise a dead node would block deletion
+ * forever, and the other nodes' disks would fill up.
  *
  * Each replica deletes whole segments, whose boundaries differ between replicas. Replication starts
  * at the first offset of the segment that holds the log start (replica_first_position()).
@@ -148,15 +149,17 @@ enum pyr_err replica_delete_records(struct replica *replica,
 
 /* -- Advancing the log start, on every replica -- */
 
-/* Tell the consensus state machine when the first offset on disk advances. That can lag behind the
- * log start offset, because a segment is removed only after its successor has been written. */
+/* Tell the consensus state machine when the first offset on disk advances. That offset can lag
+ * behind the log start offset, because old records are deleted a whole segment at a time, and only
+ * once the next segment is on disk. */
 static void report_first_offset(struct replica *replica)
 {
     const struct partition *partition = replica->partition;
     struct consensus *consensus = &replica->consensus;
     ASSERT(partition->offset_start <= partition->offset_committed);
-    /* The log start known to the consensus state machine can exceed the committed offset only while
-     * the action that empties the log and restarts it there is still waiting to run. */
+    /* The consensus state machine moves its log start past the committed offset only when it asks
+     * for the local log to be emptied and restarted at a later offset. Until that request has run,
+     * replica_has_deferred() is true. */
     ASSERT(replica_has_deferred(replica) ||
            consensus->log_start.end <= partition->offset_committed);
 

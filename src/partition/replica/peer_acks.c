@@ -2,15 +2,15 @@
 /*
  * Persists the positions that peers have acknowledged, to detect a rolled-back disk.
  *
- * At startup a replica asks its peers what it had acknowledged to them
- * (replication/rollback_check.c). If its log now has less, its disk has lost writes. The peers must
- * remember these positions even after a cluster-wide power failure, so each peer saves them in its
- * checkpoints and, at most once a second per log, in the WAL entry that records the commit offset
- * (commit_write_entry).
+ * Each replica remembers the log position that each peer has acknowledged to it. A peer that
+ * restarts asks for that position (replication/rollback_check.c). If the peer's log now ends before
+ * that position, its disk has lost writes. To survive a cluster-wide power failure, the positions
+ * are saved in every checkpoint and, at most once a second per log, in the WAL entry that records
+ * the commit offset (commit_write_entry).
  *
- * The saved positions can be a second or two old. That detects a restored backup or a larger loss;
- * more recent losses are detected from the peers' own logs (see `furthest` in
- * replication/rollback_check.c).
+ * A saved position can be a second or two old, which is recent enough to detect a disk restored
+ * from a backup. To cover the loss of newer writes, the restarted peer also compares its log end
+ * with those of the other replicas (`highest_peer_log` in replication/rollback_check.c).
  *
  * The positions are valid only under the configuration in which they were saved, because a replica
  * may since have been removed, wiped and added again.
@@ -40,8 +40,8 @@ void peer_acks_store(struct partition *partition, struct bytes peer_acks)
         partition->peer_acks = is_ours ? io_alloc(io, peer_acks.count, 1) : NULL;
         partition->peer_acks_bytes = partition->peer_acks ? (uint32_t)peer_acks.count : 0;
     }
-    /* Skip the copy if the allocation failed. That is tolerable: these saved positions only help a
-     * peer to detect that its disk has lost writes. */
+    /* @peer_acks lists how much of the log each peer has acknowledged. If the allocation failed, do
+     * not store it: the list only helps a peer to detect that its disk has lost writes. */
     if (partition->peer_acks_bytes > 0) {
         memcpy(partition->peer_acks, peer_acks.data, partition->peer_acks_bytes);
     }

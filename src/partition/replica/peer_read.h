@@ -20,7 +20,7 @@ struct peer_read {
     /* The replica that requested this read to repair its log; otherwise unset. */
     struct replica_id to;
     uint64_t send_ns; /* For a repair: when the catch-up throttle allows the response. */
-    /* Link in the list of reads for peers under repair, or for followers since removed. */
+    /* Next read in the replica's list: either `repair_sources` or `orphaned_reads`. */
     struct peer_read *next;
     bool is_done;
 };

@@ -7,15 +7,15 @@
  * kept. The caller gets a proposal: the append's epoch and offset range. The leader epoch cache
  * tells at any time whether that range is still in the log.
  *
- *      still in the log?  commit offset       status of the proposal
- *      yes                at or past its end  committed
- *      yes                below its end       pending, or acknowledged if W replicas hold it
- *      no                 past its offset     lost: other data was committed there
- *      no                 in a newer epoch    lost: it can no longer commit
- *      no                 otherwise           pending: truncated, but a later leader may have it
+ * A proposal that is still in the log is committed once the commit offset reaches its end. Until
+ * then it is pending, or acknowledged if the sync policy accepts W copies that are only in memory.
  *
- * The status of a proposal that is older than the leader epoch cache, as after a log reset
- * (install_snapshot.c), is unknown.
+ * A proposal that was truncated from the log stays pending, because a later leader may still have
+ * it. It is lost once another batch is committed at its offset, or a batch of a newer epoch is
+ * committed.
+ *
+ * The status is unknown if the leader epoch cache no longer covers the proposal's offsets, for
+ * example after the log was replaced by a snapshot (install_snapshot.c).
  */
 #include <inttypes.h>
 

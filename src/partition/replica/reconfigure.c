@@ -101,10 +101,9 @@ enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct 
 
 /* -- Reporting to the consensus state machine -- */
 
-/* @row is the newest membership configuration. If it ended joint consensus and removed a voter that
- * may still be the leader, return the preceding joint configuration; otherwise return NULL. A
- * removed voter is known not to be the leader once @row is committed and one of the remaining
- * voters leads. */
+/* Return the joint (old plus new) Raft configuration that precedes @row, the newest configuration,
+ * if a voter that @row removed may still be the leader. Otherwise return NULL. A removed voter can
+ * keep leading until @row is committed and one of the remaining voters has taken over. */
 static const struct membership_row *unsettled_joint_config(const struct replica *replica,
                                                            const struct membership_row *row)
 {
@@ -144,7 +143,8 @@ static bool assigns_storage_to_other(const struct quorum_config *config,
     return names;
 }
 
-/* Return whether any known configuration assigns this disk to another node. */
+/* Return whether any known configuration of the replica set lists this replica's disk (its storage
+ * id) under a different node id. */
 static bool is_misplaced(const struct replica *replica)
 {
     const struct replica_id *self = &replica->consensus.self.from;
@@ -226,8 +226,8 @@ void config_reset(struct replica *replica, const struct snapshot_info *cursor)
                      cursor->position.end);
 }
 
-/* A replica that has dropped a corrupt log tail must wait until a checkpoint records the loss. It
- * checks for that checkpoint this many times per election timeout. */
+/* A replica that dropped the corrupt end of its log cannot start until the next checkpoint has
+ * saved where the log used to end. It checks for that this many times per election timeout. */
 enum { POLLS_PER_TIMEOUT = 8 };
 
 enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
@@ -235,15 +235,15 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     struct membership *membership = &replica->membership;
     ASSERT(!membership->is_known);
 
-    /* The saved snapshot of this replica's state may be for an offset past the log end. If so, the
-     * membership configuration is taken from that snapshot once the log reaches the offset. */
+    /* If this replica's saved snapshot is ahead of its log, the replica waits until replication has
+     * extended the log that far, and then takes the membership configuration from the snapshot. */
     bool is_awaited = replica->snapshot_awaited.end > 0;
     replica->is_config_unknown = replica->state_failure == PYR_ERR_CORRUPT && !is_awaited &&
                                  replica->config.rules.voter_count > 1;
     replica->lacks_snapshot = replica->is_config_unknown && replica->damage < 0;
-    /* The membership configuration is unknown. Mark the log as corrupt at its start offset, so that
-     * the repair fetches a snapshot from a peer. Any snapshot past that offset contains the
-     * configuration (BLD-1). */
+    /* Corruption has made the membership configuration unreadable, and an older one must not be
+     * used (BLD-1). Mark the log as corrupt at its start offset, so that repair fetches a peer's
+     * snapshot. Any snapshot past that offset contains the configuration. */
     if (replica->lacks_snapshot) {
         replica->damage = replica->partition->offset_start;
     }

@@ -6,11 +6,11 @@
  * Only the acknowledgement is early. The commit offset still advances after fsync, so a crash never
  * takes back a record that a reader has seen.
  *
- * A replica that crashes may have acknowledged writes that it no longer has
- * (replication/recovering.c). To detect this at startup, it sets a flag before its first relaxed
- * acknowledgement. The flag is stored in the checkpoint, the file from which crash recovery starts.
- * It is cleared when the sync policy changes or on a clean shutdown, unless the replica is still
- * recovering lost writes.
+ * Each voter thus acknowledges writes before syncing them, and a crash can lose those writes. So
+ * before its first such acknowledgement, a replica sets a flag for its log in the checkpoint, the
+ * file from which crash recovery starts. A replica that finds the flag at startup must recover any
+ * lost writes from its peers (replication/recovering.c). The flag is cleared on a clean shutdown or
+ * when the sync policy becomes `always`, but never before that recovery has finished.
  *
  * Invariants:
  *   HST-1  before a replica acknowledges any write that it has not synced, every checkpoint that
@@ -58,7 +58,8 @@ int64_t replica_relaxed_ack_end(const struct replica *replica)
     if (consensus->role != CONSENSUS_LEADER) {
         return 0;
     }
-    /* Never go backward: the offset that a quorum holds in memory drops if a follower fails. */
+    /* Never return less than was acknowledged before (relaxed_ack_max). The offset that a quorum
+     * holds in memory can decrease when a follower fails. */
     int64_t end = consensus_quorum_buffered_offset(consensus);
     return end > replica->relaxed_ack_max ? end : replica->relaxed_ack_max;
 }

@@ -21,8 +21,9 @@
  * are gone. The replica then replaces whole segments instead (install_segments.c).
  *
  * A replica repairs one range at a time, and serves one request per peer. If no peer supplies the
- * range, it retries later. If all peers have deleted the range, the damage goes away when the local
- * log start advances, unless it makes the membership configuration unreadable.
+ * range, it retries later. If all peers have deleted the range, the replica waits until its own log
+ * start offset passes the range. But if it needs the range to learn who the voters are, it cannot
+ * wait, and fetches a snapshot from a peer instead.
  *
  * Threads: the shard's thread; jobs run on the thread pool.
  */
@@ -40,7 +41,8 @@
 
 enum {
     REQUESTS_PER_PEER = 3,
-    /* Bytes to scan to locate the damage that a failed read hit. No single read is this large. */
+    /* After a read finds corruption, scan this many bytes to locate it. This is more than any read
+     * covers, so the scan includes all the data of the failed read. */
     SEEK_BYTES = 8 << 20,
     RESPONSE_BYTES = 256 * 1024, /* Maximum response size, unless a single batch is larger. */
 };
@@ -79,19 +81,19 @@ static uint64_t now_of(const struct replica *replica)
 /* -- Repairing an unreadable configuration -- */
 
 /*
- * A replica whose membership configuration is unreadable must not participate: under an older
- * configuration, voters that have since been removed could elect it.
+ * A replica that cannot read its membership configuration stays out of elections and replication.
+ * If it fell back to an older configuration, voters that have since been removed could elect it.
  *
  * Configurations are stored in the log, so the replica requests the corrupt range of its log. It
- * asks the members of the log's first configuration, and any peer that sends it batches. A peer
- * returns the range or, if it has deleted the range, a snapshot as of its commit offset. Committed
- * state is the same everywhere, so one response suffices. The snapshot is accepted only if it
- * extends past the damage, so that its configuration is at least as new as any unreadable one
- * (BLD-1). A damaged local snapshot is replaced in the same way.
+ * asks the log's original members, and any peer that sends it batches. A peer returns the range or,
+ * if it has deleted the range, a snapshot as of its commit offset. Committed state is the same
+ * everywhere, so one response suffices. The snapshot is accepted only if it extends past the
+ * damage, so that its configuration is at least as new as any unreadable one (BLD-1). A damaged
+ * local snapshot is also replaced with a peer's snapshot.
  *
- * The log is not reset here, because other replicas may rely on its tail. The replica keeps its
- * promised epoch and log end and rejoins as after any outage; its leader decides whether it needs a
- * reset (RPL-10).
+ * The repair does not discard the local log, whose newest batches may have counted toward a commit.
+ * The replica keeps its log and its current epoch (Raft's term), and rejoins as after any outage.
+ * Its leader then decides whether the log must be discarded (RPL-10).
  *
  * Invariants:
  *   BLD-1  if corruption makes a replica's newest membership configuration unreadable, the replica
@@ -100,9 +102,9 @@ static uint64_t now_of(const struct replica *replica)
  * Threads: the shard's thread. Accepting a snapshot blocks for a write.
  */
 
-/* Answer the repair request @msg with a snapshot, if the requester cannot read its own membership
- * configuration and this replica has deleted or compacted the requested batches. Returns true if
- * the request was handled this way. */
+/* In @msg, a peer asks for batches that are corrupt in its own log. If it needs them to recover its
+ * membership configuration, but this replica has deleted or compacted them, send it a snapshot
+ * instead, which also contains the configuration. Return true if @msg was handled this way. */
 static bool send_snapshot_for_config(struct replica *replica, const struct peer_msg *msg)
 {
     struct partition *partition = replica->partition;
@@ -278,9 +280,9 @@ static void repair_seek(struct replica *replica, int64_t offset)
     }
 }
 
-/* Return whether the log is certain not to be written during the repair, so that its last disk
- * block can be repaired too. This is so if the log is fully flushed and the replica is inactive
- * because its membership configuration is unreadable. */
+/* Return whether nothing can write to the log during the repair, which makes it safe to repair the
+ * log's last disk block too. That requires that no writes are pending and that no new batches can
+ * arrive. None arrive while corruption keeps the replica from reading its list of voters. */
 static bool is_quiescent(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -348,9 +350,9 @@ static void repair_on_seek_done(struct replica *replica)
     repair_start_job(repair, REPAIR_FINDING);
 }
 
-/* Return how many repair requests to send before giving up. If corruption has made the current list
- * of voters unreadable, the peers that the replica knows may all have left. It then asks one more
- * node: the one that it believes to be the leader. */
+/* Return how many repair requests to send before giving up: a fixed number for each node to ask. If
+ * the current list of voters is corrupt, this replica's known peers may no longer be voters, so the
+ * node that it believes to be the leader counts as one more node to ask. */
 static uint32_t requests_max(const struct replica *replica)
 {
     ASSERT(replica->consensus.peer_count <= CONSENSUS_PEERS_MAX);
@@ -412,8 +414,9 @@ static void repair_request(struct replica *replica)
     }
 }
 
-/* Request a peer's snapshot to learn the voter configuration. Used when refetching the damaged
- * batches at @offset would not provide it. */
+/* Corruption at @offset has left this replica unable to read its list of voters. Ask a peer for its
+ * snapshot, which contains that list. Used when the local snapshot is itself corrupt, or when the
+ * damaged batches cannot be fetched again. */
 static void repair_request_snapshot(struct replica *replica, int64_t offset)
 {
     struct replica_repair *repair = replica->repair;
@@ -599,8 +602,8 @@ static void repair_send_response(struct replica *replica, const struct peer_read
     }
     response->internal_count = run->internal_count;
     response->checksum = response->is_copy ? checksum_crc32c(0, msg.batches) : 0;
-    /* Send the repair data even to a non-member: a replica whose membership configuration is
-     * damaged may not know who its current peers are. */
+    /* Respond even if the requester is not in this replica's membership configuration. The
+     * requester's own configuration may be corrupt, so it may not know which nodes to ask. */
     if (is_self(replica, &read->to)) {
         install_on_batches(replica, &msg);
     } else {

@@ -55,7 +55,7 @@ static bool is_quiescent(const struct replica *replica)
     return is_quiescent;
 }
 
-/* Return when @replica next needs a step even without any event. */
+/* Return the time at which @replica must next run its timed work, even if no event arrives. */
 static uint64_t deadline_of(const struct replica *replica)
 {
     ASSERT(replica->failure.code == PYR_OK);
@@ -360,8 +360,8 @@ void replica_dispatch(struct replica *replica, struct consensus_event event, str
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(event.kind != CONSENSUS_EVENT_APPENDED);
 
-    /* MEM-1: tell the consensus state machine about the leader's latest appends first, because
-     * @event may end its leadership. */
+    /* MEM-1: a leader appends to its log first and tells the consensus state machine later. Report
+     * those appends now: after @event, this replica may no longer be the leader. */
     replica_sync_core(replica);
     if (replica->failure.code == PYR_OK) {
         core_step(replica, &event, batches);
@@ -477,8 +477,8 @@ static void process_events(struct replica *replica)
     replica_notify_owner(replica);
 }
 
-/* Step a replica that cannot read its voter configuration from its damaged log: repair the log,
- * then reread it. */
+/* Do the periodic work of a replica whose log is too damaged to read the voter configuration from
+ * it. Continue repairing the log, and read the configuration once the repair is done. */
 static void step_without_config(struct replica *replica)
 {
     struct pyr_error error;

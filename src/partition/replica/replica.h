@@ -12,8 +12,8 @@
  * effects of one event and the batches of one message.
  *
  * Call replica_open(), then shard_replicas_step() after each shard_step(), and replica_close()
- * before closing the shard. A replica fails permanently if an effect does, or if a leader asks it
- * to truncate committed data.
+ * before closing the shard. A replica fails permanently if an effect fails, or if a leader asks the
+ * replica to truncate committed data.
  *
  * Invariants:
  *   MEM-1  the consensus state machine tracks where the log ends, in its table of epochs. That
@@ -25,7 +25,7 @@
  *   MEM-3  all batches of a message are validated before the consensus core sees it
  *   MEM-4  a replica that has pending work will always be run again: it is either on its shard's
  *          list of replicas to run, or has a timer set
- *   MEM-5  if a node has confirmed a heartbeat from a log's leader, the node's replica of that log
+ *   MEM-5  once a node has replied to a heartbeat from a log's leader, its replica of that log
  *          processes the heartbeat before it handles any vote request
  *   MEM-6  the replica passes the newest membership configuration in its log to the consensus state
  *          machine before it passes any other event
@@ -68,8 +68,8 @@ struct replica_options {
     uint64_t boot_id;     /* Identifies this start of the process. */
     uint64_t timeout_ns;  /* The minimum election timeout. */
     uint64_t seed;
-    /* How long the leader waits for the slowest voter before it advances the log start offset; 0
-     * means START_WAIT_NS. */
+    /* The longest that the leader waits for the slowest voter to copy old records before the leader
+     * advances the log start offset past them. 0 means START_WAIT_NS. */
     uint64_t start_wait_ns;
     uint64_t snapshot_interval_bytes; /* Bytes appended between snapshots; 0 means the default. */
     /* True if the cluster has other nodes. They may hold replicas of this log even if the local
@@ -132,7 +132,8 @@ struct replica_counts {
     /* Times that the state derived from the log (such as producer state) was rebuilt, including at
      * open. */
     uint64_t state_builds;
-    uint64_t snapshots_loaded; /* Rebuilds of the log-derived state that started from a snapshot. */
+    /* Times that state such as producer state was rebuilt from a snapshot, not the whole log. */
+    uint64_t snapshots_loaded;
     uint64_t snapshots_saved;
 };
 
@@ -148,7 +149,8 @@ MUST_CHECK enum pyr_err replica_open(struct partition *partition,
  * prior replica_stop() nothing is saved, as in a crash. */
 void replica_close(struct replica *replica);
 
-/** Stop starting new reads, and save the state that the next startup can use. */
+/** Begin a clean shutdown of @replica. It starts no new reads, and may save a snapshot of the state
+ * derived from its log, so that the next startup replays less of the log. */
 void replica_stop(struct replica *replica);
 
 /** Return whether @replica has no background jobs running. */
@@ -202,9 +204,10 @@ struct replica_proposal {
 enum replica_commit_status {
     COMMIT_STATUS_PENDING,
     COMMIT_STATUS_COMMITTED,
-    /* A write quorum has the batch, so it may be acknowledged to the client. It is not committed
-     * yet: it is only in memory (relaxed_ack.c), or an unclean election could still lose it
-     * (quorum/commit.h). */
+    /* The batch may be acknowledged to the client, because enough replicas have it. It is not
+     * committed yet, because it could still be lost: either those replicas have not synced it
+     * (relaxed_ack.c), or unclean elections are enabled and a replica without the batch could
+     * become leader (quorum/commit.h). */
     COMMIT_STATUS_ACKNOWLEDGED,
     COMMIT_STATUS_LOST, /* Other data was committed at its offset. */
     /* The log no longer retains the append's offset, so its outcome is unknown. */
@@ -336,15 +339,15 @@ struct replica_response {
 };
 
 /**
- * Append the batch of @bytes that the caller built in space from replica_reserve(), if it meets the
- * conditions in @request and passes the idempotent producer checks. It must pass batch_verify().
+ * Append a batch if it meets the conditions in @request and passes the idempotent producer checks.
+ * The caller has built the batch, of size @bytes, in space from replica_reserve(), and guarantees
+ * that it passes batch_verify().
  *
  * On PYR_OK, *@ret_response holds the outcome and the reservation is consumed. PYR_ERR_NOT_LEADER
- * is as for replica_append(). After any other error nothing has changed and the reservation
- * remains:
- * PYR_ERR_BUSY (no space, or the epoch start batch is not committed yet; retry), PYR_ERR_INVALID
- * (invalid batch or request), PYR_ERR_NO_MEMORY, or the error that prevented loading the producer
- * state.
+ * cancels the reservation. The other errors change nothing and keep the reservation: PYR_ERR_BUSY
+ * (no space, or the first batch of this leader's epoch is not committed yet; retry),
+ * PYR_ERR_INVALID (invalid batch or request), PYR_ERR_NO_MEMORY, or the error that prevented
+ * loading the producer state.
  */
 MUST_CHECK enum pyr_err replica_append_if(struct replica *replica,
                                           size_t bytes,
@@ -378,14 +381,16 @@ enum replica_commit_status replica_response_status(struct replica *replica,
  * leader when the response arrives.
  *
  * With thousands of logs, one heartbeat between two nodes covers them all, and a call per log would
- * be too expensive. Replicas then poll the last_heartbeat_ns and confirmed_ns callbacks on a
- * timeout, before a vote, and for a lease. For each log in a heartbeat, the node does nothing if
+ * be too expensive. So the node confirms a heartbeat without telling the replica if
  * replica_follows() is true and the commit offset is unchanged. Otherwise it calls
  * replica_on_heartbeat(), and if that returns false, lists the log as unconfirmed in its response.
+ * A replica gets the latest times from the last_heartbeat_ns and confirmed_ns callbacks when it
+ * needs them: on a timeout, before voting, and to check its lease.
  *
- * The `changed` callback runs when replica_follows() may have become false, before any message that
- * depends on it is sent. last_heartbeat_ns must include every confirmed heartbeat (MEM-5), because
- * the leader's lease relies on this replica not voting.
+ * A confirmation promises not to vote for a while, and the leader's lease relies on that. So
+ * last_heartbeat_ns must reflect every heartbeat that the node confirmed (MEM-5). A replica that
+ * stops following calls `changed` before it sends any resulting message, so the node can stop
+ * confirming.
  */
 
 /** Return whether @replica is the leader and should send heartbeats. *@ret_epoch receives its
@@ -489,8 +494,9 @@ MUST_CHECK enum pyr_err replica_read_start(struct replica *replica,
                                            struct replica_read *read,
                                            struct pyr_error *reterr);
 
-/** Return the state of @read, resending overdue requests. After QUORUM_READ_DONE the log may be
- * read up to its commit offset. */
+/** Return the state of the linearizable @read, which asks a quorum of voters where their logs end,
+ * and resend any overdue request. After QUORUM_READ_DONE the log may be read up to its commit
+ * offset. */
 enum quorum_read_state replica_read_step(struct replica *replica, struct replica_read *read);
 
 /** Finish or cancel @read. */

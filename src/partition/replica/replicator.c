@@ -177,8 +177,8 @@ static bool send_from_cache(struct replica *replica,
 
 /* -- Reading -- */
 
-/* Estimate, from the record sizes in @view, whether @offset is more than FOLLOWER_FAR_BEHIND_BYTES
- * behind the log end. */
+/* Estimate whether @offset is more than FOLLOWER_FAR_BEHIND_BYTES behind the log end, using the
+ * average record size of the segment @view. */
 static bool is_far_behind(const struct replica *replica,
                           const struct segment_view *view,
                           int64_t offset)
@@ -380,9 +380,9 @@ static bool stream_poll(struct replica *replica, int32_t number)
     return stream->is_sent;
 }
 
-/* @sent is an event that tells the consensus state machine which peers were sent one range of
- * batches. Add peer @number to it if the event has no peers yet or this peer was sent that
- * range. */
+/* Add peer @number to @sent, an event that reports "these peers were sent this range of batches" to
+ * the consensus state machine. The first peer added sets the range. A peer that was sent a
+ * different range is not added. */
 static void sent_join(struct replica *replica, int32_t number, struct consensus_event *sent)
 {
     struct follower_stream *stream = &replica->streams[number];

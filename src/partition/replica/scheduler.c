@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Decides which of a shard's replicas to step, and feeds them heartbeats.
+ * Decides which of a shard's replicas get to run (replica_step), and tells them about heartbeats.
  *
  * Most logs are idle, so neither an event loop iteration nor a heartbeat may do work for every log.
- * A replica is stepped only when an event has put it in the shard's schedule list.
+ * A replica runs only when an event has put it in the shard's schedule list.
  *
  * When a heartbeat arrives from a node, only its arrival time is recorded. A follower looks up that
  * time when its election timer fires, which has the same effect as handling every heartbeat. It
- * also looks before voting: the leader's lease is safe only if followers that have recently heard
- * from the leader refuse to vote.
+ * also checks that time before it grants a vote, because the leader's lease is safe only if
+ * followers that have recently heard from the leader refuse to vote.
  */
 #include "base/mutant.h"
 #include "partition/replica/internal.h"
@@ -58,8 +58,9 @@ static bool is_following(const struct replica *replica)
 bool replica_leads(const struct replica *replica, int32_t *ret_epoch)
 {
     *ret_epoch = replica->consensus.promised_epoch;
-    /* A new leader sends no heartbeats while the first batch of its epoch waits for cache or WAL
-     * space. On a leader, that append is the only action that can be deferred. */
+    /* A new leader must not send heartbeats until it has appended the first batch of its epoch. On
+     * a leader, replica_has_deferred() is true only while that append waits for cache or WAL
+     * space. */
     return replica->consensus.role == CONSENSUS_LEADER && replica->failure.code == PYR_OK &&
            !replica_has_deferred(replica);
 }

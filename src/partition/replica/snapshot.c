@@ -7,13 +7,14 @@
  * of memory. A build blocks the thread. A failed build is retried with backoff; meanwhile
  * idempotent and conditional appends fail, but the log keeps working.
  *
- * A job saves a snapshot as of the commit offset after every 16 MiB of batches. While the log
- * starts at 0, a snapshot only speeds up startup, and one that is ahead of the log after a crash is
- * ignored (FOL-2). Saving only when the committed data is locally durable makes that rare.
+ * After every 16 MiB of batches, a job saves a snapshot as of the commit offset. A crash can leave
+ * the log ending before the snapshot's offset. This is rare, because a snapshot is saved only when
+ * the committed data is locally durable. If the log still has every batch from offset 0, the
+ * replica ignores such a snapshot and replays the whole log (FOL-2).
  *
  * Once the log start has advanced (log_start.c) or the log is compacted (compaction_limit.c), the
- * snapshot is the only record of the removed batches. If it is ahead of the log, the replica waits:
- * the snapshot's offset is committed, so the log will reach it.
+ * snapshot is the only record of the removed batches and cannot be ignored. The replica then waits
+ * for replication to extend the log to the snapshot's offset, which is known to be committed.
  */
 #include "io/full_io.h"
 #include "partition/log/internal.h"
@@ -235,9 +236,9 @@ static enum pyr_err apply_log(struct replica *replica)
     return err;
 }
 
-/* Build the replica's in-memory state: load the snapshot, then replay later batches. If replay hits
- * a corrupt batch and the snapshot is ahead of the local log, wait until replication extends the
- * log to the snapshot, which then makes that replay unnecessary (repair.c). */
+/* Build the replica's in-memory state from its snapshot and its log. If the snapshot is ahead of
+ * the local log, the log is replayed from the start instead. Should that replay hit a corrupt
+ * batch, wait until replication extends the log to the snapshot, which can then be used. */
 static enum pyr_err load_state(struct replica *replica)
 {
     ASSERT(!replica->state.is_known);

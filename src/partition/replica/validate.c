@@ -2,17 +2,17 @@
 /*
  * Validates idempotent and conditional appends on the leader.
  *
- * A duplicate gets its original offsets. A batch whose fencing token or expected end offset does
- * not match is refused. If it has a producer id, a control batch is appended in its place to use up
- * its sequence numbers. Other batches are appended. Cache space for a batch is reserved before
- * validation, and the reservation keeps other appends out until the batch is appended.
+ * A valid batch is appended, and a duplicate is answered with its original offsets. A conditional
+ * batch is refused if its fencing token or expected end offset is wrong. If a refused batch has a
+ * producer id, a control batch uses up its sequence numbers, so that the producer's next batch
+ * leaves no gap. No other append can run between validating a batch and appending it.
  *
- * A result may depend on an uncommitted batch, so the response is held until that batch is
- * committed (PRD-4). The log's leader epoch history shows whether the batch was truncated in the
- * meantime (EPT-2).
+ * A result may depend on an uncommitted batch, such as the original of a duplicate. The response is
+ * then held until that batch is committed (PRD-4). The log's leader epoch history shows whether the
+ * batch was truncated in the meantime (EPT-2).
  *
- * A response that reports something missing, such as a sequence gap, could be wrong if it came from
- * a deposed leader. It is sent only after a heartbeat round has confirmed leadership.
+ * A deposed leader may lack the newest batches, and so wrongly report a sequence gap. Responses
+ * that report something missing therefore wait until a heartbeat round has confirmed leadership.
  *
  * A leader starts validating once the first batch of its epoch is committed. Any earlier response
  * would have to wait for that anyway.

@@ -6,18 +6,17 @@
  * unavailable. Each log, and all logs together, may use a share of the cache; beyond that, leaders
  * and followers reject appends.
  *
- * Batches of the leader's own epoch free their space as they commit. Batches of earlier epochs
- * commit only with the leader's epoch start batch, which follows them all, so a follower must
- * accept them even if its cache is smaller than the original leader's. The cache grows for them, by
- * at most CACHE_GROWTH_BYTES_MAX, and shrinks once they are flushed.
+ * As in Raft, batches of earlier epochs commit only when the first batch of the current leader's
+ * epoch does. A follower must therefore hold all of these old batches at once, even if its cache is
+ * too small. The cache then grows by up to CACHE_GROWTH_BYTES_MAX until they are flushed.
  *
  * Such old-epoch batches also get three times the usual limit. Otherwise, after a network
  * partition, two nodes could each be full of data that cannot commit until the other accepts it.
  *
- * Many logs together could still reach that higher limit before any of them has received all of its
- * old-epoch batches, so none could commit. Once half of the limit is used, only one log at a time
- * may therefore add more, until it has caught up. All nodes pick the waiting log with the lowest
- * id, so they work on the same one. A log loses its turn if it stops requesting space.
+ * Many logs together could still reach that higher limit while each has only part of its old-epoch
+ * batches, and then no log could commit. So once half of the limit is used, the logs take turns:
+ * only one log may add old-epoch batches, until it has them all or stops requesting space. Every
+ * node gives the turn to the waiting log with the lowest id, so that all nodes favor the same log.
  */
 #include <string.h>
 
@@ -25,9 +24,9 @@
 #include "base/mutant.h"
 #include "partition/shard/internal.h"
 
-/* Claim the extra cache space in which a lagging follower holds batches of earlier epochs until
- * they can commit. Only one log at a time may use that space. Returns false if a log with a lower
- * id holds the claim. */
+/* Give @partition the turn to catch up on batches of earlier leader epochs. Those batches cannot
+ * commit until all have arrived, so when the write cache is short of space, only one log at a time
+ * may add them. The lowest log id wins: return false if a log with a lower id has the turn. */
 static bool claim_catch_up_turn(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -105,8 +104,8 @@ bool uncommitted_grow_cache(struct partition *partition, size_t bytes)
     uint64_t wanted = align_up(UNCOMMITTED_SHARE * waiting + 1, BLOCK_BYTES);
     uint64_t held = cache->bytes + cache_chunk_needed(bytes);
     if (!cache->evictable_first && held > wanted) {
-        /* The cache's memory is used up by buffers that are mostly empty. Raise the cache's size
-         * limit to the bytes allocated, which is more than the size of the data would call for. */
+        /* Partly empty buffers take more memory than the data in them, and none can be evicted. So
+         * base the cache's new size limit on the memory allocated, not on the size of the data. */
         wanted = held;
     }
     uint64_t most = shard->options.cache_bytes_max + CACHE_GROWTH_BYTES_MAX;

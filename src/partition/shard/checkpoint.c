@@ -219,9 +219,9 @@ int64_t checkpoint_purge_offset(const struct partition *partition)
     return line > partition->purge_written ? line : partition->purge_written;
 }
 
-/* Fill @state with the log's checkpoint entry, as of the end of its synced data. For a replicated
- * log, the time used for retention is also saved as of that point, because later times can be
- * recovered from the log's control batches. */
+/* Fill @state with the log's checkpoint entry, as of the end of its synced data. A replicated log
+ * records the current time in control batches, to measure age for retention. The entry saves the
+ * newest such time in the synced data; recovery reads later times from the log itself. */
 void checkpoint_entry_fill(const struct partition *partition, struct log_state *state)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
@@ -333,8 +333,8 @@ static void retention_checkpoint_done(struct shard *shard)
     }
 }
 
-/* Remove the deleted.state marker files of undeleted logs, now that the checkpoint lists those logs
- * again. */
+/* Remove the deleted.state marker file of each log whose deletion failed or was undone. This is
+ * safe now that the new checkpoint lists those logs. */
 static void delete_checkpoint_done(struct shard *shard)
 {
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);

@@ -131,5 +131,5 @@ void commit_write_entry(struct partition *partition)
     if (wal_append(shard->wal, &entry, need, &position, NULL) == PYR_OK) {
         partition->entry_number++;
         shard->position_end = position;
-    } /* A failed append is harmless: a later WAL write records a newer commit offset. */
+    } /* If wal_append() fails, no harm is done: a later WAL write records the commit offset. */
 }

@@ -166,12 +166,13 @@ static struct bytes span_of(const struct partition *partition, const struct cach
 }
 
 /*
- * Return the size of the part of @span before its first clock record (a control batch that records
- * the current time). If @takes_first, a clock record at the very start is counted, not stopped at.
+ * Return how many bytes of @span precede its first clock record (a control batch that holds the
+ * current time). If @takes_first, ignore a clock record at the very start of @span.
  *
- * Each segment stores the latest time recorded in it (segment/log.h). A segment write is given only
- * one time for all of its batches, and may stop early when the segment fills up. For that time to
- * be right wherever the write stops, a clock record must be the first batch of its write.
+ * The caller ends its segment write there, so that a clock record is always first in a write.
+ * The reason is that a segment stores the time of its latest clock record, and a write passes just
+ * one such time. If the clock record came later in the write, the segment could fill up before
+ * reaching it, and would store the time of a record that it does not hold.
  */
 static size_t clock_record_position(struct bytes span, bool takes_first)
 {
@@ -227,9 +228,9 @@ static void parts_acquire(struct partition *partition, struct work_parts *parts)
     ASSERT(parts->count > 0);
 }
 
-/* Return the time from which retention measures the age of the batches in @parts. A replicated log
- * records its time in control batches. Use the newest such time up to @parts, because the log's
- * latest time may come from a batch that is not committed yet. */
+/* Return the timestamp from which retention measures the age of @parts, the batches being flushed.
+ * In a replicated log, timestamps come from control batches. Use the last one in or before @parts,
+ * because a later control batch may not be committed yet. */
 static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
 {
     ASSERT(partition->clock_written_ms <= partition->clock_ms);
@@ -241,8 +242,8 @@ static int64_t parts_clock(const struct partition *partition, const struct work_
     struct batch_header header;
     enum pyr_err err = batch_header_read(first, &header, NULL);
     ASSERT(err == PYR_OK);
-    /* Only the first batch can be a control record that stores the time, because parts_acquire()
-     * starts a new write at every such record. */
+    /* Check only the first batch for a timestamp. A control batch that stores the time is always
+     * first in @parts, because parts_acquire() starts a new write at each one. */
     first.count = header.bytes;
     return clock_after_batches(first, partition->clock_written_ms);
 }
@@ -323,9 +324,9 @@ void flush_roll_idle(struct partition *partition)
     }
     int64_t base = 0;
     bool is_due = segment_roll_due_ms(partition->segments, &base) <= partition->clock_ms;
-    /* Retention needs to know a segment's age. If the segment was written before the log stored any
-     * wall-clock time, retention uses the start time of the next segment, so roll now to create
-     * one. */
+    /* The active segment has no timestamp if it was written before the log first recorded the
+     * wall-clock time. Retention then takes its age from the start time of the next segment, so
+     * roll now to create that segment. */
     is_due |= partition->clock_ms > 0 && segment_log_clock(partition->segments) == 0 &&
               segment_log_end(partition->segments).bytes > 0;
     work->parts.count = 0;
@@ -422,8 +423,8 @@ static void append_apply(struct partition *partition, struct work *work)
     cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
-    /* Update the time that retention uses for the written data only if this job wrote something.
-     * Otherwise its batches, and their time, will go into the next segment. */
+    /* clock_written_ms is the newest wall-clock time stored in the segments, for retention. A job
+     * that wrote nothing must not advance it: the job's batches will go into the next segment. */
     if (bytes > 0) {
         partition->clock_written_ms = work->parts.clock_ms;
     }
@@ -488,9 +489,9 @@ static void sync_apply(struct partition *partition, struct work *work)
     shard_flush_timer(shard);
 }
 
-/* Finish removing segments, which takes two runs of @work. The first run, in the background,
- * renamed their files. The second, here on this thread, deletes the renamed files. Any that remain
- * are deleted when the log is reopened. */
+/* Finish removing segments whose files the background job @work has renamed. Run @work again, on
+ * this thread, to delete the renamed files. Files that are left over are deleted when the log is
+ * reopened. */
 static void removal_apply(struct partition *partition, struct work *work)
 {
     enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, NULL);
@@ -592,8 +593,9 @@ struct work *shard_work_free(struct shard *shard)
     return NULL;
 }
 
-/* Return the first log that is due for a flush to its segments and has none running. Logs with much
- * unflushed data come first but may not be due, so the search continues past them. */
+/* Return the first log that is due for a flush to its segments and is not being flushed already.
+ * The list of unflushed logs starts with those that hold a lot of data (is_large), and the rest
+ * follow oldest first. The search therefore stops at the first small log that is not due. */
 static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
 {
     struct partition *partition = shard->dirty_first;
@@ -643,9 +645,10 @@ static void flush_finish(struct shard *shard, struct work *work)
     }
 }
 
-/* Process the results of finished background jobs. The result of a segment fsync is processed last,
- * and only once no write to the same log is running. The kernel reports a writeback error only
- * once, so the fsync may have succeeded only because such a write received the error. */
+/* Process the results of finished background jobs. A segment fsync is processed last, once no write
+ * to the same log is running, because its success alone proves nothing: the kernel reports a
+ * writeback error only once, and may have reported it to a concurrent write instead of the
+ * fsync. */
 static void flush_finish_all(struct shard *shard)
 {
     for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {

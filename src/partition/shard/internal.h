@@ -28,8 +28,8 @@ struct shard_orphan {
     bool is_known;   /* Already opened or quarantined. */
     bool is_invalid; /* Not a valid log directory. */
     bool has_state;  /* Has a deleted.state file: the log was deleted and then restored. */
-    /* The log directory contains segment files. Unless it also has a deleted.state file, which
-     * saves the log's state, only WAL replay can open the log. */
+    /* The log directory contains segment files. Recovery then opens the log from the state saved in
+     * deleted.state (see has_state), or else when WAL replay finds an entry for the log. */
     bool has_segments;
     char name[LOG_NAME_BYTES_MAX];
 };
@@ -62,14 +62,18 @@ struct scrub_position {
  * the background corruption scan has got, and how long each deleted log has waited for removal. */
 struct shard_hints {
     bool may_exist; /* The file may exist. */
-    /* The file that saves the scrub position and the deletion timers needs rewriting. */
+    /* The file that saves the progress of the background corruption scan must be rewritten: either
+     * the last write failed, or the scan that the file describes has since finished. */
     bool is_stale;
-    /* True if the file that saves the timers of deleted logs may still list a log that has since
-     * been restored or removed for good. */
+    /* A deleted log is kept for a while so that it can be restored, and a file records how long
+     * each has waited. True if that file may still list a log that has since been restored or
+     * permanently removed. */
     bool may_list_live_logs;
-    bool is_running; /* A job is saving the scrub position and deletion timers. */
-    /* When to next save the progress of the background corruption scan and the timers for removing
-     * deleted logs; 0 if there is nothing to save. */
+    /* A job is saving the scrub's progress and how long each deleted log has awaited removal. */
+    bool is_running;
+    /* When to next write the file that saves two things across restarts: how far the background
+     * corruption scan has come, and how long each deleted log has waited for removal. 0 if there is
+     * nothing to save. */
     uint64_t due_ns;
     struct io_timer timer;
 
@@ -215,8 +219,9 @@ MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
                                           uint64_t slack,
                                           struct pyr_error *reterr);
 
-/** Let another log use the extra cache space that only one lagging log at a time may use to catch
- * up. Call this once @partition has caught up to its leader's epoch. */
+/** When the write cache is short of space, lagging logs take turns using it to catch up. End the
+ * turn of @partition, if it has the turn. Call this once @partition has received a batch of the
+ * current leader epoch. */
 void uncommitted_release_turn(struct partition *partition);
 
 /** Raise the cache limit to fit a batch of @bytes that @partition needs in order to commit. Returns
@@ -295,8 +300,8 @@ void shard_flush_step(struct shard *shard);
 /** Set the timer to when the next write to a segment is due. */
 void shard_flush_timer(struct shard *shard);
 
-/** Prepare a job in the unused @work that writes the cached batches of @partition to a segment.
- * Returns false if none can start. */
+/** Set up @work, an unused background job, to write the cached batches of @partition to a segment.
+ * Returns false if no such write can start now. */
 bool flush_plan_append(struct partition *partition, struct work *work);
 
 /** Prepare a job in the unused @work that syncs the segments of @partition. Returns false if no
@@ -304,7 +309,8 @@ bool flush_plan_append(struct partition *partition, struct work *work);
 bool flush_plan_sync(struct partition *partition, struct work *work);
 
 /** Start a new segment in the idle, unreplicated @partition if the active one is too old. A
- * replicated log needs no such call: it rolls when it appends an entry that records the time. */
+ * replicated log needs no such call: its leader appends a control batch with the current time when
+ * a segment gets too old, and writing that batch starts the new segment. */
 void flush_roll_idle(struct partition *partition);
 
 /** Apply the result of the finished background job @work, and mark @work as free for reuse. */

@@ -46,9 +46,11 @@ struct work_parts {
     struct cache_chunk *chunks[FLUSH_PARTS_MAX];
     struct bytes spans[FLUSH_PARTS_MAX];
     size_t count;
-    /* The newest time that the log had recorded at the end of this data; used for retention. */
+    /* A log periodically stores the current time, which retention uses to measure age. This is the
+     * latest time stored up to the end of this write's data. */
     int64_t clock_ms;
-    /* The data stops just before a control batch that stores the current time for retention. */
+    /* True if this write was cut short so that it ends just before a clock record: a control batch
+     * in which the leader stores the current time, used to measure the age of data. */
     bool ends_at_clock_record;
 };
 
@@ -61,8 +63,8 @@ struct deleted_clear {
     int error;
 };
 
-/* WORK_HINTS: saves the scrub position and the grace periods of deleted logs; see
- * cleanup/hints.h. */
+/* A background job that writes the hints file (cleanup/hints.h). The file records how far the
+ * periodic scan for corruption has got, and how long ago each deleted log was deleted. */
 struct hints_write {
     struct io *io;
     char dir[PATH_BYTES_MAX]; /* The WAL directory. */

@@ -33,7 +33,7 @@ struct partition_options {
     uint64_t interval_ns; /* The interval for policies `batch` and `os`. */
     /* With PARTITION_POLICY_OS: write to the kernel before the append returns. */
     bool write_through;
-    /* In a log that is not cached: fsync the segment before committing an append. */
+    /* Fsync the segment before committing an append. Applies only if is_cached is false. */
     bool sync_on_write;
     bool is_cached;     /* If false, every append is flushed to its segment at once. */
     bool use_mmap;      /* Read segments with mmap. */
@@ -47,7 +47,8 @@ struct partition_options {
     uint32_t assignment_epoch;
     uint64_t segment_bytes;  /* Roll a segment at this size. */
     uint64_t segment_age_ms; /* Roll at this age; 0: never. */
-    /* Delete data older than this, measured by the times recorded in the log; 0: never. */
+    /* Delete data older than this; 0: never. Age counts from the time of the append, not from the
+     * timestamps that clients set. */
     uint64_t retention_ms;
     uint64_t retention_bytes; /* Delete the oldest data above this size; 0: never. */
     struct pyr_compaction compaction;
@@ -87,10 +88,11 @@ struct partition_relaxed_ack {
     /* The value that `is_wanted` (this replica may acknowledge writes before fsync) had when the
      * newest checkpoint started. */
     bool was_wanted;
-    /* True if the newest checkpoint, durable or not, records that this replica may acknowledge
-     * before fsync. */
+    /* True if the shard's newest checkpoint (the file that saves the state of its logs) says that
+     * this replica may acknowledge writes before fsync. That file may not be durable yet. */
     bool is_written;
-    /* A durable checkpoint records that this replica may acknowledge before fsync. */
+    /* True once a durable checkpoint has recorded that this replica may acknowledge writes before
+     * fsync. */
     bool is_saved;
 };
 
@@ -125,9 +127,9 @@ struct partition {
 
     /* Log start offset. For this and the offsets below, see the diagram in log/partition.h. */
     int64_t offset_start;
-    /* The log start offset in the numbering that users see, which counts only records and skips
-     * internal entries (log/offsets.h). After a deletion up to the middle of a segment,
-     * offset_start may lie a little before this record. */
+    /* The log start offset as users see it. Unlike `offset_start`, it counts only records and skips
+     * internal entries (log/offsets.h). After a deletion up to the middle of a segment, the two
+     * fields may differ in position too: `offset_start` may point a little earlier in the log. */
     int64_t record_start;
     int64_t offset_end;
     int64_t offset_committed;
@@ -156,10 +158,10 @@ struct partition {
     /* Replicated logs only. Control batches record the wall-clock time for retention; this is the
      * newest such time that has been written to a segment. */
     int64_t clock_written_ms;
-    /* Replicated logs only: the newest wall-clock time that a control batch below `offset_synced`
-     * stores for retention. */
+    /* Replicated logs only. Control batches record the wall-clock time, which retention uses to
+     * measure age. This is the newest time recorded below `offset_synced`. */
     int64_t clock_synced_ms;
-    int64_t clock_base_ms;  /* Time used for retention, as of monotonic time clock_mono_ns. */
+    int64_t clock_base_ms;  /* Wall-clock time when the monotonic clock read clock_mono_ns. */
     uint64_t clock_mono_ns; /* Monotonic time. */
     /* [clock_only_start, clock_only_end) is the newest offset range with no data, only control
      * batches that store the time. */
@@ -191,7 +193,8 @@ struct partition {
 
     /* Tombstone purging. */
     int64_t tombstones_end; /* The offset after the last tombstone that compaction has kept. */
-    /* The retention time of the tombstones below `retaining_to` began at `retaining_since_ms`. */
+    /* Compaction keeps tombstones for a minimum time, measured with one timer per log. The timer
+     * started at `retaining_since_ms` and covers the tombstones below offset `retaining_to`. */
     int64_t retaining_to;
     int64_t retaining_since_ms;
     int64_t retained_to; /* The tombstones below this offset have been retained long enough. */

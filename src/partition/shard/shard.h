@@ -39,7 +39,7 @@ struct shard_options {
      * next field, 0 selects the default. */
     uint32_t direct_batch_bytes;
     uint32_t direct_buffer_bytes; /* A multiple of BLOCK_BYTES. */
-    /* Scrub rate; 0 disables the scrub. See partition/cleanup/scrub.c. */
+    /* Read rate of the scrub, a background scan of all logs for corruption; 0 disables it. */
     uint64_t scrub_bytes_per_s;
     uint64_t scrub_interval_ns;         /* Time between the starts of two scrub passes. */
     uint64_t compaction_bytes_per_s;    /* 0: unlimited. */
@@ -89,8 +89,8 @@ struct shard_report {
     uint64_t quarantined;
     bool was_clean;
     bool
-        /* The shard count changed (partition/reshard.h), so the logs were recovered twice.
-         * `batches` and `records` count only the first recovery. */
+        /* The shard count changed, so each log was recovered twice: in its old shard, then in its
+         * new one. `batches` and `records` count only the first recovery. */
         was_resharded;
     char truncate_reason[160];
 };

@@ -14,28 +14,30 @@ enum {
      * for long. */
     LATE_COMMITS_MAX = 8,
     STEPS_MAX = STEP_PARTS / 2,
-    /* The estimate of normal commit latency is adjusted in steps this many times smaller than those
-     * of the delay between sends to lagging followers. */
+    /* The estimate of normal commit latency adapts slowly: it changes in steps of
+     * 1/(BASELINE_SLOWDOWN * STEP_PARTS) of its value. */
     BASELINE_SLOWDOWN = 4,
     /* A throttled follower is sent at least this many records per record appended, so that it
      * catches up. */
     GAIN = 2,
-    /* For each record appended, the leader owes a throttled follower GAIN records of catch-up data.
-     * This debt is capped at the records that fit in this many messages, and it starts at the
-     * cap. */
+    /* A lagging follower earns credit for GAIN records whenever the leader appends one. While it
+     * has credit, the leader sends to it without delay. The credit is capped at about this many
+     * messages' worth of records, and starts at that cap. */
     DEBT_PIECES = 16,
 };
 
-/* The delay between sends to lagging followers is adjusted on each commit. When commits are rare,
- * it is adjusted once per this interval instead. */
+/* The leader throttles lagging followers with a delay between sends. Each fast commit shortens that
+ * delay by one step per STEP_NS since the previous commit, and by at least one step. */
 #define STEP_NS  UINT64_C(1000000)
 #define QUIET_NS UINT64_C(200000000)
-/* Minimum delay between sends to a lagging follower. The delay grows multiplicatively, so from a
- * lower value it would rise too slowly. */
+/* A leader pauses between sends to a lagging follower so that the catch-up does not slow down
+ * commits. This is the shortest pause. Each slow commit lengthens the pause by a percentage, so a
+ * shorter one would take too long to grow. */
 #define PAUSE_NS_MIN UINT64_C(100000)
 
-/* Move @value_ns, a delay or latency estimate, one step. If a commit was slow (@is_late), raise it
- * by the fraction LATE_STEPS / @parts; otherwise lower it by the fraction @steps / @parts. */
+/* Return @value_ns, a send delay or a latency estimate, adjusted for one commit. One step is
+ * @value_ns / @parts. A slow commit (@is_late) adds LATE_STEPS steps; a fast commit subtracts
+ * @steps steps. */
 static uint64_t adjust_estimate(uint64_t value_ns, bool is_late, uint64_t steps, uint64_t parts)
 {
     ASSERT(steps < parts);
@@ -58,8 +60,8 @@ static bool is_catching_up(const struct throttle *pace, uint64_t now_ns)
 }
 
 /* Return the new delay between messages to a lagging follower, after a commit that took @spent_ns.
- * A slow commit lengthens the delay. A very slow one counts as several slow commits, because only
- * some commits are timed. */
+ * Those messages compete with client writes, so a slow commit lengthens the delay. A very slow
+ * commit counts as several slow ones, because only some commits are timed. */
 static uint64_t next_pause(const struct throttle *pace, uint64_t spent_ns, uint64_t steps)
 {
     uint64_t late_ns = pace->baseline_ns + pace->baseline_ns / 4;

@@ -3,17 +3,17 @@
  * Adaptive throttle for followers that are catching up.
  *
  * Unthrottled catch-up saturates disks and links and delays client appends, and no fixed rate suits
- * all loads. The shard therefore learns a baseline, its p99 commit latency while no follower is
- * behind, and pauses between catch-up messages for as long as it takes to preserve that latency. A
- * commit more than 25% slower than the baseline lengthens the pause, and any other shortens it.
+ * all loads. The leader therefore pauses between catch-up messages, and adapts the pause to keep
+ * commit latency near a baseline: the shard's p99 commit latency while no follower is behind.
  *
- * Both the baseline and the pause rise 99 steps after a slow commit and fall one step after a fast
- * one, so each settles where 1% of commits are slow. The pause moves further after a very slow
- * commit, and after a fast one when commits are rare. Without commits there is no pause.
+ * A commit is slow if it takes over 25% longer than the baseline. A slow commit lengthens the pause
+ * 99 times as much as any other commit shortens it, so the pause settles where about 1% of commits
+ * are slow. The pause grows faster after a very slow commit, and shrinks faster when commits are
+ * rare. Without commits there is no pause.
  *
- * The log is under-replicated during catch-up, so throttling is bounded: the pause is at most
- * THROTTLE_PAUSE_NS_MAX, and each follower is sent at least two records per record appended (struct
- * throttle_debt).
+ * The log is under-replicated during catch-up, so throttling is bounded. The pause is at most
+ * THROTTLE_PAUSE_NS_MAX, though a message may wait longer because all followers share the throttle.
+ * Each follower is also sent at least two records per record appended (struct throttle_debt).
  *
  * Invariants:
  *   PAC-1  the leader delays a message to a follower that is catching up by at most

@@ -69,8 +69,8 @@ struct condition_request {
 
 enum condition_action {
     CONDITION_APPEND, /* Append the batch. */
-    /* Refuse the batch, and append a control batch that uses up the refused batch's producer
-     * sequence numbers. */
+    /* A condition failed, so refuse the batch. Append a control batch that marks its sequence
+     * numbers as used, so that the producer's next batch does not appear to leave a gap. */
     CONDITION_REFUSE,
     CONDITION_RESPONSE, /* Respond without appending anything. */
 };
@@ -87,9 +87,10 @@ struct condition_response {
     struct producer_response producer;
 };
 
-/** Initialize @conditions, the state that conditional appends are checked against, to apply a log
- * from @offset_start. It borrows the array @undos, whose entries undo batches on truncation. The
- * array needs one entry per uncommitted batch, and may start empty. */
+/** Initialize @conditions, the state that conditional appends are checked against, for a log that
+ * is applied from @offset_start. The caller owns the array @undos, which stores how to undo each
+ * uncommitted batch if the log is truncated. The array may have size 0 at first;
+ * conditions_move_undos() replaces it with a larger one. */
 void conditions_init(struct conditions *conditions,
                      struct condition_undo *undos,
                      uint32_t undo_count,
@@ -132,9 +133,9 @@ int64_t conditions_record_start(const struct conditions *conditions);
  * the history that was kept to undo them. */
 void conditions_commit(struct conditions *conditions, int64_t offset_end);
 
-/** Roll @conditions back after the log is truncated to @offset_end. Returns false, changing
- * nothing, if its history of changes does not go back that far; the caller must then rebuild
- * @conditions from the log. */
+/** Roll back @conditions, the state that conditional appends are checked against, after the log is
+ * truncated to @offset_end. If its undo history is too short, change nothing and return false; the
+ * caller must then rebuild @conditions from the log. */
 MUST_CHECK bool conditions_truncate(struct conditions *conditions, int64_t offset_end);
 
 #endif /* STATE_CONDITIONS_H */

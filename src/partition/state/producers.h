@@ -11,18 +11,19 @@
  * ring, which truncation applies in reverse. If the ring does not reach back far enough, the state
  * is rebuilt from the log.
  *
- * Producers are kept in a table. A new producer replaces the least recently used one if that one
- * has expired (by the time recorded in the log) or the table is full; otherwise it takes an empty
- * entry. Expired producers are replaced even if there are empty entries, so the number of empty
- * entries does not affect the result, and the caller may grow the table on demand.
+ * Producers are kept in a table. A new producer evicts the least recently used one if that one has
+ * expired (by the time recorded in the log). Otherwise it takes an empty entry, and evicts only if
+ * there is none. The caller may grow the table on demand: because expired producers are evicted
+ * first, replicas keep the same producers even if they have different numbers of empty entries.
  *
  * As in Kafka, a producer that the log does not know may start at any sequence number. That rule
  * has two hazards. If the first of two pipelined batches is rejected and the second is accepted,
  * the retry of the first looks like an old duplicate. And if a producer is evicted before it
- * retries a batch, the batch is appended twice. A producer avoids both by marking its batches as
- * strict, as the client library does. The log answers PRODUCER_UNKNOWN to a strict batch that may
- * be in either situation. A producer that can rule both out sends the batch again, together with
- * the commit offset from that answer (the resume position).
+ * retries a batch, the batch is appended twice. To avoid both hazards, the client library sets a
+ * "strict" flag on its batches. If either hazard may apply to a strict batch, the log refuses it
+ * with PRODUCER_UNKNOWN and reports its commit offset. The producer may resend the batch with that
+ * offset (the resume position). It thereby confirms that none of its earlier batches is pending,
+ * and that the log has no copy of this batch below that offset.
  *
  * Invariants:
  *   PRD-1  if a producer resends one of the recent batches that the log remembers for it, the
@@ -69,9 +70,10 @@ struct producer_batch {
      * the batch is a duplicate or out of order (PRD-5, PRD-6). This field and the next come from
      * the request, and only producers_check() reads them. */
     bool is_strict;
-    /* Set when the producer resends a batch that was refused with PRODUCER_UNKNOWN; otherwise 0.
-     * The producer asserts that it has no earlier batch pending, and that the log has no copy of
-     * this batch below this offset. */
+    /* Normally 0. A leader that refuses a batch with PRODUCER_UNKNOWN reports its commit offset,
+     * and the producer resends the batch with that offset here. By doing so the producer promises
+     * that the batch is not in the log below that offset, and that none of its earlier batches is
+     * pending. */
     int64_t resume_position;
 };
 
@@ -88,8 +90,9 @@ struct producer_entry {
 /* The state of one producer. */
 struct producer_row {
     int64_t id; /* PRODUCER_NO_ID: the row is empty. */
-    /* The newest time recorded in the log's control batches when the producer's last batch was
-     * appended; -1 if no time had been recorded, in which case the producer never expires. */
+    /* When the producer last appended, for expiry. Leaders write their clock to the log in control
+     * batches, and this is the latest such time before the producer's last batch. If there was
+     * none, this is -1 and the producer never expires. */
     int64_t stamp_ms;
     int32_t chain; /* Index of the next producer in the same hash bucket. */
     int16_t epoch; /* Producer epoch of its last batch. */
@@ -109,8 +112,9 @@ struct producer_evicted {
 
 /* The log's clock. */
 struct producer_clock {
-    int64_t stamp_ms;   /* Newest time stored in the log; -1 if there is none. */
-    int64_t offset_end; /* End offset of the newest control batch that stores the log's time. */
+    int64_t stamp_ms; /* Latest wall-clock time that a control batch recorded; -1 if none. */
+    /* End offset of the newest control batch that recorded a wall-clock time. */
+    int64_t offset_end;
 };
 
 /* The producer state before one batch, kept to undo that batch if the log is truncated. */
@@ -174,10 +178,10 @@ void producers_move_undos(struct producers *producers,
                           struct producer_undo *undos,
                           uint32_t undo_count);
 
-/** Copy @producers into @ret_copy. The caller supplies the copy's arrays: @rows for the
- * per-producer state and @heads for the hash buckets, each as large as in @producers. The undo
- * records, which roll the state back, are shared, so the copy supports log truncation but not
- * appends. */
+/** Copy @producers into @ret_copy, using the caller's arrays @rows (per-producer state) and @heads
+ * (hash buckets), each as large as in @producers. The copy may be rolled back with
+ * producers_truncate(). Do not append to it: that would write to the undo log, which it shares with
+ * the original. */
 void producers_copy(const struct producers *producers,
                     struct producer_row *rows,
                     int32_t *heads,
@@ -255,14 +259,15 @@ static inline bool producers_is_settled(const struct producers *producers,
  *   0         4      version, 1
  *   4         4      number of producers
  *   8         8      end offset of the last batch applied
- *   16        16     newest time recorded in the log 8, end offset of the batch that has it 8
+ *   16        8      newest time recorded in the log
+ *   24        8      end offset of the batch that recorded that time
  *   32        8      highest id of any evicted producer, or -1
  *   40        8      end offset of the newest batch of any evicted producer
  *   48        8      zero
- *   56        ...    each producer: id 8, time 8, epoch 2, batch count 2, zero 4; then its recent
- *                    batches, oldest first: first offset 8, end offset 8, first sequence 4,
- *                    sequence count 4, reason if a conditional append was rejected 1, zero 7,
- *                    first offset as users see it 8
+ *   56        ...    each producer: id (8 bytes), time (8), epoch (2), batch count (2), zero (4);
+ *                    then each of its recent batches, oldest first: first offset (8), end offset
+ *                    (8), first sequence (4), sequence count (4), reason if a conditional append
+ *                    was rejected (1), zero (7), first offset not counting internal entries (8)
  *
  * The enclosing snapshot provides the checksum.
  */

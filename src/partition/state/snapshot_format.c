@@ -42,8 +42,8 @@ static size_t members_put(const struct membership *membership, int64_t offset, u
     return 8 + membership_write(row, (struct bytes_mut){to + 8, CONTROL_CONFIG_BYTES_MAX});
 }
 
-/* Allocate a snapshot and encode the state into it. The caller adds the log id, epoch and
- * checksum. */
+/* Allocate a snapshot and encode @producers, @conditions and @membership into it. The caller adds
+ * the log id, epoch and checksum. */
 static uint8_t *encode_state(struct io *io,
                              const struct producers *producers,
                              const struct conditions *conditions,

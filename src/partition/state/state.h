@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The state that a replica derives by applying its log: producer state, the fencing token, and the
- * end of the last data batch.
+ * The state that a replica derives by applying its log: producer sequence numbers, the fencing
+ * token that locks out stale writers, and the end of the last data batch.
  *
  * Every replica applies each batch as it is appended and undoes it on truncation, so a new leader
  * has the state at once. At startup it loads a snapshot and applies only the log after it.
  *
  * Memory is allocated on demand, because most logs have no producers. If an allocation fails or a
- * truncation exceeds the undo records, the state becomes unknown until it is rebuilt. Requests that
- * need it wait, but the log keeps working.
+ * truncation goes back further than can be undone, the state becomes unknown until it is rebuilt.
+ * Requests that need it wait, but the log keeps working.
  *
  * The snapshot is a file in the log's directory. Its offset and epoch identify the log prefix that
  * it covers (EPT-2). This detects a snapshot that is ahead of the log, or that includes batches
@@ -17,13 +17,13 @@
  *   position  bytes  contents, little-endian
  *   0         4      "PFLD"
  *   4         2      version, 3
- *   6         2      size of the configuration, or 0
+ *   6         2      size of the membership configuration, or 0
  *   8         16     log id
  *   24        8      offset below which all batches are applied
  *   32        4      epoch of the last applied batch, or 0
  *   36        4      size of the producer state
  *   40        8      end offset of the last data batch
- *   48        8      token, or -1
+ *   48        8      fencing token, or -1
  *   56        8      log start offset from control batches
  *   64        8      the same log start, as users see it (partition/log/offsets.h)
  *   72        8      number of entries hidden from consumers below the snapshot's offset
@@ -58,8 +58,8 @@
 
 struct partition_state {
     struct io *io;
-    /* Optional history of the partition's membership changes, updated and saved with the rest of
-     * this struct. It stays valid when is_known is false. */
+    /* History of the partition's membership changes, or NULL. It is updated and saved with the rest
+     * of this struct, but stays valid when the other fields have to be rebuilt from the log. */
     struct membership *membership;
     bool is_known;                 /* If false, the fields below are invalid and must be rebuilt. */
     uint64_t bytes_since_snapshot; /* Bytes applied since the last snapshot. */
@@ -81,13 +81,13 @@ void partition_state_start(struct partition_state *state, int64_t offset_start, 
 bool partition_state_parse_producer(const struct batch_header *header,
                                     struct producer_batch *ret_batch);
 
-/** Grow the tables in @state to fit one more batch of producer @id (or PRODUCER_NO_ID), so that
- * whether the batch is accepted does not depend on how much memory happens to be allocated. On
- * PYR_ERR_NO_MEMORY the state is unchanged. */
+/** Grow the tables in @state to fit one more batch of producer @id (or PRODUCER_NO_ID). Call this
+ * before validating the batch, so that the result does not depend on the tables' current capacity.
+ * On PYR_ERR_NO_MEMORY the state is unchanged. */
 MUST_CHECK enum pyr_err partition_state_reserve(struct partition_state *state, int64_t id);
 
-/** Apply @batch, whose @header has its final offsets. If memory runs out, the state becomes
- * unknown. */
+/** Update @state with @batch, whose @header has its final offsets. If memory runs out, @state is
+ * marked invalid (is_known = false) until it is rebuilt from the log. */
 void partition_state_append(struct partition_state *state,
                             struct bytes batch,
                             const struct batch_header *header);

@@ -12,9 +12,10 @@
 enum {
     FORMAT_BYTES_MAX = 1024,
     METADATA_POLL_MS = 2,
-    /* How many operations of one call the service has at a time. Without this limit, one request
-     * could reach REQUESTS_MAX and stop its shard from reading any client. The limit is lower for
-     * group operations, because each may have a very large result. */
+    /* One Kafka request may split into many internal operations; at most this many run at once.
+     * Otherwise a single request could reach REQUESTS_MAX, at which its shard stops reading from
+     * all clients. Consumer group operations have a lower limit, because each may have a very large
+     * result. */
     WINDOW_OPS = 1024,
     WINDOW_GROUP_OPS = 16,
     /* How long an operation without a timeout may wait for its turn. */
@@ -167,8 +168,9 @@ static uint64_t now_ns(const struct call_state *state)
     return io_now_mono_ns(state->region.io);
 }
 
-/* Return whether the service may get @op now. Produce calls must submit their writes in order
- * (KAF-2), and a Fetch must wait for all of its partitions at once. */
+/* Return whether @op may be submitted now, given the limit on concurrent operations per Kafka
+ * request. Produce is exempt because its writes must be submitted in order (KAF-2). Fetch is exempt
+ * because it must wait for all of its partitions at once. */
 static bool is_in_window(const struct call_state *state, const struct op *op)
 {
     bool is_group_op = op->kind >= OP_OFFSETS_COMMIT && op->kind <= OP_GROUP_DELETE;
@@ -177,7 +179,8 @@ static bool is_in_window(const struct call_state *state, const struct op *op)
            state->pending_count < (is_group_op ? WINDOW_GROUP_OPS : WINDOW_OPS);
 }
 
-/* Submit the queued operations that fit into the window, with what is left of their timeouts. */
+/* Submit this request's queued operations until it reaches its limit on operations in flight. Each
+ * operation gets the time that remains until its deadline. */
 static void submit_queued(struct call_state *state)
 {
     while (state->queued && is_in_window(state, state->queued->op)) {

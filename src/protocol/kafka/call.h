@@ -84,7 +84,8 @@ void *kafka_alloc(struct kafka_call *call, size_t count, size_t bytes)
 void *kafka_alloc_rows(struct kafka_call *call, enum kafka_struct type, size_t count)
     __attribute__((returns_nonnull));
 
-/* Return @count zeroed values of @type. Do not use this for the structs of messages.def. */
+/* Return @count zeroed values of @type. For Kafka message structs (messages.def), use KAFKA_ROWS
+ * instead, which sets each field to its default. */
 #define KAFKA_NEW(call, type, count) ((type *)kafka_alloc(call, count, sizeof(type)))
 
 /* Give the array @name of *@parent @count rows with their defaults, and return the rows. The
@@ -103,13 +104,13 @@ struct bytes kafka_format(struct kafka_call *call, const char *format, ...)
 
 /* -- Operations and steps -- */
 
-/** Submit @op, which lies in the call's memory and is submitted only once. This sets its `done` and
- * `ctx`, and releases it when the call ends. @on_done may be NULL. It may submit more operations
- * and use every other function here.
+/** Submit the operation @op for the Kafka request @call. @op must be allocated from @call and be
+ * submitted only once; it is released when @call ends. This function sets @op->done and @op->ctx.
+ * The callback @on_done, which may be NULL, may call any function in this header, even this one.
  *
- * Except in Produce and Fetch, the service gets only a limited number of a call's operations at a
- * time. The others wait in order. The wait counts toward their timeouts, and an operation whose
- * time is up completes with STATUS_TIMEOUT without being started. */
+ * Except in Produce and Fetch, only a limited number of one request's operations run at a time. The
+ * others wait in order. The wait counts toward their timeouts, and an operation whose time is up
+ * completes with STATUS_TIMEOUT without being started. */
 void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, void *ctx);
 
 /** Address @op to partition @index of the topic called @topic, and return KAFKA_NONE. If this node
@@ -122,14 +123,15 @@ struct kafka_partition_set {
     uint32_t slot_count;
 };
 
-/** Return an empty set for up to @count partitions. Use it only in the current step. */
+/** Return an empty set for up to @count partitions. Use the set only until the calling handler or
+ * callback returns: it stores pointers into the cluster metadata, which may then change. */
 struct kafka_partition_set kafka_partition_set_create(struct kafka_call *call, uint32_t count);
 
 /** Add @partition to @set, and return false if it was there already. NULL is always new. */
 bool kafka_partition_set_add(struct kafka_partition_set set,
                              const struct view_partition *partition);
 
-/** Make the pending operations of @call complete soon, as service_cancel does. */
+/** Make the pending operations of @call stop waiting and complete soon. Writes are not undone. */
 void kafka_cancel_ops(struct kafka_call *call);
 
 /** Run @step when the current step has returned and no operation is pending. */
@@ -145,9 +147,9 @@ void kafka_sleep(struct kafka_call *call, uint32_t delay_ms, kafka_step_fn *step
  * topic through another node then almost always sees the change. @step may run at once. */
 void kafka_await_metadata(struct kafka_call *call, kafka_step_fn *step);
 
-/** Run @step, which builds a response that may be very large, in its turn among the shard's reads
- * (node/service/backlog.h), and after waiting for memory if necessary. It may run at once. If the
- * shard is stopping or its turn does not come in time, the connection closes. */
+/** Run the callback @step, which builds a possibly very large response, once memory is available
+ * and the reads queued ahead of it on this shard have run. That may be at once. If the wait times
+ * out or the shard is stopping, close the connection instead. */
 void kafka_run_large(struct kafka_call *call, kafka_step_fn *step);
 
 /** Return how much is left of @timeout_ms, counted from the start of @call. A negative timeout

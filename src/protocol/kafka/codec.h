@@ -9,7 +9,7 @@
  *          than the frame has bytes, and at most KAFKA_ELEMENTS_MAX.
  *   KAF-4  Decoding an encoded message and encoding it again yields the same bytes.
  *
- * The functions perform no I/O, and take their memory from the caller's region.
+ * The functions perform no I/O, and allocate from an arena (struct region) that the caller passes.
  */
 #ifndef KAFKA_CODEC_H
 #define KAFKA_CODEC_H

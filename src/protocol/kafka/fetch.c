@@ -8,8 +8,9 @@
  * operation, which continues where the last one ended.
  *
  * As in Kafka, the first partition of the request that has records returns at least one batch,
- * whatever the limits are. The operations run concurrently, so a later partition may have used that
- * exception or the budget. The first partition is then read once more.
+ * even if that batch exceeds the size limits. The operations run concurrently, so a later partition
+ * may take the available bytes first and leave that partition with nothing. In that case, the
+ * partition is read again.
  *
  * Pyralog creates no fetch sessions, so every request names all of its partitions.
  */
@@ -33,7 +34,8 @@ struct fetch {
     struct fetch_budget budget;
     struct fetch_budget no_records; /* An exhausted budget, to check an offset without reading. */
     int64_t bytes_missing;          /* How many more bytes are needed to reach min_bytes. */
-    /* The first read of the first partition that has records, or NULL, and its row. */
+    /* The initial read of the first partition in the request that has records, or NULL. `first_row`
+     * is that partition's entry in the response. */
     const struct partition_read *first;
     struct kafka_fetch_response_partition *first_row;
     uint32_t partition_count;
@@ -46,7 +48,7 @@ struct partition_read {
     struct fetch_op fetch;
     struct partition_read *previous; /* The read of the same partition that this one continues. */
     struct node_id nearer;           /* The replica to send the client to, or 0. */
-    uint32_t position; /* Of the partition in the request; set only in its first read. */
+    uint32_t position; /* The partition's index in the request; set only if `previous` is NULL. */
 };
 
 static void on_read(struct kafka_call *call, struct op *op, void *ctx);
@@ -187,8 +189,8 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
     struct fetch *fetch = call->state;
 
     if (op->status != STATUS_OK) {
-        /* It is not an error if a read is cut short while the replica is confirming its
-         * leadership. */
+        /* A read may time out or be canceled only because the Fetch response is already due. The
+         * client then gets no records for this partition, but no error either. */
         bool is_cut_short = (op->status == STATUS_TIMEOUT || op->status == STATUS_CANCELED) &&
                             (fetch->is_ready || call->is_interrupted);
         if (read->previous) { /* Return the data read so far; the next Fetch hits the error. */
@@ -294,9 +296,9 @@ static void choose_replica(struct kafka_call *call,
         struct node_id replica = partition->replicas[at];
         if ((leader.in_sync >> at & 1) && view_node_is_alive(view, replica) &&
             is_in_rack(view, replica, rack)) {
-            /* Redirect the client to this replica in its rack, but check the fetch offset first.
-             * Otherwise a client whose offset is out of range would bounce between that replica and
-             * the leader. */
+            /* This replica is in the client's rack, so redirect the client to it. The leader still
+             * checks the fetch offset first; otherwise a client whose offset is out of range would
+             * bounce between the replica and the leader. */
             read->nearer = replica;
             read->fetch.budget = &((struct fetch *)call->state)->no_records;
             read->fetch.op.timeout_ms = 0;

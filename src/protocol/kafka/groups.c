@@ -42,9 +42,10 @@ struct group_op *kafka_group_op(struct kafka_call *call,
         *ret_error = KAFKA_INVALID_GROUP_ID;
         return NULL;
     }
-    /* Offsets are stored by topic id. A restarted node that does not know the latest topics yet
-     * would report that their offsets do not exist, and the consumers would start over. The other
-     * operations name no topics, so a group keeps its members while there is no controller. */
+    /* Refuse operations on offsets while this node's metadata may be stale. Offsets are stored by
+     * topic id, so those of a topic that the node does not know yet would seem to be missing, and
+     * consumers would start over. Other group operations need no topic ids and are allowed, so a
+     * group keeps its members while there is no controller. */
     bool names_topics =
         kind == OP_OFFSETS_COMMIT || kind == OP_OFFSETS_FETCH || kind == OP_OFFSETS_DELETE;
     if (!partition || !view_is_ready(view) || (names_topics && !view->is_current)) {

@@ -13,10 +13,10 @@
 /** Return the topic `__offsets` in @view, or NULL if it has not been created. */
 const struct view_topic *kafka_offsets_topic(const struct metadata_view *view);
 
-/** Return a new operation of @kind that is addressed to the coordinator of @group, and store
- * KAFKA_NONE in @ret_error. If the name is invalid or this node cannot be the coordinator, store
- * the error code and return NULL. In a request for many groups, the callback must copy large
- * results and release them at once, which bounds the memory of the request. */
+/** Return a new operation of @kind for the coordinator of @group, and set @ret_error to KAFKA_NONE.
+ * If the group name is invalid or this node cannot be the coordinator, set @ret_error and return
+ * NULL. If a request names many groups, the caller must bound its memory use: as each operation
+ * completes, copy any large result and release the operation at once. */
 struct group_op *kafka_group_op(struct kafka_call *call,
                                 enum op_kind kind,
                                 struct bytes group,

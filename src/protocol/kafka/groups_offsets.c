@@ -173,7 +173,7 @@ void kafka_handle_offset_delete(struct kafka_call *call)
 
 /* -- OffsetFetch. The single group of a request before version 8 is handled as an array. -- */
 
-/* Fill @result from @row, which is NULL if the group has no offset. */
+/* Fill @result from @row, the group's committed offset for one partition (NULL if it has none). */
 static void fill_offset(struct kafka_call *call,
                         struct kafka_offset_fetch_response_partition *result,
                         const struct group_offset *row)
@@ -277,8 +277,8 @@ struct group_fetch {
 
 static void submit_fetch(struct kafka_call *call, struct group_fetch *group);
 
-/* Address the rows of @group to the topics that have the requested names now. Return whether that
- * changed any row. */
+/* Fill @group->rows, one element per requested partition, by looking up the current id of each
+ * requested topic name. Return whether any topic id differs from the one stored before. */
 static bool resolve_topics(struct kafka_call *call, struct group_fetch *group)
 {
     struct group_offset *row = group->rows;
@@ -290,7 +290,9 @@ static bool resolve_topics(struct kafka_call *call, struct group_fetch *group)
             view_topic_by_name(service_metadata(call->broker), named->name);
         const struct topic_id id = topic ? topic->topic.id : (struct topic_id){0};
         for (uint32_t index = 0; index < named->partition_indexes_count; index++, row++) {
-            /* The partition may be too new for the view. A group has no offset for number -1. */
+            /* This node's metadata may lag, so do not check that the partition exists. For an
+             * unknown topic or a negative number, look up partition -1, which never has a committed
+             * offset. */
             int32_t number = named->partition_indexes[index];
             has_changed |= memcmp(&row->topic, &id, sizeof id) != 0;
             *row =
@@ -320,9 +322,10 @@ static void on_offsets_fetched(struct kafka_call *call, struct op *op, void *ctx
 
     if (fetch && !group->is_confirmed &&
         (fetch->has_unknown_topic || resolve_topics(call, group))) {
-        /* The group may have offsets in a topic that is too new for this node's view. A consumer
-         * that is told of none would reset its position. Ask the controller about a topic without
-         * a name: its refusal arrives only once the view has caught up with it (FWD-1). */
+        /* The group may have offsets in a new topic that this node does not know yet. Reporting no
+         * offsets would make the consumer reset its position, so refresh the metadata first. To do
+         * that, send the controller a dummy request (alter a topic with no name). The error
+         * response is delivered only after this node's metadata has caught up (FWD-1). */
         struct topic_op *probe = KAFKA_NEW(call, struct topic_op, 1);
         probe->op.kind = OP_TOPIC_ALTER;
         probe->op.timeout_ms = CONFIRM_MS;

@@ -23,9 +23,10 @@ static bool is_software_name(struct bytes name)
     return name.count > 0;
 }
 
-/* Most clients report that ConsumerGroupHeartbeat is not advertised, or fall back to the classic
- * protocol. With group.protocol=consumer, librdkafka instead waits silently and forever. It fails
- * only if it can send the request and is refused. Its bindings send their own software names. */
+/* Return whether ApiVersions lists the API @key. ConsumerGroupHeartbeat (KIP-848) is unsupported,
+ * but is listed for librdkafka and its confluent-kafka bindings. With group.protocol=consumer, they
+ * hang silently if it is not listed. Listing it makes them send the request and report our
+ * error. */
 static bool is_advertised(const struct kafka_session *session, int32_t key)
 {
     return kafka_handler_of(key) &&
@@ -63,7 +64,8 @@ void kafka_handle_api_versions(struct kafka_call *call)
     }
 }
 
-/* Kafka returns the same code if the protocol is disabled. */
+/* The KIP-848 consumer group protocol is not supported. Respond with UNSUPPORTED_VERSION, as a
+ * Kafka broker does when that protocol is disabled. */
 void kafka_handle_consumer_group_heartbeat(struct kafka_call *call)
 {
     call->response.consumer_group_heartbeat.error_code = KAFKA_UNSUPPORTED_VERSION;
@@ -71,7 +73,7 @@ void kafka_handle_consumer_group_heartbeat(struct kafka_call *call)
         "Pyralog does not support group.protocol=consumer; set group.protocol=classic");
 }
 
-/* Kafka's PLAINTEXT listeners return the same code. */
+/* SASL is not supported. Respond with ILLEGAL_SASL_STATE, as a Kafka PLAINTEXT listener does. */
 void kafka_handle_sasl_handshake(struct kafka_call *call)
 {
     call->response.sasl_handshake.error_code = KAFKA_ILLEGAL_SASL_STATE;

@@ -118,7 +118,8 @@ void kafka_number_set(const struct kafka_field *field, void *value, int64_t numb
     }
 }
 
-/* An array's count follows its pointer, and the next field may follow the count directly. */
+/* The size of struct kafka_array without its trailing padding. Only this much may be copied,
+ * because a message struct may keep its next field where the padding would be. */
 enum { ARRAY_BYTES = offsetof(struct kafka_array, count) + sizeof(uint32_t) };
 
 struct kafka_array kafka_array_get(const void *value)

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Metadata, including the automatic creation of topics, and DescribeCluster.
+ * Handles Kafka's Metadata request, including automatic topic creation, and DescribeCluster.
  *
- * A client believes whichever node it asks, and keeps asking that node for as long as their
- * connection lasts. A node that is starting or has lost contact with the controller therefore first
- * waits a moment. If its metadata is still not current, the node lists all nodes, so that the
- * client can ask another one, and closes the connection. Such a node never says or implies that a
- * topic does not exist.
+ * A client trusts the metadata from any node, and keeps asking the same node while their connection
+ * lasts. A node may have stale metadata if it is starting or has lost contact with the controller.
+ * Such a node waits briefly for current metadata. If none arrives, it responds with the list of all
+ * nodes and closes the connection, so that the client asks another node. It never says or implies
+ * that a topic does not exist.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -34,7 +34,7 @@ enum {
 struct wanted {
     struct bytes name; /* Null if no topic has the requested id. */
     struct kafka_uuid id;
-    int16_t error; /* Reported if the topic does not exist; 0 for the usual error. */
+    int16_t error; /* Error code to report if the topic is missing; 0: missing_error() picks one. */
     bool is_new;   /* True if this call or a concurrent one has created the topic. */
 };
 
@@ -115,9 +115,10 @@ void kafka_node_address(struct kafka_call *call,
     *ret_port = colon ? (uint16_t)strtoul(colon + 1, NULL, 10) : -1;
 }
 
-/* Return whether to send the response. If @view, this node's metadata, is stale, also close the
- * connection: after the response, or instead of it if the metadata is not loaded yet or the client
- * would wrongly conclude that unlisted topics do not exist (@implies_absence). */
+/* Return whether to send the response. If @view, this node's metadata, is stale, close the
+ * connection so that the client asks another node. The stale response is still sent before the
+ * close, unless no metadata is loaded yet or @implies_absence is set. That flag means that the
+ * client would take a topic missing from the response as nonexistent. */
 static bool may_respond(struct kafka_call *call,
                         const struct metadata_view *view,
                         bool implies_absence)
@@ -206,8 +207,8 @@ static int16_t missing_error(const struct metadata_view *view, const struct want
     if (wanted->error != KAFKA_NONE) {
         return wanted->error;
     }
-    /* The names of Kafka's internal topics cannot be created. Tools ask whether such topics exist,
-     * so do not report them as invalid. */
+    /* Clients cannot create Kafka's internal topics, such as __consumer_offsets. But tools ask
+     * whether they exist, so report a missing "__" topic as unknown, not as an invalid name. */
     bool is_reserved = wanted->name.count >= 2 && memcmp(wanted->name.data, "__", 2) == 0;
     if (wanted->name.data && !is_reserved && !is_creatable(wanted->name)) {
         return KAFKA_INVALID_TOPIC_EXCEPTION;

@@ -160,9 +160,9 @@ void kafka_handle_offset_for_leader_epoch(struct kafka_call *call)
 
 /* -- DeleteRecords -- */
 
-/* The minimum timeout of a deletion. In Kafka, a timeout of 0 works for a single replica, because
- * the timeout covers only the wait for other replicas. In Pyralog, a deletion always waits for a
- * write. */
+/* Shorter DeleteRecords timeouts are raised to this value. Clients may send 0, which works in Kafka
+ * if the partition has one replica. In Pyralog it would always time out, because the request must
+ * wait for a log write even then. */
 enum { DELETE_RECORDS_MS_MIN = 5000 };
 
 static void on_deleted(struct kafka_call *call, struct op *op, void *ctx)

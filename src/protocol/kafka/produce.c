@@ -216,7 +216,8 @@ void kafka_handle_init_producer_id(struct kafka_call *call)
         (request->transactional_id.data && request->transactional_id.count == 0)) {
         response->error_code = KAFKA_INVALID_REQUEST;
     } else if (request->transactional_id.data) {
-        /* Clients give up at once on this error, and would retry most others forever. */
+        /* Transactions are not supported. Return this error code because clients give up on it at
+         * once, whereas they would retry most other codes forever. */
         response->error_code = KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
     }
     if (response->error_code != KAFKA_NONE) {
@@ -225,6 +226,6 @@ void kafka_handle_init_producer_id(struct kafka_call *call)
     }
     struct producer_id_op *id = KAFKA_NEW(call, struct producer_id_op, 1);
     id->op.kind = OP_PRODUCER_ID;
-    id->producer = -1; /* A producer without a transactional id always gets a new id. */
+    id->producer = -1; /* -1 requests a new id; a non-transactional producer always gets one. */
     kafka_submit(call, &id->op, on_producer_id, response);
 }

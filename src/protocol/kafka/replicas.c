@@ -97,9 +97,10 @@ static bool try_resize(struct kafka_call *call,
     return true;
 }
 
-/* Store the replicas that @partition had before its reassignment in @ret_ids, and return their
- * number. If this reassignment replaced an unfinished one, leave out the replicas that the
- * unfinished one added. They are listed first among the replicas being removed. */
+/* Store in @ret_ids the replicas that @partition had before its reassignment, and return their
+ * number. If the reassignment interrupted an earlier one, the list of replicas being removed starts
+ * with those that the earlier one added. Skip those, to get the replica set from before both
+ * reassignments. */
 static uint32_t previous_replicas(const struct view_partition *partition, int32_t *ret_ids)
 {
     uint32_t count = 0;

@@ -205,8 +205,9 @@ static bool encode_response(struct call_state *state)
     }
     struct kafka_frame frame;
     struct pyr_error error;
-    /* Other calls may have used up the node's working memory, but that must not cost this one its
-     * response. The host counts the encoded bytes as memory for responses. */
+    /* Let this request use up to half of the node's memory limit for requests, even if other
+     * requests have used up that memory, so that it still gets its response. Once queued for
+     * sending, the response counts toward the server's separate limit for responses. */
     state->region.bytes_max = (size_t)call_charge(state).bytes_max / 2;
     enum pyr_err err = kafka_encode_response(&state->header, &state->call.response, &state->region,
                                              &frame, &error);

@@ -3,12 +3,12 @@
  * The state of a Kafka connection and of its calls, shared by session.c, call.c and handshake.c.
  * The other handlers need only call.h.
  *
- * A call waits in its session's queue until it may start (KAF-2), runs until it has no operation,
- * step or sleep left, and leaves the queue from the front (KAF-1). It is freed when the host has
- * sent its response.
+ * A call is one Kafka request being handled. It waits in the connection's queue until it may start
+ * (KAF-2), and finishes when its handler has no asynchronous work left. Calls leave the queue in
+ * request order (KAF-1), and each is freed once the server has sent its response.
  *
  * A call's memory counts against the node's working memory (protocol/protocol.h) from its start
- * until it is freed. Calls wait while there is too little (decision 0035).
+ * until it is freed. Calls wait while that memory is low (decision 0035).
  */
 #ifndef KAFKA_SESSION_H
 #define KAFKA_SESSION_H
@@ -22,11 +22,11 @@
 /* The longest client id or software name that a log line shows. */
 #define KAFKA_LOGGED_NAME_BYTES 64
 
-/* For how many idempotent producers a connection can remember that their first batch (sequence 0)
- * has not succeeded yet. This keeps later batches from overtaking it; see produce.c. */
+/* A producer's later batches must not overtake its first batch (sequence 0). So each connection
+ * tracks the idempotent producers whose first batch has not succeeded yet, up to this many. */
 #define KAFKA_FIRST_BATCHES_MAX 128
 
-/* How often a call that waits for working memory tries again. */
+/* How often a request retries while the node is short of memory for processing requests. */
 #define KAFKA_MEMORY_POLL_MS 50
 
 struct kafka_session {
@@ -59,11 +59,12 @@ struct call_state {
     struct region region;
     struct response response;
     size_t results_bytes; /* The memory in the results of the completed operations. */
-    size_t charged_bytes; /* What the host has counted of the region and of those results. */
+    size_t charged_bytes; /* This request's memory, as counted against the node's limit. */
 
     uint64_t start_ns;
     struct call_op *ops; /* All operations that were submitted, newest first. */
-    /* The operations that wait for their turn, oldest first. Some others are pending meanwhile. */
+    /* Operations that have not started, oldest first. They wait because a request may run only a
+     * limited number of operations at once. */
     struct call_op *queued;
     struct call_op *queued_last;
     uint32_t pending_count; /* The operations that the service has. */
@@ -74,7 +75,7 @@ struct call_state {
     struct io_timer sleep;
     /* Where a failed allocation jumps to. Set while the handler's code runs. */
     jmp_buf *on_no_memory;
-    bool is_aborted;  /* The handler's code no longer runs, and there is no response. */
+    bool is_aborted;  /* The request was abandoned: run no more callbacks and send no response. */
     bool disconnects; /* The connection closes after this call. */
     bool is_large;    /* The call must not start while working memory is short. */
 };
@@ -96,8 +97,9 @@ void kafka_session_advance(struct kafka_session *session);
 
 /* -- call.c -- */
 
-/** Tell the host how much memory @state uses now, and let its region grow only by as much as the
- * node has left. Return the node's total. */
+/** Update the node's memory accounting with what the request @state uses now, and limit the
+ * request's further allocations to what the node has left. Return the node's memory use and
+ * limit. */
 struct working_memory call_charge(struct call_state *state);
 
 /** Run the steps of @state that are due. */
@@ -110,7 +112,7 @@ bool call_is_finished(const struct call_state *state);
  * so that its handler continues soon. */
 void call_interrupt(struct call_state *state);
 
-/** Cancel the operations of @state, and run none of its code again. */
+/** Abort the Kafka request @state: cancel its pending operations and never resume its handler. */
 void call_abort(struct call_state *state);
 
 /** Release the operations and the memory of the finished call @state. */

@@ -74,8 +74,8 @@ void native_encode_result(struct native_request *request);
  * message of the operation instead. */
 void native_encode(struct native_request *request, struct wire_message *response);
 
-/** Initialize @metadata as the operation that answers a METADATA request received on @broker. @args
- * is the decoded request; its array of topic names is copied. */
+/** Prepare @metadata so that @broker can serve a METADATA request. @args is the decoded request;
+ * its array of topic names is copied. */
 void native_metadata_in(struct native_metadata *metadata,
                         struct broker_shard *broker,
                         const struct wire_metadata *args);

@@ -41,9 +41,10 @@ static struct wire_produce_response produce_out(const struct produce_op *produce
                                               .replicas_durable = produce->replicas_durable,
                                               .is_old_duplicate = produce->is_old_duplicate};
     }
-    /* A conditional append that was rejected because the log did not end at the expected offset has
-     * used up its sequence numbers; an out-of-order batch has not. So that the producer can tell
-     * these errors apart, only the first one returns an end offset; other errors return -1. */
+    /* The producer must know whether a failed batch used up its sequence numbers. A conditional
+     * append that fails because the log does not end at the expected offset does use them up; an
+     * out-of-order batch does not. To tell the producer which happened, `offset_end` is set for the
+     * expected-offset error only, and is -1 for all other errors. */
     return (struct wire_produce_response){
         OUTCOME(op), .leader = op->leader, .offset = -1,
         .offset_end = op->status == STATUS_UNEXPECTED_END ? produce->bounds.committed : -1,

@@ -175,7 +175,7 @@ static void on_op_done(struct op *op)
 
 /* -- Requests -- */
 
-/* Respond to a CLIENT_HELLO or a PING, which need no operation. */
+/* Respond to a CLIENT_HELLO or a PING immediately; neither needs a partition or the controller. */
 static void respond_at_once(struct native_request *request, const struct wire_message *message)
 {
     const struct broker_node *node = request->session->session.broker->node;
