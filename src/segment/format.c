@@ -365,6 +365,13 @@ static bool topic_id_get(struct bytes text, uint8_t *ret_topic_id)
     return topic_id[LOG_ID_BYTES] == 0;
 }
 
+static uint32_t assignment_epoch_crc(uint32_t epoch)
+{
+    uint8_t data[sizeof epoch];
+    put_le32(data, epoch);
+    return checksum_crc32c(0, (struct bytes){data, sizeof data});
+}
+
 size_t segment_metadata_put(char *text, const struct segment_metadata *metadata)
 {
     char topic_text[BASE64_TEXT_BYTES + 1] = {0};
@@ -376,8 +383,10 @@ size_t segment_metadata_put(char *text, const struct segment_metadata *metadata)
     int count = snprintf(text, SEGMENT_METADATA_BYTES_MAX, "version: 0\ntopic_id: %s\nlog_id: %s\n",
                          topic_text, log_text);
     if (metadata->assignment_epoch > 0) {
-        count += snprintf(text + count, SEGMENT_METADATA_BYTES_MAX - (size_t)count,
-                          "assignment_epoch: %" PRIu32 "\n", metadata->assignment_epoch);
+        count +=
+            snprintf(text + count, SEGMENT_METADATA_BYTES_MAX - (size_t)count,
+                     "assignment_epoch: %" PRIu32 " crc: %" PRIu32 "\n", metadata->assignment_epoch,
+                     assignment_epoch_crc(metadata->assignment_epoch));
     }
     ASSERT(count > 0 && count < SEGMENT_METADATA_BYTES_MAX);
     return (size_t)count;
@@ -454,12 +463,15 @@ enum pyr_err segment_metadata_get(struct bytes text, struct segment_metadata *re
         !log_id_get(line, &metadata.log)) {
         return PYR_ERR_CORRUPT;
     }
-    /* The line labeled "assignment_epoch:" says which partition reassignment created this replica;
-     * a missing line means 0. */
+    /* The optional last line says which partition reassignment created this replica. It has a
+     * checksum, because a wrong number would make the node ignore or delete the replica. */
     int64_t epoch = 0;
-    bool has_epoch = next_line(&text, &line) && skip_prefix(&line, "assignment_epoch: ");
-    if (has_epoch && (!parse_decimal(&line, SEGMENT_NAME_DIGITS, &epoch) || line.count != 0 ||
-                      epoch > UINT32_MAX)) {
+    int64_t crc = 0;
+    if (text.count > 0 &&
+        (!next_line(&text, &line) || !skip_prefix(&line, "assignment_epoch: ") ||
+         !parse_decimal(&line, SEGMENT_NAME_DIGITS, &epoch) || !skip_prefix(&line, " crc: ") ||
+         !parse_decimal(&line, SEGMENT_NAME_DIGITS, &crc) || line.count != 0 ||
+         epoch > UINT32_MAX || crc != assignment_epoch_crc((uint32_t)epoch))) {
         return PYR_ERR_CORRUPT;
     }
     metadata.assignment_epoch = (uint32_t)epoch;

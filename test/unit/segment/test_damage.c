@@ -354,3 +354,22 @@ TEST(segment_scrub, finds_damage_step_by_step)
     }
     sim_disk_destroy(sample_log.disk);
 }
+
+TEST(segment_metadata, detects_every_bit_flip_in_the_assignment_epoch)
+{
+    struct segment_metadata metadata = {.log = {{1}}};
+    char text[SEGMENT_METADATA_BYTES_MAX];
+    size_t first = segment_metadata_put(text, &metadata);
+    metadata.assignment_epoch = 2;
+    const struct bytes file = {(const uint8_t *)text, segment_metadata_put(text, &metadata)};
+
+    for (size_t bit = first * 8; bit < file.count * 8; bit++) {
+        text[bit / 8] = (char)(text[bit / 8] ^ (1 << bit % 8));
+        CHECK_INT(segment_metadata_get(file, &metadata), PYR_ERR_CORRUPT);
+        text[bit / 8] = (char)(text[bit / 8] ^ (1 << bit % 8));
+    }
+
+    metadata.assignment_epoch = 0;
+    CHECK_INT(segment_metadata_get(file, &metadata), PYR_OK);
+    CHECK_INT(metadata.assignment_epoch, 2);
+}
