@@ -34,9 +34,10 @@ TITLES = {"0045_subscribe_update_topic_remove": "do_test_topic_remove:",
 QUICK = ("0038",)
 # The tests mostly wait for timers, so many can run at once. The longest start first.
 PARALLEL_COUNT = 16
-LONGEST = ("u_multiple", "0018", "0026", "0033", "0041", "0076", "0077", "0091", "0094", "0102", "0122")
-# These tests measure time, or expect two members to join within a moment. librdkafka_timing.py runs them.
-TIMING = ("0001", "0055", "0075", "l_unsubscribe")
+LONGEST = ("u_multiple", "0018", "0026", "0033", "0076", "0077", "0091", "0094", "0102", "0122")
+# These tests measure time, expect a member to join or expire within a moment, or write 500 MB without idempotence, so that
+# one retry makes duplicates. librdkafka_timing.py runs them one at a time.
+TIMING = ("0001", "0041", "0055", "0075", "l_unsubscribe", "DescribeConsumerGroups")
 SECONDS_MAX = 400
 SETTINGS = interop.PATIENT_ELECTIONS | {"kafka.default_partitions": 4, "node.rack": lambda node: f"RACK{node.number}"}
 
@@ -119,7 +120,8 @@ def run_test(source, target, scenario, name, title):
                                      env=env | ({"SUBTESTS": title} if title else {}), seconds_max=SECONDS_MAX)
     output, seconds = re.sub(r"\033\[\d+m", "", output), time.monotonic() - started
     interop.save_log(f"librdkafka-{name}", output)
-    if skip := re.search(rf"^\[{test} *\/.*(SKIPPING TEST|: SKIP):.*", output, re.M):
+    # The runner's threads can print into one line, so the text after the test's prefix may belong to another test.
+    if skip := re.search(rf"^\[{test} *\/ *[\d.]+s\] (?!\[\d).*(SKIPPING TEST|: SKIP):.*", output, re.M):
         return skip[0], seconds
     if status == 0 and re.search(rf"^\| {test} +\| +PASSED", output, re.M) and (not title or ": PASS" in output):
         return "", seconds
