@@ -76,8 +76,8 @@ TEST(scenario, does_not_truncate_to_its_own_commit_offset)
     scripted_play(3, 2, table);
 }
 
-/* A restarted follower cannot advance its commit offset until its log has been matched. On an idle
- * partition it must ask for a probe. */
+/* A restarted follower cannot advance its commit offset until its log has been matched (RPL-5). On
+ * an idle partition it must ask for a probe. */
 TEST(scenario, restarted_follower_learns_the_commit_offset)
 {
     static const char table[] = "step              A             B             C\n"
