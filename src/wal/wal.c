@@ -229,7 +229,7 @@ static void need_apply(struct wal_flush *flush, struct wal_need need)
         flush->is_due = flush->is_due || flush->used >= WAL_WRITTEN_BYTES_MAX;
         break;
     case WAL_NEED_WRITTEN_NOW:
-        /* Only non-append entries (such as truncations) get here; they are flushed at once. */
+        /* Only non-append entries (such as clock entries) get here; they are flushed at once. */
         flush->is_due = true;
         break;
     }
@@ -271,7 +271,8 @@ enum pyr_err wal_append(struct wal *wal,
         return err;
     }
     bool is_state = wal_kind_is_state(entry->kind);
-    if (need.kind == WAL_NEED_WRITTEN_NOW && !is_state) {
+    bool is_append = entry->kind == WAL_ENTRY_APPEND || entry->kind == WAL_ENTRY_APPEND_INDIRECT;
+    if (need.kind == WAL_NEED_WRITTEN_NOW && is_append) {
         return wal_buffered_append(wal, entry, ret_position, reterr);
     }
     err = wal_flush_append(wal, entry, is_state ? WAL_CLASS_STATE : WAL_CLASS_DATA, ret_position,

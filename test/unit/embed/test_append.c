@@ -525,6 +525,26 @@ TEST(receipt, reports_in_memory_with_sync_os)
     }
 }
 
+/* Retention by time writes the log's clock to the WAL, between the appends. */
+TEST(write_through, works_with_retention_by_time)
+{
+    struct pyr_log_options options;
+    embed_log_options(&options, PYR_SYNC_OS);
+    options.write_through = true;
+    options.segment_max_age_ms = 50;
+    options.retention_ms = 100;
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
+
+    struct pyr_log_stat stat = {0};
+    for (int64_t waited_ms = 0; stat.offset_first == 0; waited_ms += 10) {
+        CHECK(waited_ms < HANG_TIMEOUT_MS);
+        (void)embed_append(log, "record");
+        (void)usleep(10000);
+        pyr_log_stat(log, &stat);
+    }
+    pyr_log_close(log);
+}
+
 /* -- Surviving kill -9 under the policies batch and os -- */
 
 struct killed {
