@@ -208,6 +208,9 @@ static void on_op_done(struct op *op)
     if (entry->on_done && !state->is_aborted) {
         run(state, entry);
     }
+    if (state->is_aborted) {
+        service_release(op);
+    }
     if (op->results.bytes > 0) { /* The callback has not released them. */
         state->results_bytes += op->results.bytes;
         (void)call_charge(state);

@@ -107,6 +107,11 @@ void kafka_handle_sync_group(struct kafka_call *call)
         *error = KAFKA_INCONSISTENT_GROUP_PROTOCOL;
         return;
     }
+    /* Only the group leader's assignments are used, but any request can wait here for long. */
+    if (request->assignments_count > GROUP_MEMBERS_MAX) {
+        *error = KAFKA_GROUP_MAX_SIZE_REACHED;
+        return;
+    }
     struct group_op *sync = kafka_group_op(call, OP_GROUP_SYNC, request->group_id, error);
     if (!sync) {
         return;

@@ -393,6 +393,22 @@ TEST(kafka_groups, drop_the_offsets_of_deleted_topics_at_the_limit)
     stop();
 }
 
+/* A follower's sync waits for the leader, and would hold the memory of its assignments
+ * meanwhile. */
+TEST(kafka_groups, refuse_too_many_assignments_from_any_member)
+{
+    static struct kafka_sync_group_request_assignment rows[GROUP_MEMBERS_MAX + 1];
+    struct member *member = start(0);
+    join_alone(member);
+
+    CHECK_INT(ASK(member, SyncGroup, sync_group, 4, .group_id = ask_text(GROUP),
+                  .generation_id = member->generation, .member_id = member->id, .assignments = rows,
+                  .assignments_count = GROUP_MEMBERS_MAX + 1)
+                  ->error_code,
+              KAFKA_GROUP_MAX_SIZE_REACHED);
+    stop();
+}
+
 /* The simulator's WAL files are small. A record that the log refuses would be retried forever, and
  * no other group of that coordinator could rebalance. */
 TEST(kafka_groups, refuse_a_member_that_would_not_fit_in_the_log)
