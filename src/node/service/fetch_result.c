@@ -10,6 +10,8 @@ enum {
     SLICE_BYTES_MIN = 8 << 10, /* Smaller batches are copied. */
     /* Fetch results may reference at most 1/CACHE_SHARES of the write cache. */
     CACHE_SHARES = 4,
+    PREFETCH_DISTANCE = 4 << 10,
+    PREFETCH_STEP = 64,
 };
 
 /* -- Fetch memory -- */
@@ -195,12 +197,27 @@ static void pack_batch(struct packer *packer, const struct source *source, struc
     packer->offset_next = offset + get_be32(batch.data + BATCH_LAST_OFFSET_DELTA_POSITION) + 1;
 }
 
+/* Prefetch the @bytes that lie a fixed distance after @position in @batches. Each batch header
+ * gives the position of the next, so small batches would otherwise cost one CPU cache miss each. */
+static void prefetch_ahead(struct bytes batches, size_t position, size_t bytes)
+{
+    size_t first = position + PREFETCH_DISTANCE;
+    size_t end = first + bytes < batches.count ? first + bytes : batches.count;
+
+    for (size_t at = first; at < end; at += PREFETCH_STEP) {
+        __builtin_prefetch(batches.data + at);
+    }
+}
+
 /* Add the stored batches in @source to the fetch result. Return false if some did not fit. */
 static bool pack_source(struct packer *packer, const struct source *source)
 {
     for (size_t position = 0; position < source->batches.count;) {
         const uint8_t *batch = source->batches.data + position;
         size_t bytes = BATCH_LENGTH_END + (size_t)get_be32(batch + BATCH_LENGTH_POSITION);
+        if (!packer->result && bytes < PREFETCH_DISTANCE) {
+            prefetch_ahead(source->batches, position, bytes);
+        }
         int64_t internal_count = batch_internal_count(batch);
         bool fits = packer->bytes + bytes <= packer->bytes_max ||
                     (packer->may_exceed && packer->bytes == 0);
