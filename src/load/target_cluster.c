@@ -275,6 +275,8 @@ static enum pyr_err cluster_reader_seek(struct target_reader *reader,
         .partition = client_topic_partition(client, cluster->topic, reader->partition),
         .level = (enum client_level)cluster->options->level,
         .lane = reader->lane,
+        /* A random read needs only one batch. */
+        .bytes_max = cluster->options->order == LOAD_ORDER_RANDOM ? 1 : 0,
         .offset = offset == PYR_READ_FIRST ? bounds.first
                   : offset == PYR_READ_END ? bounds.committed
                                            : offset,
