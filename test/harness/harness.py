@@ -40,7 +40,7 @@ LOG_TAIL_LINES = 30
 
 def program():
     """Return the path of pyralog in PYRALOG_BUILD or, by default, in the most recent build."""
-    builds = [Path(os.environ["PYRALOG_BUILD"])] if "PYRALOG_BUILD" in os.environ else [
+    builds = [Path(os.environ["PYRALOG_BUILD"]).resolve()] if "PYRALOG_BUILD" in os.environ else [
         ROOT / "build" / kind for kind in ("dev", "release")]
     found = [build / "src" / "cli" / "pyralog" for build in builds]
     return max(found, key=lambda path: path.stat().st_mtime if path.exists() else 0)
