@@ -411,8 +411,9 @@ PYR_API void pyr_kv_watch_close(struct pyr_kv_watch *watch);
  * Return the next change, waiting up to @timeout_ms for one (forever if negative).
  *
  * The record's offset is the version of the change. A NULL value means that the key was deleted. A
- * NULL key marks an event: a message published with pyr_kv_txn_event, which changes no key. Only
- * watchers of all keys receive events. The record is valid until the next call on @watch.
+ * NULL key marks an event: a message that changes no key, published with pyr_kv_txn_event or
+ * pyr_kv_write. Only watchers of all keys receive events. The record is valid until the next call
+ * on @watch.
  *
  * Changes are delivered in order and without gaps, except that compaction may have reduced old
  * changes to the latest one per key. A lookup made after receiving a change sees that change or a

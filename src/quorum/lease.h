@@ -51,7 +51,7 @@ uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *con
 
 /** Return when the leader was last in contact with enough voters to keep leading (check-quorum), or
  * 0 if never. @confirmed_ns holds each voter's time of last contact: when the leader sent the last
- * message that the voter acknowledged. */
+ * heartbeat that the voter confirmed. */
 uint64_t quorum_last_contact_ns(const struct quorum_set *set, const uint64_t *confirmed_ns);
 
 #endif /* QUORUM_LEASE_H */

@@ -12,8 +12,8 @@
  *             (its data is unreadable, or it is still recovering)
  *     OPEN    the outstanding responses can still decide
  *
- * With N voters and a write quorum of W, the election quorum is E = N - W + 1. Each configuration
- * needs:
+ * With N voters and a write quorum of W, the election quorum is E = N - W + 1. Unclean elections
+ * can use a smaller E (sizes.h). Each configuration needs:
  *
  *     request       positive responses   responses in total
  *     pre-vote      E grants             max(E, W)

@@ -266,8 +266,8 @@ struct consensus_progress {
     bool has_ack_latency;    /* Whether `ack_latency_ns` has been measured. */
     struct quorum_position
         /* The highest epoch that the peer has reported entering, and the highest offset that it has
-         * reported as durable. Kept across leader changes, to detect a peer whose disk has lost
-         * data; see rollback_check.c. */
+         * reported as durable in that epoch. Kept across leader changes, to detect a peer whose
+         * disk has lost data; see rollback_check.c. */
         reported;
     uint32_t inflight_first;
     uint32_t inflight_count;

@@ -155,7 +155,7 @@ int64_t consensus_quorum_buffered_offset(const struct consensus *consensus)
     ASSERT(consensus->set.member_count <= QUORUM_MEMBERS_MAX);
 
     /* Acknowledging before fsync needs a stable, durable membership configuration: a replica that
-     * crashes must know which peers to ask for the writes that it lost (recovering.c). */
+     * crashes must know which peers to ask how far the log reached (recovering.c). */
     bool is_stable =
         consensus->role == CONSENSUS_LEADER && consensus->buffered > consensus->committed &&
         consensus->number != QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&

@@ -49,8 +49,8 @@ void recovering_start(struct consensus *consensus)
 
 /* Return a bitmask of the voters on the former leader's node. The former leader is the leader of
  * recovering_epoch, this replica's last epoch before it crashed. Return 0 if a membership change
- * removed that node. This replica then has all of the former leader's records, because they precede
- * the membership change in its log. */
+ * removed that node. This replica then has every record that the former leader acknowledged before
+ * fsync, because those records precede the membership change in its log. */
 static uint32_t former_leader_mask(const struct consensus *consensus)
 {
     ASSERT(epoch_is_valid(consensus->recovering_epoch));

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The WAL's two metadata files: `checkpoint` (where replay starts) and `run` (how many times
- * the WAL has been opened). Below, a flush is one group-commit write to the WAL.
+ * the WAL has been started). Below, a flush is one group-commit write to the WAL.
  *
  *   Body of `checkpoint`:   0 u64 number        32 u64 run of the previous flush
  *                           8 u64 file bytes    40 u64 its sequence number

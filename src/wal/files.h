@@ -2,8 +2,8 @@
 /*
  * The table of WAL files, and the creation, growth and recycling of a file.
  *
- * A file is named after its slot, its index in the table, and is never renamed or shortened. The
- * generation in its header increases each time the file is reused, and orders the files in the WAL.
+ * A file is named after its slot, a number assigned at creation. It is never renamed or shortened.
+ * The generation in its header increases each time the file is reused, and orders the WAL's files.
  * Below, "job" means work on a pool thread, and the "mark" is the WAL entry that ends a checkpoint.
  *
  *       created (job)                       first flush              checkpoint mark is durable

@@ -166,18 +166,18 @@ struct wal {
     /* The WAL position just past the last write that is closed to new entries. */
     uint64_t tail_end;
     uint32_t in_flight;
-    /* True if the most recent WAL write that is closed to new entries contains no entries. */
+    /* True if the most recently closed WAL write has no new entries. It may hold repeated ones. */
     bool is_last_empty;
     /* Copies of the entries that change a log's state, such as truncations. The next WAL write
      * repeats them for redundancy. Holds two lists of WAL_STATE_ENTRIES_MAX entries, used
      * alternately. */
     struct wal_repeat *repeats;
-    /* For redundancy, each WAL write repeats the previous write's non-append entries, such as
-     * truncations. `repeats` holds two lists of such entries: one from the previous write and one
+    /* For redundancy, each WAL write repeats the previous write's truncations, epoch changes and
+     * log resets. `repeats` holds two lists of such entries: one from the previous write and one
      * from the current write. This is the index (0 or 1) of the current write's list. */
     uint32_t repeat_list;
-    /* Number of non-append entries in the previous WAL write. The next write repeats them for
-     * redundancy. */
+    /* Number of truncations, epoch changes and log resets in the previous WAL write. The next write
+     * repeats them for redundancy. */
     uint32_t repeat_count;
 
     /* Positions. */

@@ -472,7 +472,7 @@ enum pyr_err wal_replay_next(struct wal *wal,
         return err;
     }
     /* Record this WAL write as a point where a later replay can start. Each write stores a run
-     * number, which counts how often the WAL has been opened. Replay rejects a write whose run
+     * number, which counts how often the WAL has been started. Replay rejects a write whose run
      * number is below the previous write's. The previous number is not known here, so store this
      * write's own number, which passes that check. */
     const struct wal_flush_header *header = &wal->replay.header;
@@ -544,7 +544,7 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
     if (wal->link.run > wal->run) {
         return err_set(
             reterr, PYR_ERR_CORRUPT,
-            "'%s/run' is out of date: it counts %llu process starts, but the WAL was written "
+            "'%s/run' is out of date: it counts %llu WAL starts, but the WAL was written "
             "after start number %llu",
             wal->dir, (unsigned long long)wal->run, (unsigned long long)wal->link.run);
     }

@@ -513,7 +513,7 @@ static enum pyr_err flush_entry_next(struct wal_replay *replay,
         if (err != PYR_OK) {
             return err;
         }
-        /* Each WAL write repeats the previous write's non-append entries (such as truncations), in
+        /* Each WAL write repeats the previous write's truncations, epoch changes and log resets, in
          * case that write is damaged. Skip these copies: the originals were already replayed, or
          * their effect is included in the checkpoint. */
         bool is_repeat = (view.flags & WAL_ENTRY_REPEAT) != 0;

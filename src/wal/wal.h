@@ -389,7 +389,7 @@ void wal_stop(struct wal *wal);
 /** Return whether the WAL is closed, or has failed and has no operations in flight. */
 bool wal_is_stopped(const struct wal *wal);
 
-/** Close the files and free @wal, which may be NULL. Either wal_start() has not been called yet, or
+/** Close the files and free @wal, which may be NULL. Either wal_start() has not succeeded yet, or
  * wal_is_stopped() must be true. Blocks. */
 void wal_destroy(struct wal *wal);
 

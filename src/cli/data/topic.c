@@ -514,7 +514,7 @@ static const struct args_option alter_table[] = {
      .kind = ARGS_NUMBER,
      FIELD(read_quorum),
      .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "number of replicas that must respond in an election or a quorum read"},
+     .help = "number of replicas that must respond to a quorum read"},
     {.name = "sync",
      .value = "POLICY",
      .kind = ARGS_CHOICE,

@@ -292,7 +292,7 @@ static enum pyr_err form_check(const struct broker_shard *broker,
     if (identity->state == IDENTITY_PROPOSED &&
         !storage_id_equal(&identity->proposer, &message->sender.storage)) {
         return err_set(reterr, PYR_ERR_FOREIGN,
-                       "node %d is already forming a cluster that was started from another node's "
+                       "node %d is already forming a cluster that was proposed from a different "
                        "disk; if that disk is lost, empty the data directories of all nodes",
                        node->self.node.value);
     }

@@ -102,10 +102,10 @@ static bool orphan_inspect(struct log_load *load)
     return err == PYR_OK && !orphan->has_state && !orphan->has_segments;
 }
 
-/* Handle a log directory that the checkpoint does not list. If it is invalid or duplicates another
- * log's id, move it to quarantine. Otherwise, if its log is empty, add the log to the shard. A
- * later recovery step opens logs that have segments or that were being restored after a
- * deletion. */
+/* Handle a log directory that the checkpoint does not list. If it is invalid, move it to
+ * quarantine. If its log is empty, add the log to the shard, or quarantine it if another log has
+ * the same id. A later recovery step handles logs that have segments or that were being restored
+ * after a deletion. */
 static enum pyr_err orphan_on_loaded(struct log_loader *loader,
                                      struct log_load *load,
                                      struct pyr_error *reterr)

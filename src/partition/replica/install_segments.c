@@ -109,7 +109,7 @@ static void job_done(struct io_job *job)
 
     install->is_running = false;
     install->replica->reads--;
-    /* If this background job failed, it is retried only after one election timeout. */
+    /* Delay any retry of a failed job by one election timeout. */
     install->due_ns = now_of(install->replica) + install->replica->consensus.timeout_ns;
     replica_schedule(install->replica);
 }

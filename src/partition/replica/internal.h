@@ -205,9 +205,10 @@ struct quorum_position replica_first_position(const struct partition *partition)
 /** Fill @table with the epochs of @partition. Its capacity must be replica_epochs_count(). */
 void replica_epochs_fill(const struct partition *partition, struct epoch_table *table);
 
-/** Grow @replica's table of leader epochs if it is nearly full. If the table is already at its
- * maximum size, mark @replica as failed and return false. Running out of memory is not an error:
- * the replica just rejects appends and does not campaign until a later call grows the table. */
+/** Grow @replica's table of leader epochs if it is nearly full. At its maximum size, drop the
+ * epochs below the log start instead. If that frees too little, mark @replica as failed and return
+ * false. Running out of memory is not an error: the replica just rejects appends and does not
+ * campaign until a later call grows the table. */
 bool replica_epochs_grow(struct replica *replica);
 
 /** Make space in the epoch table for the @count epochs of new segments. Returns false if out of
@@ -333,8 +334,9 @@ MUST_CHECK enum pyr_err quarantine_tail(const struct replica *replica,
  * acks before fsync or unclean elections, the offset that a write quorum holds. */
 int64_t propose_acknowledged_end(const struct replica *replica);
 
-/** If @replica has started or stopped acknowledging writes before fsync, arrange to record that in
- * the shard's next checkpoint (the file that saves the state of its logs). */
+/** If @replica should start or stop acknowledging writes before fsync, arrange to record that in
+ * the shard's next checkpoint (the file that saves the state of its logs). The replica starts only
+ * once that checkpoint is durable. */
 void relaxed_ack_update(struct replica *replica, bool is_stopping);
 
 /** Tell the consensus state machine which acknowledgements it may send before fsync. Returns false

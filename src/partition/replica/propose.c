@@ -8,7 +8,8 @@
  * tells at any time whether that range is still in the log.
  *
  * A proposal that is still in the log is committed once the commit offset reaches its end. Until
- * then it is pending, or acknowledged if the sync policy accepts W copies that are only in memory.
+ * then it is pending, or acknowledged if W replicas hold it. The acknowledged status occurs only if
+ * the sync policy accepts copies that are only in memory, or if unclean elections can lose records.
  *
  * A proposal that was truncated from the log stays pending, because a later leader may still have
  * it. It is lost once another batch is committed at its offset, or a batch of a newer epoch is

@@ -235,8 +235,8 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     struct membership *membership = &replica->membership;
     ASSERT(!membership->is_known);
 
-    /* If this replica's saved snapshot is ahead of its log, the replica waits until replication has
-     * extended the log that far, and then takes the membership configuration from the snapshot. */
+    /* If the saved snapshot is ahead of the log, the replica uses the snapshot's membership
+     * configuration at once. The rest of the snapshot is loaded when the log has caught up. */
     bool is_awaited = replica->snapshot_awaited.end > 0;
     replica->is_config_unknown = replica->state_failure == PYR_ERR_CORRUPT && !is_awaited &&
                                  replica->config.rules.voter_count > 1;

@@ -3,9 +3,9 @@
  * Opens, steps and closes a replica.
  *
  * A step first retries the consensus effects (actions such as appends) that were deferred for lack
- * of cache space. It then reports events to the consensus state machine until none is left: local
- * appends, completed fsyncs, sent batches and timeouts. Completed fsyncs are reported even while
- * effects are deferred: the leader may be waiting for this replica to acknowledge the synced
+ * of cache or WAL space. It then reports events to the consensus state machine until none is left:
+ * local appends, completed fsyncs, sent batches and timeouts. Completed fsyncs are reported even
+ * while effects are deferred: the leader may be waiting for this replica to acknowledge the synced
  * batches, and their cache space is freed only after the leader commits them.
  */
 #include "partition/replica/replica.h"

@@ -237,7 +237,7 @@ static enum pyr_err apply_log(struct replica *replica)
 }
 
 /* Build the replica's in-memory state from its snapshot and its log. If the snapshot is ahead of
- * the local log, the log is replayed from the start instead. Should that replay hit a corrupt
+ * the local log, replay the log from offset 0 instead. If that is impossible or hits a corrupt
  * batch, wait until replication extends the log to the snapshot, which can then be used. */
 static enum pyr_err load_state(struct replica *replica)
 {
