@@ -145,6 +145,11 @@ static bool can_retry(struct client *client, struct client_call *call, const str
     case PYR_ERR_NO_MEMORY:
     case PYR_ERR_DISK_FULL:
         return true;
+    case PYR_ERR_FAILED: /* The leader's disk has failed, and another replica will take over. */
+        if (call->target != CLIENT_LEADER) {
+            return false;
+        }
+        __attribute__((fallthrough));
     case PYR_ERR_TIMEOUT:
         if (call->target == CLIENT_LEADER) { /* The node may have lost the leadership. */
             apply_leader_hint(client, call, status->leader);

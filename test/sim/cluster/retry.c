@@ -79,7 +79,7 @@ void call_retry(struct fuzz *fuzz, struct fuzz_call *call, struct node_id hint)
 
 bool call_is_retriable(const struct fuzz *fuzz, enum pyr_err error)
 {
-    if (error == PYR_ERR_IO) {
+    if (error == PYR_ERR_IO || error == PYR_ERR_FAILED) {
         return fuzz->result->faults[FUZZ_FAULT_io_error] > 0;
     }
     if (error == PYR_ERR_CORRUPT) {

@@ -158,8 +158,8 @@ static void produce_response(struct fake *fake,
         cluster->checks_left = FAKE_CHECKS;
         return;
     }
-    if (outcome == FAKE_TIMED_OUT) {
-        receipt->error = PYR_ERR_TIMEOUT;
+    if (outcome == FAKE_TIMED_OUT || outcome == FAKE_DISK_FAILED) {
+        receipt->error = outcome == FAKE_TIMED_OUT ? PYR_ERR_TIMEOUT : PYR_ERR_FAILED;
     }
     send_response(fake, to, &response);
 }

@@ -33,6 +33,7 @@ enum fake_outcome {
     FAKE_LOST_BEFORE,      /* Disconnected before the append. */
     FAKE_LOST_AND_EVICTED, /* As FAKE_LOST_AFTER, and the log then forgets the producer. */
     FAKE_TIMED_OUT,        /* Appended, but reported as PYR_ERR_TIMEOUT. */
+    FAKE_DISK_FAILED,      /* Appended, but reported as PYR_ERR_FAILED. */
     FAKE_FROZEN,           /* Appended, then the node freezes and node 2 becomes the leader. */
     FAKE_SLOW,             /* Appended, and acknowledged after FAKE_CHECKS pings. */
     FAKE_STALLED, /* Appended, then the node freezes until FAKE_CHECKS metadata requests came. */

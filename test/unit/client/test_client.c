@@ -146,6 +146,20 @@ TEST(client, fails_over_from_dead_leader)
     fixture_close(&fixture);
 }
 
+TEST(client, retries_after_the_leaders_disk_has_failed)
+{
+    static const enum fake_outcome outcomes[] = {FAKE_DISK_FAILED};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
+    fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
+
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
+
+    check_log(&fixture, 0, 0);
+    client_producer_close(producer);
+    fixture_close(&fixture);
+}
+
 /* Freeze the leader during an append, and return how long it takes until a producer that is plain
  * if @is_plain and a waiting reader have both moved to the new leader. */
 static uint64_t frozen_failover_ns(bool is_plain)
