@@ -340,6 +340,15 @@ static void on_confirmed(struct consensus *consensus, const struct consensus_eve
 {
     ASSERT(peers_is_valid_index(consensus, event->member));
 
+    /* RPL-1. The leader of an idle log sends no appends, so it gets no other rejection. */
+    if (consensus->role == CONSENSUS_LEADER && event->epoch > consensus->promised_epoch &&
+        event->member < consensus->peer_count &&
+        epoch_is_plausible(event->epoch, consensus->promised_epoch)) {
+        consensus->epoch_seen =
+            event->epoch > consensus->epoch_seen ? event->epoch : consensus->epoch_seen;
+        consensus_become(consensus, CONSENSUS_FOLLOWER, event->now_ns);
+        return;
+    }
     bool is_ours = consensus->role == CONSENSUS_LEADER &&
                    event->epoch == consensus->promised_epoch &&
                    event->member < consensus->peer_count && event->sent_ns <= event->now_ns;

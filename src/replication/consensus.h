@@ -152,7 +152,8 @@ enum consensus_event_kind {
     CONSENSUS_EVENT_BUFFERED,
     /* A heartbeat arrived from the leader of `epoch`, whose commit offset is `committed`. */
     CONSENSUS_EVENT_HEARTBEAT,
-    /* Voter `member` confirmed `epoch` in the heartbeat round sent at `sent_ns`. */
+    /* Voter `member` confirmed `epoch` in the heartbeat round sent at `sent_ns`. An `epoch`
+     * above the leader's means that the voter rejected the heartbeat. */
     CONSENSUS_EVENT_CONFIRMED,
     /* The newest membership configuration in the log has changed, because one was appended or
      * truncated while the previous event was handled. The newest one is now `config`, whose batch

@@ -469,11 +469,18 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
     }
     for (uint32_t row = 0; row < response.exception_count; row++) {
         struct hosted_partition *hosted = hosted_find(broker, &response.exceptions[row].log);
+        if (!hosted) {
+            continue;
+        }
         /* The peer rejected this replica's leadership, so let the replica check whether to step
          * down. */
-        if (hosted) {
-            replica_step(hosted->replica);
+        int32_t promise = response.exceptions[row].promise;
+        if (promise > replica_consensus(hosted->replica)->promised_epoch) {
+            const struct replica_id sender = {message->sender.node, message->sender.storage};
+            const struct replica_id voter = member_at(hosted, &sender);
+            replica_on_heartbeat_confirmed(hosted->replica, &voter, promise, 0);
         }
+        replica_step(hosted->replica);
     }
 }
 

@@ -408,7 +408,8 @@ bool replica_on_heartbeat(struct replica *replica,
                           int32_t epoch,
                           int64_t committed);
 
-/** Record that @by confirmed a heartbeat of @epoch that was sent at local time @sent_ns. */
+/** Record that @by confirmed a heartbeat of @epoch that was sent at local time @sent_ns. If
+ * @epoch is above this leader's, @by has rejected the heartbeat, and the leader steps down. */
 void replica_on_heartbeat_confirmed(struct replica *replica,
                                     const struct replica_id *by,
                                     int32_t epoch,

@@ -60,6 +60,15 @@ TEST(fuzz, kafka_clients_produce_and_fetch)
     CHECK(written >= 50 && scans >= 2);
 }
 
+/* With this seed, a follower of an idle log had promised a higher epoch than its leader's, and the
+ * leader never found out. */
+TEST(fuzz, replaces_an_idle_leader_that_a_follower_rejects)
+{
+    struct fuzz_options options;
+    fuzz_options_draw(UINT64_C(1798373515001850), &options);
+    run_fuzz(&options);
+}
+
 /* Seeds that once failed, with the cause. */
 TEST(fuzz, passes_regression_seeds)
 {
