@@ -35,7 +35,7 @@ static off_t first_segment_bytes(void)
 /* Wait until compaction has shrunk the first segment below @bytes. */
 static void wait_compacted(off_t bytes)
 {
-    for (int waits = 0; waits < WAITS_MAX && first_segment_bytes() == bytes; waits++) {
+    for (int waits = 0; waits < WAITS_MAX && first_segment_bytes() >= bytes; waits++) {
         (void)nanosleep(&(struct timespec){.tv_nsec = WAIT_NS}, NULL);
     }
     CHECK(first_segment_bytes() < bytes);

@@ -208,7 +208,7 @@ static void on_op_done(struct op *op)
     if (entry->on_done && !state->is_aborted) {
         run(state, entry);
     }
-    if (state->is_aborted) {
+    if (state->is_aborted && op->results.bytes > 0) { /* No response will need them. */
         service_release(op);
     }
     if (op->results.bytes > 0) { /* The callback has not released them. */

@@ -206,7 +206,7 @@ TEST(recovery, refuses_an_indirect_append)
     enum pyr_err err = open_store(&life, disk, 0);
 
     CHECK_INT(err, PYR_ERR_UNSUPPORTED);
-    CHECK(strstr(life.error.message, "indirect") != NULL);
+    CHECK(strstr(life.error.message, "refer to a batch stored in a segment") != NULL);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
