@@ -53,6 +53,8 @@ static void log_fill(const char *dir, const char *word, bool is_compacted)
     store.wal_file_bytes = 1 << 20;
     pyr_log_options_init(&options);
     options.sync = PYR_SYNC_OS;
+    options.write_through =
+        true; /* One batch per record, so that timing does not shape segments. */
     options.segment_max_size = 4 << 10;
     options.is_compacted = is_compacted;
     options.store = &store;
