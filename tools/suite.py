@@ -317,7 +317,7 @@ def run_locked(parts, all_parts, options):
 def parse_arguments():
     parser = argparse.ArgumentParser(
         prog="tools/test.sh", description="Build the release programs and run the unit, fault, "
-        "simulator and cluster tests. This takes under 10 minutes on two cores.")
+        "simulator and cluster tests. This takes about 10 minutes on two cores.")
     modes = parser.add_mutually_exclusive_group()
     for mode, text in (("fast", "run only the style checks and shortened unit tests"),
                        ("deep", "run the sanitizers, linters, model checker, mutants and fuzzers instead"),

@@ -11,11 +11,16 @@
 
 enum { SEEDS = 2200 }; /* At least 2,000 of these inject enough faults to count. */
 
+/* The default suite stops here to save time. The part seeds-more of `--deep` runs the rest. */
+enum { SEEDS_BY_DEFAULT = 1000 };
+
 /* Each seed injects different faults. */
 TEST(seeds, violate_no_invariant)
 {
     char seeds[64];
-    (void)snprintf(seeds, sizeof seeds, "--seeds=1-%" PRIu64, (uint64_t)case_scale(SEEDS));
+    uint64_t count = (uint64_t)case_scale(SEEDS);
+    count = count == SEEDS ? SEEDS_BY_DEFAULT : count;
+    (void)snprintf(seeds, sizeof seeds, "--seeds=1-%" PRIu64, count);
 
     struct program *program = PROGRAM("pyralog-sim", "--simulator=replica", seeds, "--quiet");
 
