@@ -381,7 +381,7 @@ static void put_changed_text(const struct cluster_topic *topic,
         strbuf_put_bytes(text, trim(change->value));
         for (size_t at = 0; infos[key].type == TOPIC_CONFIG_TYPE_BOOLEAN && at < text->count;
              at++) {
-            text->data[at] = (char)tolower((unsigned char)text->data[at]);
+            text->data[at] = (char)(tolower)((unsigned char)text->data[at]);
         }
     } else if (change->action == TOPIC_CONFIG_ACTION_SUBTRACT) {
         put_items(text, bytes_of_text(before.text), change->value);

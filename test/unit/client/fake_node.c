@@ -109,6 +109,15 @@ static enum pyr_err log_append(struct fake_cluster *cluster,
     return PYR_OK;
 }
 
+/* Return the error to report for an append that ended with @err. */
+static enum pyr_err error_after_append(enum fake_outcome outcome, enum pyr_err err)
+{
+    if (outcome == FAKE_TIMED_OUT) {
+        return PYR_ERR_TIMEOUT;
+    }
+    return outcome == FAKE_DISK_FAILED ? PYR_ERR_FAILED : err;
+}
+
 static void produce_response(struct fake *fake,
                              struct connection_id to,
                              const struct wire_message *request)
@@ -158,9 +167,7 @@ static void produce_response(struct fake *fake,
         cluster->checks_left = FAKE_CHECKS;
         return;
     }
-    if (outcome == FAKE_TIMED_OUT || outcome == FAKE_DISK_FAILED) {
-        receipt->error = outcome == FAKE_TIMED_OUT ? PYR_ERR_TIMEOUT : PYR_ERR_FAILED;
-    }
+    receipt->error = error_after_append(outcome, receipt->error);
     send_response(fake, to, &response);
 }
 
