@@ -34,10 +34,9 @@ TITLES = {"0045_subscribe_update_topic_remove": "do_test_topic_remove:",
 QUICK = ("0038",)
 # The tests mostly wait for timers, so many can run at once. The longest start first.
 PARALLEL_COUNT = 16
-LONGEST = ("u_multiple", "0018", "0026", "0033", "0076", "0077", "0091", "0094", "0102", "0122")
-# These tests measure time, expect a member to join or expire within a moment, or write 500 MB without idempotence, so that
-# one retry makes duplicates. librdkafka_timing.py runs them one at a time.
-TIMING = ("0001", "0041", "0055", "0075", "l_unsubscribe", "DescribeConsumerGroups")
+LONGEST = ("u_multiple", "0018", "0026", "0033", "0041", "0076", "0077", "0091", "0094", "0102", "0122")
+# These tests measure time, or expect two members to join within a moment. librdkafka_timing.py runs them.
+TIMING = ("0001", "0055", "0075", "l_unsubscribe")
 SECONDS_MAX = 400
 SETTINGS = interop.PATIENT_ELECTIONS | {"kafka.default_partitions": 4, "node.rack": lambda node: f"RACK{node.number}"}
 
