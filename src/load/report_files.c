@@ -35,8 +35,8 @@ static void page_put_json(const char *text, FILE *out)
 /* Print the HTML report for one result, or the comparison of two. */
 static void page_put(const struct saved_result *results, size_t count, FILE *out)
 {
-    const char *page = (const char *)load_page;
-    const char *mark = memmem(page, load_bytes, ">" PAGE_MARK, strlen(">" PAGE_MARK));
+    const char *page = (const char *)load_pages[0].content.data;
+    const char *mark = strstr(page, ">" PAGE_MARK);
     ASSERT(mark != NULL);
 
     mark++;
@@ -61,7 +61,7 @@ static void page_put(const struct saved_result *results, size_t count, FILE *out
     }
     (void)fputs("]}", out);
     mark += strlen(PAGE_MARK);
-    (void)fwrite(mark, 1, load_bytes - (size_t)(mark - page), out);
+    (void)fputs(mark, out);
 }
 
 /* -- Files -- */

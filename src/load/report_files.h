@@ -8,16 +8,15 @@
 #ifndef LOAD_REPORT_FILES_H
 #define LOAD_REPORT_FILES_H
 
+#include "base/embedded.h"
 #include "load/report.h"
 
 /* The exit status when performance is worse than the baseline by more than the allowed percentage
  * (--fail-over=PERCENT). */
 enum { RESULTS_STATUS_REGRESSED = 4 };
 
-/* load_page holds the contents of report.html, and load_bytes is its size. The build generates
- * both. */
-extern const size_t load_bytes;
-extern const unsigned char load_page[];
+/* The only entry is report.html. */
+extern const struct embedded_file load_pages[];
 
 /** Check that the --report files can be written and the --baseline file can be read, before a run
  * that may take hours. */
