@@ -17,6 +17,7 @@
 #include "io/testing.h"
 #include "lib/case.h"
 #include "partition/log/reader.h"
+#include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 #include "record/control.h"
 
@@ -677,6 +678,42 @@ TEST(replica, polls_heartbeats_before_voting)
     int32_t epoch_now = 0;
     CHECK(replica_leads(trio.nodes[leader].replica, &epoch_now));
     CHECK_INT(epoch_now, epoch);
+    trio_deinit();
+}
+
+/* MEM-5 also covers the heartbeats that were confirmed while an append waited for cache space. */
+TEST(replica, polls_heartbeats_before_voting_while_cache_is_full)
+{
+    trio_init_polling(2);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    struct test_replica *small = &trio.nodes[(leader + 1) % REPLICAS];
+    struct replica_proposal proposal = {0};
+    trio_stop(small->number, false);
+    trio.cache_bytes = 64 << 10;
+    trio_start(small->number);
+    for (int turn = 0; turn < 50; turn++) {
+        trio_tick();
+    }
+    sim_disk_set_space(small->disk, 0); /* The cache cannot drain. */
+    for (uint64_t turn = 0; turn < 2000 && !replica_has_deferred(small->replica); turn++) {
+        CHECK(turn % 10 != 0 || trio_append(leader, turn, &proposal) == PYR_OK);
+        trio_tick();
+    }
+    const struct consensus *consensus = replica_consensus(small->replica);
+    int32_t epoch = consensus->promised_epoch;
+    CHECK(replica_follows(small->replica, &trio.nodes[leader].self, epoch));
+    shard_case_tick(&small->fixture); /* Time passes, and another heartbeat arrives. */
+    small->heard[leader].time_ns = io_now_mono_ns(small->fixture.io);
+    CHECK(replica_has_deferred(small->replica));
+    CHECK(consensus->leader_contact_ns < small->heard[leader].time_ns);
+
+    const struct peer_msg prevote = {.message = {.kind = CONSENSUS_PREVOTE, .epoch = epoch + 1}};
+    enum pyr_err err = replica_receive(small->replica, &prevote, NULL);
+
+    CHECK_INT(err, PYR_OK);
+    CHECK_INT(consensus->leader_contact_ns, small->heard[leader].time_ns);
+    trio_stop(small->number, true);
     trio_deinit();
 }
 

@@ -105,15 +105,14 @@ enum pyr_err replica_receive(struct replica *replica,
         return err_set(reterr, PYR_ERR_INVALID, "log '%s': a message of unknown kind %d",
                        replica->partition->name, (int)msg->message.kind);
     }
-    bool is_vote_request =
-        msg->message.kind == CONSENSUS_PREVOTE || msg->message.kind == CONSENSUS_VOTE;
-    if (is_vote_request) {
-        replica_poll_heartbeats(replica); /* MEM-5 */
-    }
-    enum pyr_err err = replica_health(replica, reterr);
-    if (err == PYR_OK && msg->message.epoch > replica->consensus.promised_epoch) {
+    if (replica->failure.code == PYR_OK && msg->message.epoch > replica->consensus.promised_epoch) {
         effects_abandon_append(replica); /* A newer epoch cancels an append that waits for space. */
     }
+    /* MEM-5. This must follow the cancellation, because a waiting append holds back heartbeats. */
+    if (msg->message.kind == CONSENSUS_PREVOTE || msg->message.kind == CONSENSUS_VOTE) {
+        replica_poll_heartbeats(replica);
+    }
+    enum pyr_err err = replica_health(replica, reterr);
     if (err == PYR_OK && (replica_has_deferred(replica) || replica->is_stopping)) {
         replica->counts.msgs_busy++;
         err = err_set(reterr, PYR_ERR_BUSY, "log '%s' is waiting for cache or WAL space",

@@ -46,12 +46,22 @@ void shard_replicas_step(struct shard *shard)
 
 /* -- Status reported to the owner -- */
 
+/* Return whether @replica cannot take heartbeats only because an append waits for cache or WAL
+ * space, and can look up their times afterward (MEM-5). Its node then keeps confirming them:
+ * otherwise slow disks would make the leader step down, although no other could do better. */
+static bool catches_up_on_heartbeats(const struct replica *replica)
+{
+    return replica->options.last_heartbeat_ns && replica->failure.code == PYR_OK &&
+           !replica->is_stopping && replica_has_deferred(replica) &&
+           replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
+}
+
 static bool is_following(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
 
-    return replica_accepts_events(replica) && consensus->role == CONSENSUS_FOLLOWER &&
-           consensus->leader != QUORUM_NO_MEMBER &&
+    return (replica_accepts_events(replica) || catches_up_on_heartbeats(replica)) &&
+           consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER &&
            consensus->promised_epoch_durable == consensus->promised_epoch;
 }
 
@@ -177,7 +187,7 @@ bool replica_on_heartbeat(struct replica *replica,
         replica_notify_owner(replica);
     }
     if (number == QUORUM_NO_MEMBER || !replica_accepts_events(replica)) {
-        return false;
+        return number != QUORUM_NO_MEMBER && replica_follows(replica, from, epoch);
     }
     replica_dispatch(replica,
                      (struct consensus_event){.kind = CONSENSUS_EVENT_HEARTBEAT,

@@ -370,7 +370,7 @@ TEST(cluster_sim, takes_a_node_back_into_many_logs)
     struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
                                    .as.topic_create = {.request = {{1}},
                                                        .name = ask_text(TOPIC),
-                                                       .partition_count = partitions,
+                                                       .partition_count = (uint32_t)partitions,
                                                        .timeout_ms = 5000}};
     CHECK_INT(ask_topic_change(cluster, nodes, &request), PYR_OK);
     cluster_sim_run(cluster, 5 * S);

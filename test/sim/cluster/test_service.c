@@ -494,3 +494,40 @@ TEST(service, follows_leader_epochs)
     }
     cluster_sim_destroy(world.cluster);
 }
+
+/* -- Slow followers -- */
+
+/* Followers whose caches are full are slow, not gone. An election would not help, and would make
+ * producers resend all their pending batches. */
+TEST(service, keeps_leading_while_followers_wait_for_their_disks)
+{
+    enum { IN_FLIGHT = 100, ROUNDS = 6 };
+    static struct produce_op produces[IN_FLIGHT];
+    static uint8_t memory[BATCH_SPACE];
+    struct world world;
+    int32_t first_epoch = 0;
+    world_begin(&world, (struct cluster_sim_options){.nodes = 3,
+                                                     .timeout_ns = 250 * NS_PER_MS,
+                                                     .cache_bytes = 2 << 20});
+    cluster_sim_slow_disk(world.cluster, (world.leader + 1) % 3, 400 * NS_PER_MS);
+    cluster_sim_slow_disk(world.cluster, (world.leader + 2) % 3, 400 * NS_PER_MS);
+    struct bytes batch = batch_of(memory, LARGE, 1);
+    for (int round = 0; round < ROUNDS; round++) {
+        world.done_count = 0;
+        for (int index = 0; index < IN_FLIGHT; index++) {
+            produces[index] = produce_of(batch);
+            produces[index].op.timeout_ms = 60000;
+            submit(&world, &world.session, &produces[index].op, OP_PRODUCE);
+        }
+        while (world.done_count < IN_FLIGHT) {
+            run_ms(&world, 100);
+        }
+        first_epoch = round == 0 ? produces[0].epoch : first_epoch;
+        for (int index = 0; index < IN_FLIGHT; index++) {
+            CHECK_INT(produces[index].op.status, STATUS_OK);
+            CHECK_INT(produces[index].epoch, first_epoch);
+            service_release(&produces[index].op);
+        }
+    }
+    cluster_sim_destroy(world.cluster);
+}
