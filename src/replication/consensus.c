@@ -27,6 +27,11 @@ static void choose_jitter(struct consensus *consensus)
 
     bool is_voter = consensus->number != QUORUM_NO_MEMBER;
     int32_t slot = is_voter ? consensus->number : consensus->set.member_count;
+    if (slot > 0 && consensus->promised_epoch == EPOCH_NONE) {
+        /* The replicas of a new log open at different times. Let the first voter, which is the
+         * preferred leader, win even if it opens last. */
+        slot += ELECTION_SLOTS / 2;
+    }
     uint64_t slot_ns = consensus->timeout_ns / ELECTION_SLOTS;
     uint64_t drawn_ns = slot_ns / 2;
     if (consensus->failures > 0) {

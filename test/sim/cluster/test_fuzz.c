@@ -43,7 +43,7 @@ TEST(fuzz, kafka_clients_produce_and_fetch)
 {
     uint64_t written = 0;
     uint64_t scans = 0;
-    for (uint64_t seed = 1; seed <= SEEDS_ALONE; seed++) {
+    for (uint64_t seed = 1; seed <= SEEDS_ALONE || (written < 50 && seed <= SEEDS); seed++) {
         struct fuzz_options options;
         struct fuzz_result result;
         fuzz_options_draw(seed, &options);

@@ -239,3 +239,31 @@ TEST(views, show_a_change_by_the_time_of_its_response_and_share_other_topics)
     CHECK(!broker->node->views->retired);
     cluster_sim_destroy(cluster);
 }
+
+/* The replicas of a new partition open up to a heartbeat apart. If that decided the first election,
+ * the leadership would move again 30 seconds later, and a group's coordinator with it. */
+TEST(leaders, of_new_partitions_are_the_preferred_ones)
+{
+    enum { COUNT = 30 };
+
+    for (uint64_t seed = 1; seed <= 4; seed++) {
+        struct cluster_sim *cluster = cluster_sim_bootstrap(3, seed);
+        cluster_sim_slow_disk(cluster, (int32_t)(seed % 3), 20 * NS_PER_MS);
+        struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
+                                       .as.topic_create = {.name = ask_text(ASK_TOPIC),
+                                                           .partition_count = COUNT,
+                                                           .timeout_ms = 5000}};
+        CHECK_INT(ask_topic_change(cluster, 3, &message), PYR_OK);
+        cluster_sim_run(cluster, 8 * NS_PER_S);
+        const struct metadata_view *view = service_metadata(cluster_sim_broker(cluster, 0, 0));
+        int32_t preferred_count = 0;
+        for (int32_t number = 0; number < COUNT; number++) {
+            const struct view_partition *partition =
+                view_partition(view_topic_by_name(view, ask_text(ASK_TOPIC)), number);
+            ASSERT(partition);
+            preferred_count += node_id_equal(view_leader(partition).node, partition->replicas[0]);
+        }
+        CHECK_INT(preferred_count, COUNT);
+        cluster_sim_destroy(cluster);
+    }
+}
