@@ -10,10 +10,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "admin/format.h"
 #include "cli/commands.h"
 #include "cli/common/config_args.h"
 #include "cli/common/connect.h"
-#include "cli/common/format.h"
 #include "cli/common/interrupt.h"
 #include "server/dev_cluster.h"
 

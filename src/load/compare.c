@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/strbuf.h"
-#include "cli/common/format.h"
 
 enum {
     RESULT_BYTES_MAX = 1 << 26, /* A one-hour run takes less than 2 MB. */

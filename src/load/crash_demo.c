@@ -24,9 +24,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/limits.h"
-#include "cli/common/format.h"
+#include "cli/common/terminal.h"
 #include "load/progress.h"
 #include "load/report.h"
 #include "load/run.h"
@@ -162,7 +163,7 @@ static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
         .fd = demo->pipe_fd,
         .signal_fd = demo->signal_fd,
         .deadline_ns = (uint64_t)(demo->options.warmup_ns + demo->options.duration_ns),
-        .shows_progress = !demo->options.is_quiet && format_is_terminal(stderr),
+        .shows_progress = !demo->options.is_quiet && terminal_can_redraw(stderr),
     };
     enum watch_end end = watch_run(&watch, &demo->signal, reterr);
     pid_t child = demo->child;

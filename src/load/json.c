@@ -9,7 +9,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
-#include "cli/common/format.h"
+#include "admin/format.h"
 #include "load/report.h"
 
 /* From one point of the latency percentile plot to the next, the fraction of slower requests

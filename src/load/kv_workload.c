@@ -13,9 +13,9 @@
 #include <string.h>
 #include <time.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/histogram.h"
-#include "cli/common/format.h"
 #include "load/kv_mix.h"
 #include "load/preset.h"
 

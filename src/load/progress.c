@@ -9,9 +9,9 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
-#include "cli/common/format.h"
 
 /* The refresh interval of the progress line. */
 enum { TICK_MS = 200 };

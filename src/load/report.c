@@ -4,9 +4,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
-#include "cli/common/format.h"
 
 enum {
     ROWS_MAX = 12, /* Rows of the throughput chart. */

@@ -9,7 +9,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cli/common/format.h"
+#include "admin/format.h"
+#include "cli/common/terminal.h"
 #include "load/progress.h"
 #include "load/report.h"
 #include "load/report_files.h"
@@ -61,7 +62,7 @@ static enum pyr_err run_workers(struct run *run, struct pyr_error *reterr)
         .fd = ends[0],
         .signal_fd = run->signal_fd,
         .deadline_ns = UINT64_MAX,
-        .shows_progress = !run->options.is_quiet && format_is_terminal(stderr),
+        .shows_progress = !run->options.is_quiet && terminal_can_redraw(stderr),
     };
     workers_start(&run->workers);
     int number = 0;

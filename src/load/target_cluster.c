@@ -12,10 +12,10 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "cli/common/connect.h"
-#include "cli/common/format.h"
 #include "cli/common/topic_print.h"
 #include "client/consumer/fetcher.h"
 #include "client/producer/partition_producer.h"

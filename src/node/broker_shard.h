@@ -113,6 +113,7 @@ struct broker_node {
     const char *cluster_name;
     const char *client_address;
     const char *kafka_address; /* "host:port"; empty if the node has no Kafka listener. */
+    const char *http_address;  /* "host:port", reported in the node's status; may be NULL. */
     const char *rack;
     const struct seed_node *seeds; /* The `cluster_nodes` setting, with this node, sorted by id. */
     uint32_t seed_count;

@@ -1,52 +1,65 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * If an HTTP response body does not fit its buffer, it is rendered again into a buffer twice as
- * large. A body stays in memory until the client has read it, so the total size of all bodies is
- * limited. Beyond that limit, the server responds with 503.
- */
 #include "server/http.h"
 
 #include <errno.h>
 #include <microhttpd.h>
 #include <netdb.h>
+#include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "server/dashboard.h"
+#include "base/limits.h"
+#include "base/strbuf.h"
 
-enum { BACKLOG = 1024, TIMEOUT_S = 10, PORT_BYTES = 16 };
+enum { BACKLOG = 1024, TIMEOUT_S = 10, PORT_BYTES = 16, BODY_BYTES_MAX = 4 * MIB };
 
-/* Content Security Policy: the dashboard loads nothing external. */
-#define DASHBOARD_POLICY                                                                      \
-    "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src " \
-    "'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'"
+/* Concurrent requests of each kind. The remaining connections are left for probes. */
+static const uint32_t requests_max[] = {[HTTP_ROUTE_NORMAL] = 48, [HTTP_ROUTE_LONG] = 16};
+
+#define DEFAULT_POLICY "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
 
 struct http {
     struct http_options options;
     struct MHD_Daemon *daemon;
-    struct endpoint_snapshot snapshot;
-    uint64_t page_bytes; /* Total size of the pages not yet sent. */
+    _Atomic size_t body_bytes; /* Total size of the large bodies in memory. */
     char address[CONFIG_TEXT_BYTES_MAX];
-    /* The open connections, ordered by when they connected or last sent a complete request. */
+
+    pthread_mutex_t lock; /* Guards the fields below. */
+    /* The connections that may be closed to admit a new one, least recently active first. A
+     * connection is not listed while its request counts against requests_max. */
     struct MHD_Connection *connections[HTTP_CONNECTIONS_MAX];
     size_t connection_count;
+    uint32_t requests[HTTP_ROUTE_PROBE];
 };
 
-/* A rendered response body. */
-struct page {
+/* A request or response body. */
+struct body {
     struct http *http;
+    char *data;
+    size_t count;
     size_t capacity;
-    char data[];
+    bool is_truncated;
 };
 
-/* Renders a response body. */
-typedef void (*page_put)(struct http *http, const struct server_info *info, struct strbuf *text);
+/* One request and its response. */
+struct exchange {
+    struct http *http;
+    struct http_request request;
+    const struct http_route *route;
+    struct pyr_error error;
+    struct body upload;
+    struct body page;
+    size_t sent_bytes; /* The part of @page that has been sent. */
+    bool is_started;
+    bool is_admitted; /* The request counts against requests_max. */
+};
 
 /* -- Connections -- */
 
-static void connections_remove(struct http *http, const struct MHD_Connection *connection)
+static bool connections_remove(struct http *http, const struct MHD_Connection *connection)
 {
     size_t count = 0;
     for (size_t index = 0; index < http->connection_count; index++) {
@@ -54,16 +67,19 @@ static void connections_remove(struct http *http, const struct MHD_Connection *c
             http->connections[count++] = http->connections[index];
         }
     }
+    bool was_listed = count < http->connection_count;
     http->connection_count = count;
+    return was_listed;
 }
 
 /* Mark @connection as the most recently active. If the connection table is then full, close the
  * least recently active connection, so that slow clients cannot lock out health checks. */
 static void connections_touch(struct http *http, struct MHD_Connection *connection)
 {
-    connections_remove(http, connection);
+    (void)connections_remove(http, connection);
     http->connections[http->connection_count++] = connection;
-    if (http->connection_count < HTTP_CONNECTIONS_MAX) {
+    size_t busy = (size_t)http->requests[HTTP_ROUTE_NORMAL] + http->requests[HTTP_ROUTE_LONG];
+    if (http->connection_count + busy < HTTP_CONNECTIONS_MAX) {
         return;
     }
     const union MHD_ConnectionInfo *info =
@@ -71,7 +87,7 @@ static void connections_touch(struct http *http, struct MHD_Connection *connecti
     if (info) {
         (void)shutdown(info->connect_fd, SHUT_RDWR); /* libmicrohttpd sees the end and closes it. */
     }
-    connections_remove(http, http->connections[0]);
+    (void)connections_remove(http, http->connections[0]);
 }
 
 static void on_connection(void *ctx,
@@ -79,184 +95,291 @@ static void on_connection(void *ctx,
                           void **connection_ctx,
                           enum MHD_ConnectionNotificationCode code)
 {
+    struct http *http = ctx;
     (void)connection_ctx;
+    (void)pthread_mutex_lock(&http->lock);
     if (code == MHD_CONNECTION_NOTIFY_STARTED) {
-        connections_touch(ctx, connection);
+        connections_touch(http, connection);
     } else {
-        connections_remove(ctx, connection);
+        (void)connections_remove(http, connection);
     }
+    (void)pthread_mutex_unlock(&http->lock);
 }
 
-/* -- Pages -- */
-
-static void put_status(struct http *http, const struct server_info *info, struct strbuf *text)
+/* Return whether the handler of @exchange may run now. */
+static bool exchange_admit(struct exchange *exchange, struct MHD_Connection *connection)
 {
-    endpoint_put_status(&http->snapshot, info, text);
-}
-
-static void put_metrics(struct http *http, const struct server_info *info, struct strbuf *text)
-{
-    endpoint_put_metrics(&http->snapshot, info, text);
-}
-
-static void page_free(void *ctx)
-{
-    struct page *page = ctx;
-    ASSERT(page->http->page_bytes >= page->capacity);
-    page->http->page_bytes -= page->capacity;
-    free(page);
-}
-
-/* Render a page with @put. The returned text has no data if memory runs out. */
-static struct strbuf page_make(struct http *http, page_put put, struct page **ret_page)
-{
-    struct server_info info = {.node = 0};
-    http->options.get_info(http->options.ctx, &info);
-    endpoint_snapshot(http->options.stats, &http->snapshot);
-    for (size_t capacity = HTTP_PAGE_BYTES_MIN; http->page_bytes + capacity <= HTTP_PAGES_BYTES_MAX;
-         capacity *= 2) {
-        struct page *page = malloc(sizeof *page + capacity);
-        if (!page) {
-            break;
-        }
-        *page = (struct page){.http = http, .capacity = capacity};
-        http->page_bytes += capacity;
-        struct strbuf text = strbuf_of(page->data, capacity);
-        put(http, &info, &text);
-        if (!text.is_truncated) {
-            *ret_page = page;
-            return text;
-        }
-        page_free(page);
+    struct http *http = exchange->http;
+    enum http_route_kind kind = exchange->route->kind;
+    (void)pthread_mutex_lock(&http->lock);
+    bool is_open = connections_remove(http, connection);
+    if (is_open && kind != HTTP_ROUTE_PROBE && http->requests[kind] < requests_max[kind]) {
+        http->requests[kind]++;
+        exchange->is_admitted = true;
+    } else if (is_open) {
+        connections_touch(http, connection);
     }
-    return (struct strbuf){.data = NULL};
+    (void)pthread_mutex_unlock(&http->lock);
+    return exchange->is_admitted || kind == HTTP_ROUTE_PROBE;
+}
+
+/* Undo exchange_admit, if that is still necessary. */
+static void exchange_dismiss(struct exchange *exchange, struct MHD_Connection *connection)
+{
+    struct http *http = exchange->http;
+    (void)pthread_mutex_lock(&http->lock);
+    if (exchange->is_admitted) {
+        exchange->is_admitted = false;
+        http->requests[exchange->route->kind]--;
+        connections_touch(http, connection);
+    }
+    (void)pthread_mutex_unlock(&http->lock);
+}
+
+/* -- Bodies -- */
+
+/* Return how much of a body of @bytes counts against HTTP_PAGES_BYTES_MAX. A small body is exempt,
+ * so that probes and errors can always be sent. */
+static size_t charged_bytes(size_t bytes)
+{
+    return bytes > HTTP_PAGE_BYTES_MIN ? bytes : 0;
+}
+
+/* Append to the body @ctx. Return @bytes, or 0 if there is no memory for them. */
+static ssize_t body_write(void *ctx, const char *data, size_t bytes)
+{
+    struct body *body = ctx;
+    size_t count = body->count + bytes;
+    size_t charge = charged_bytes(count) - charged_bytes(body->count);
+    size_t total = atomic_fetch_add(&body->http->body_bytes, charge) + charge;
+    body->is_truncated |= charge > 0 && total > HTTP_PAGES_BYTES_MAX;
+    if (!body->is_truncated && count >= body->capacity) {
+        char *larger = realloc(body->data, 2 * count + 1);
+        body->is_truncated = !larger;
+        body->data = larger ? larger : body->data;
+        body->capacity = larger ? 2 * count + 1 : body->capacity;
+    }
+    if (body->is_truncated) {
+        atomic_fetch_sub(&body->http->body_bytes, charge);
+        return 0;
+    }
+    memcpy(body->data + body->count, data, bytes);
+    body->count = count;
+    return (ssize_t)bytes;
+}
+
+static void body_clear(struct body *body)
+{
+    atomic_fetch_sub(&body->http->body_bytes, charged_bytes(body->count));
+    free(body->data);
+    *body = (struct body){.http = body->http};
+}
+
+/* -- Requests -- */
+
+/* Allocate the exchange for a request line. libmicrohttpd shows the undecoded @target only here. */
+static void *on_target(void *ctx, const char *target, struct MHD_Connection *connection)
+{
+    struct exchange *exchange = calloc(1, sizeof *exchange);
+    if (!exchange) {
+        return NULL;
+    }
+    struct http_request *request = &exchange->request;
+    exchange->http = exchange->upload.http = exchange->page.http = ctx;
+    request->out = fopencookie(&exchange->page, "w", (cookie_io_functions_t){.write = body_write});
+    if (!request->out) {
+        free(exchange);
+        return NULL;
+    }
+    request->socket =
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+    if (snprintf(request->target, sizeof request->target, "%s", target) >= HTTP_TARGET_BYTES_MAX) {
+        request->status = MHD_HTTP_URI_TOO_LONG;
+        (void)err_set(&exchange->error, PYR_ERR_TOO_LARGE, "the URL is too long (maximum %d bytes)",
+                      HTTP_TARGET_BYTES_MAX - 1);
+    }
+    return exchange;
+}
+
+static void on_completed(void *ctx,
+                         struct MHD_Connection *connection,
+                         void **request_ctx,
+                         enum MHD_RequestTerminationCode code)
+{
+    struct exchange *exchange = *request_ctx;
+    (void)ctx;
+    (void)code;
+    if (!exchange) {
+        return;
+    }
+    if (exchange->request.release) {
+        exchange->request.release(exchange->request.state);
+    }
+    exchange_dismiss(exchange, connection);
+    (void)fclose(exchange->request.out);
+    body_clear(&exchange->upload);
+    body_clear(&exchange->page);
+    free(exchange);
+    *request_ctx = NULL;
+}
+
+static const char *header_of(struct MHD_Connection *connection, const char *name)
+{
+    return MHD_lookup_connection_value(connection, MHD_HEADER_KIND, name);
+}
+
+/* Find the route and check the headers, before the request body is read. */
+static enum pyr_err exchange_start(struct exchange *exchange,
+                                   struct MHD_Connection *connection,
+                                   struct pyr_error *reterr)
+{
+    const struct http_options *options = &exchange->http->options;
+    struct http_request *request = &exchange->request;
+    if (route_parse(request, reterr) != PYR_OK) {
+        return PYR_ERR_INVALID;
+    }
+    for (size_t index = 0; index < HTTP_TABLES_MAX && !exchange->route; index++) {
+        exchange->route = route_find(options->tables[index].routes, request);
+        request->ctx = options->tables[index].ctx;
+    }
+    if (!exchange->route && request->status == MHD_HTTP_METHOD_NOT_ALLOWED) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "%.16s is not allowed for %s", request->method,
+                       request->path);
+    }
+    if (!exchange->route) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "no such page; try /, /status, /metrics or /api/v1/openapi.json");
+    }
+    const struct route_headers headers = {.host = header_of(connection, "Host"),
+                                          .origin = header_of(connection, "Origin"),
+                                          .fetch_site = header_of(connection, "Sec-Fetch-Site"),
+                                          .content_type = header_of(connection, "Content-Type")};
+    return exchange->route->kind == HTTP_ROUTE_PROBE
+               ? PYR_OK
+               : route_check_access(request, &headers, options->hosts, reterr);
+}
+
+static enum pyr_err exchange_handle(struct exchange *exchange,
+                                    struct MHD_Connection *connection,
+                                    struct pyr_error *reterr)
+{
+    struct http_request *request = &exchange->request;
+    if (exchange->upload.is_truncated || !exchange_admit(exchange, connection)) {
+        return err_set(reterr, PYR_ERR_BUSY, "too many concurrent HTTP requests; retry");
+    }
+    request->body = (struct bytes){(const uint8_t *)exchange->upload.data, exchange->upload.count};
+    request->content_type = exchange->route->content_type;
+    /* The handler's time must not count as inactivity of the client. */
+    (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
+    enum pyr_err err = exchange->route->handle(request, reterr);
+    (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, (unsigned)TIMEOUT_S);
+    (void)fflush(request->out);
+    if (!request->next) { /* A client that reads slowly does not keep its place. */
+        exchange_dismiss(exchange, connection);
+    }
+    if (err == PYR_OK && exchange->page.is_truncated) {
+        return err_set(reterr, PYR_ERR_BUSY, "too many large HTTP responses in memory; retry");
+    }
+    return err;
 }
 
 /* -- Responses -- */
 
-struct response {
-    unsigned int code;
-    const char *kind;   /* Content-Type. */
-    const char *policy; /* Content-Security-Policy, or NULL. */
-};
-
-/* Send and release @response. */
-static enum MHD_Result send_response(struct MHD_Connection *connection,
-                                     struct MHD_Response *response,
-                                     const struct response *reply)
+static ssize_t on_read(void *ctx, uint64_t position, char *buffer, size_t bytes_max)
 {
-    if (!response) {
-        return MHD_NO;
+    struct exchange *exchange = ctx;
+    struct http_request *request = &exchange->request;
+    (void)position;
+    while (exchange->sent_bytes == exchange->page.count) {
+        if (!request->next || !http_sleep(request, 0)) {
+            return MHD_CONTENT_READER_END_OF_STREAM;
+        }
+        body_clear(&exchange->page);
+        exchange->sent_bytes = 0;
+        request->next = request->next(request) ? request->next : NULL;
+        (void)fflush(request->out);
+        if (exchange->page.is_truncated) {
+            return MHD_CONTENT_READER_END_WITH_ERROR;
+        }
     }
-    bool is_complete =
-        MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, reply->kind) == MHD_YES &&
-        MHD_add_response_header(response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store") == MHD_YES &&
-        MHD_add_response_header(response, "X-Content-Type-Options", "nosniff") == MHD_YES &&
-        (!reply->policy ||
-         MHD_add_response_header(response, "Content-Security-Policy", reply->policy) == MHD_YES);
-    enum MHD_Result result =
-        is_complete ? MHD_queue_response(connection, reply->code, response) : MHD_NO;
+    size_t left = exchange->page.count - exchange->sent_bytes;
+    size_t bytes = left < bytes_max ? left : bytes_max;
+    memcpy(buffer, exchange->page.data + exchange->sent_bytes, bytes);
+    exchange->sent_bytes += bytes;
+    return (ssize_t)bytes;
+}
+
+static enum MHD_Result exchange_respond(struct exchange *exchange,
+                                        struct MHD_Connection *connection)
+{
+    struct http_request *request = &exchange->request;
+    if (exchange->error.code != PYR_OK) {
+        body_clear(&exchange->page);
+        clearerr(request->out);
+        http_put_error(request->out, &exchange->error);
+        (void)fflush(request->out);
+        request->next = NULL;
+        request->content_type = HTTP_JSON;
+        if (request->status < MHD_HTTP_BAD_REQUEST) {
+            request->status = route_status_of(exchange->error.code);
+        }
+    }
+    const char *const headers[][2] = {
+        {"Content-Type", request->content_type},
+        {"Content-Security-Policy", request->policy ? request->policy : DEFAULT_POLICY},
+        {"Cache-Control", "no-store"},
+        {"X-Content-Type-Options", "nosniff"}};
+    struct MHD_Response *response =
+        MHD_create_response_from_callback(request->next ? MHD_SIZE_UNKNOWN : exchange->page.count,
+                                          HTTP_PAGE_BYTES_MIN, on_read, exchange, NULL);
+    enum MHD_Result result = response ? MHD_YES : MHD_NO;
+    for (size_t index = 0; index < sizeof headers / sizeof *headers && result == MHD_YES; index++) {
+        result = MHD_add_response_header(response, headers[index][0], headers[index][1]);
+    }
+    result = result == MHD_YES ? MHD_queue_response(connection, request->status, response) : MHD_NO;
     MHD_destroy_response(response);
     return result;
 }
 
-/* Respond with one line of plain text. */
-static enum MHD_Result respond_text(struct MHD_Connection *connection,
-                                    unsigned int code,
-                                    const char *words)
-{
-    char capacity[PYR_ERROR_MESSAGE_MAX];
-    struct strbuf text = strbuf_of(capacity, sizeof capacity);
-    strbuf_format(&text, "%s\n", words);
-    struct MHD_Response *response =
-        MHD_create_response_from_buffer(text.count, capacity, MHD_RESPMEM_MUST_COPY);
-    return send_response(connection, response,
-                         &(struct response){.code = code, .kind = "text/plain; charset=utf-8"});
-}
-
-static enum MHD_Result respond_page(struct http *http,
-                                    struct MHD_Connection *connection,
-                                    page_put put,
-                                    const char *kind)
-{
-    struct page *page = NULL;
-    struct strbuf text = page_make(http, put, &page);
-    if (!text.data) {
-        return respond_text(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
-                            "too many concurrent requests, or out of memory");
-    }
-    struct MHD_Response *response = MHD_create_response_from_buffer_with_free_callback_cls(
-        text.count, text.data, page_free, page);
-    if (!response) {
-        page_free(page);
-    }
-    return send_response(connection, response,
-                         &(struct response){.code = MHD_HTTP_OK, .kind = kind});
-}
-
-static enum MHD_Result respond_dashboard(struct MHD_Connection *connection)
-{
-    struct MHD_Response *response = MHD_create_response_from_buffer(
-        dashboard_bytes, bytes_unconst(dashboard_page), MHD_RESPMEM_PERSISTENT);
-    return send_response(connection, response,
-                         &(struct response){.code = MHD_HTTP_OK,
-                                            .kind = "text/html; charset=utf-8",
-                                            .policy = DASHBOARD_POLICY});
-}
-
-/* Respond "ok", or 503 with @problem if it is not NULL. */
-static enum MHD_Result respond_probe(struct MHD_Connection *connection, const char *problem)
-{
-    return respond_text(connection, problem ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK,
-                        problem ? problem : "ok");
-}
-
-static enum MHD_Result route_request(struct http *http,
-                                     struct MHD_Connection *connection,
-                                     const char *path)
-{
-    if (strcmp(path, "/") == 0) {
-        return respond_dashboard(connection);
-    }
-    if (strcmp(path, "/status") == 0) {
-        return respond_page(http, connection, put_status, "application/json");
-    }
-    if (strcmp(path, "/metrics") == 0) {
-        return respond_page(http, connection, put_metrics, "text/plain; version=0.0.4");
-    }
-    if (strcmp(path, "/health") == 0) {
-        return respond_probe(connection, http->options.health(http->options.ctx));
-    }
-    if (strcmp(path, "/ready") == 0) {
-        struct server_info info = {.node = 0};
-        http->options.get_info(http->options.ctx, &info);
-        endpoint_snapshot(http->options.stats, &http->snapshot);
-        return respond_probe(connection, endpoint_unready_reason(&http->snapshot, &info));
-    }
-    return respond_text(connection, MHD_HTTP_NOT_FOUND,
-                        "not found; try /, /status, /metrics, /health or /ready");
-}
-
+/* libmicrohttpd calls this after the headers, for each part of the body, and at the end. */
 /* NOLINTNEXTLINE(readability-function-size): the parameters are libmicrohttpd's. */
-static enum MHD_Result response(void *ctx,
-                                struct MHD_Connection *connection,
-                                const char *path,
-                                const char *method,
-                                const char *version,
-                                const char *upload,
-                                size_t *upload_bytes,
-                                void **request)
+static enum MHD_Result on_request(void *ctx,
+                                  struct MHD_Connection *connection,
+                                  const char *path,
+                                  const char *method,
+                                  const char *version,
+                                  const char *upload,
+                                  size_t *upload_bytes,
+                                  void **request_ctx)
 {
+    struct exchange *exchange = *request_ctx;
+    (void)ctx;
+    (void)path;
     (void)version;
-    (void)upload;
-    *upload_bytes = 0; /* Discard the request body. */
-    (void)request;
-    connections_touch(ctx, connection);
-    bool is_read =
-        strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0;
-    return is_read ? route_request(ctx, connection, path)
-                   : respond_text(connection, MHD_HTTP_METHOD_NOT_ALLOWED,
-                                  "only GET and HEAD are allowed");
+    if (!exchange) {
+        return MHD_NO;
+    }
+    struct pyr_error *error = &exchange->error;
+    if (!exchange->is_started) {
+        exchange->is_started = true;
+        exchange->request.method = strcmp(method, "HEAD") == 0 ? "GET" : method;
+        error->code = error->code ? error->code : exchange_start(exchange, connection, error);
+        return MHD_YES;
+    }
+    if (*upload_bytes == 0) {
+        error->code = error->code ? error->code : exchange_handle(exchange, connection, error);
+        return exchange_respond(exchange, connection);
+    }
+    /* The body of a rejected request is discarded, so that the client can read the error. */
+    if (error->code == PYR_OK && exchange->upload.count + *upload_bytes > BODY_BYTES_MAX) {
+        (void)err_set(error, PYR_ERR_TOO_LARGE, "the request body is too large (maximum %d bytes)",
+                      BODY_BYTES_MAX);
+        body_clear(&exchange->upload);
+    } else if (error->code == PYR_OK && strcmp(exchange->request.method, "GET") != 0) {
+        (void)body_write(&exchange->upload, upload, *upload_bytes);
+    }
+    *upload_bytes = 0;
+    return MHD_YES;
 }
 
 /* -- Listening -- */
@@ -352,7 +475,6 @@ enum pyr_err http_open(const struct http_options *options,
                        struct pyr_error *reterr)
 {
     int file = -1;
-    ASSERT(options->get_info && options->health);
     enum pyr_err err = http_listen(options->address, &file, reterr);
     if (err != PYR_OK) {
         return err;
@@ -364,12 +486,15 @@ enum pyr_err http_open(const struct http_options *options,
     }
     http->options = *options;
     store_address(http, file);
+    (void)pthread_mutex_init(&http->lock, NULL);
+    /* libmicrohttpd's own limit is higher, because it counts connections that are being closed. */
     http->daemon = MHD_start_daemon(
-        MHD_USE_AUTO_INTERNAL_THREAD, 0, NULL, NULL, response, http, MHD_OPTION_LISTEN_SOCKET, file,
-        MHD_OPTION_CONNECTION_LIMIT, (unsigned int)HTTP_CONNECTIONS_MAX,
-        MHD_OPTION_CONNECTION_TIMEOUT, (unsigned int)TIMEOUT_S, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
-        (size_t)HTTP_CONNECTION_BYTES_MAX, MHD_OPTION_NOTIFY_CONNECTION, on_connection, http,
-        MHD_OPTION_END);
+        MHD_USE_THREAD_PER_CONNECTION | MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC, 0, NULL, NULL,
+        on_request, NULL, MHD_OPTION_LISTEN_SOCKET, file, MHD_OPTION_CONNECTION_LIMIT,
+        2U * HTTP_CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S,
+        MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONNECTION_BYTES_MAX,
+        MHD_OPTION_NOTIFY_CONNECTION, on_connection, http, MHD_OPTION_URI_LOG_CALLBACK, on_target,
+        http, MHD_OPTION_NOTIFY_COMPLETED, on_completed, NULL, MHD_OPTION_END);
     if (!http->daemon) {
         (void)close(file);
         io_free(options->io, http);
@@ -390,7 +515,8 @@ void http_close(struct http *http)
     if (!http) {
         return;
     }
-    MHD_stop_daemon(http->daemon); /* Also closes the socket. */
-    ASSERT(http->page_bytes == 0);
+    MHD_stop_daemon(http->daemon); /* Shuts down every socket, and joins the threads. */
+    ASSERT(http->body_bytes == 0);
+    (void)pthread_mutex_destroy(&http->lock);
     io_free(http->options.io, http);
 }

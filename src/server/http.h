@@ -1,37 +1,35 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The node's read-only HTTP server.
+ * The node's HTTP server. It serves tables of routes (protocol/http/route.h).
  *
- *      /          the dashboard, which polls /status
- *      /status    node status as JSON
- *      /metrics   Prometheus metrics
- *      /health    liveness probe: 200 unless a shard has failed or requests are stalled
- *      /ready     readiness probe: 200, or 503 with the reason
+ * libmicrohttpd runs a thread for each connection, so handlers may block. Connections are limited
+ * in number, memory and time. At the limit, a new connection replaces the least recently active one
+ * that has no running handler. Running handlers have lower limits, beyond which the server responds
+ * with 503, so neither slow clients nor slow handlers can lock out a health check. A body stays in
+ * memory until the client has read it, so the total size of all bodies is limited too.
  *
- * libmicrohttpd serves them on its own thread. Connections are limited in number, memory and time,
- * and at the limit a new connection replaces the least recently active one, so slow clients are
- * harmless. Responses are built from statistics snapshots
- * (stats/snapshot.h) and never involve a shard.
- *
- * Threads: open and close from one thread; the callbacks run on the HTTP thread.
+ * Threads: open and close from one thread.
  */
 #ifndef SERVER_HTTP_H
 #define SERVER_HTTP_H
 
 #include "io/io.h"
-#include "server/endpoints.h"
+#include "protocol/http/route.h"
+
+enum { HTTP_TABLES_MAX = 4 };
 
 struct http;
 
+/* Everything that the options point to must outlive the server. */
 struct http_options {
     struct io *io;
     const char *address; /* "host:port"; port 0 picks a free port. */
-    struct stats *stats;
-    void *ctx; /* Passed to the callbacks. */
-    /** Fill the zeroed @ret_info. Its pointers must stay valid until the next call. */
-    void (*get_info)(void *ctx, struct server_info *ret_info);
-    /** Return NULL if the process is healthy, or else the reason. */
-    const char *(*health)(void *ctx);
+    const char *hosts;   /* The node's host names; see route_check_access. */
+
+    struct {
+        const struct http_route *routes; /* NULL if the entry is unused. */
+        void *ctx;
+    } tables[HTTP_TABLES_MAX];
 };
 
 /** Start serving. Fails with PYR_ERR_EXISTS if the port is in use, or PYR_ERR_INVALID for a bad
@@ -43,7 +41,7 @@ MUST_CHECK enum pyr_err http_open(const struct http_options *options,
 /** Return the listening address, such as "127.0.0.1:9194". It is valid as long as @http. */
 const char *http_address(const struct http *http);
 
-/** Stop serving and free @http, which may be NULL. */
+/** Stop serving, wait for the handlers, and free @http, which may be NULL. */
 void http_close(struct http *http);
 
 #endif /* SERVER_HTTP_H */

@@ -3,7 +3,7 @@
 server_dashboard = custom_target('dashboard', input: ['dashboard.py', 'dashboard.html'], output: 'dashboard.c',
   command: [python, '@INPUT@', '@OUTPUT@'])
 server_deps = [base_dep, io_dep, stats_dep, config_dep, wire_dep, transport_dep, partition_dep, node_dep, native_dep, kafka_dep,
-  dep_threads, dep_microhttpd]
+  http_dep, dep_threads, dep_microhttpd]
 server_lib = static_library('server', files(
   'channel.c',
   'channel_stream.c',
@@ -12,6 +12,7 @@ server_lib = static_library('server', files(
   'dev_cluster.c',
   'resources.c',
   'http.c',
+  'pages.c',
   'logger.c',
   'map_guard.c',
   'memory_plan.c',

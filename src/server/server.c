@@ -22,6 +22,7 @@
 #include "server/load_config.h"
 #include "server/map_guard.h"
 #include "server/memory_plan.h"
+#include "server/pages.h"
 
 /* Time allowed for an opened shard to start running. */
 #define START_NS (60 * NS_PER_S)
@@ -54,11 +55,15 @@ struct server {
     struct stats *stats;
     struct port client_port;
     struct port kafka_port;
+    struct port http_port;
+    char http_advertised[ADDRESS_BYTES_MAX + 1];
+    char http_hosts[(CONFIG_NODES_MAX + 5) * CONFIG_TEXT_BYTES_MAX];
     struct network network;
     struct socket_server *clients;
     struct worker *workers;
     uint32_t worker_count;
     struct http *http;
+    struct pages pages;
     uint64_t start_ns;
     _Atomic bool is_stopping;
     enum progress progress;
@@ -298,6 +303,7 @@ static void node_fill(struct server *server)
         .kafka_address = config->kafka_advertised_address[0] && config_has_kafka(config)
                              ? config->kafka_advertised_address
                              : server->kafka_port.address,
+        .http_address = server->http_advertised,
         .rack = config->rack,
         .topic_partitions = (uint32_t)config->topic_partitions,
         .auto_create_topics = config->auto_create_topics,
@@ -350,6 +356,29 @@ static uint32_t connections_max(const struct server *server)
     return (uint32_t)allowed;
 }
 
+/* Reserve the HTTP port, and choose the address at which other nodes and the CLI can reach it. */
+static enum pyr_err hold_http_port(struct server *server, struct pyr_error *reterr)
+{
+    const char *address = server->http_port.address;
+    enum pyr_err err =
+        port_hold(server->options.config->node.http_address, &server->http_port, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "network.http_address");
+        return err;
+    }
+    const char *port = address + strspn(address, "0.[:]");
+    bool is_wildcard = strncmp(address, "0.0.0.0:", 8) == 0 || strncmp(address, "[::]:", 5) == 0;
+    const char *host = server->node.client_address;
+    const char *host_end = strrchr(host, ':');
+    struct strbuf text = strbuf_of(server->http_advertised, sizeof server->http_advertised);
+    if (is_wildcard && host_end) {
+        strbuf_format(&text, "%.*s:%s", (int)(host_end - host), host, port);
+    } else {
+        strbuf_put(&text, address);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err start_network(struct server *server, struct pyr_error *reterr)
 {
     uint32_t shards = server->dir.shards;
@@ -367,6 +396,10 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         return err;
     }
     node_fill(server);
+    err = hold_http_port(server, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
     server->workers =
         io_alloc(server->io, shards * sizeof *server->workers, _Alignof(struct worker));
     if (!server->workers) {
@@ -517,13 +550,26 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
 
 static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
 {
+    const struct config_node *config = &server->options.config->node;
+    struct strbuf hosts = strbuf_of(server->http_hosts, sizeof server->http_hosts);
+    strbuf_format(&hosts, "localhost,%s,%s,%s,%s", config->http_allowed_hosts, config->http_address,
+                  server->node.client_address, server->node.kafka_address);
+    for (size_t index = 0; index < config->cluster_nodes.count; index++) {
+        strbuf_format(&hosts, ",%s", config->cluster_nodes.nodes[index].address);
+    }
+    server->pages = (struct pages){.io = server->io,
+                                   .config = server->options.config,
+                                   .stats = server->stats,
+                                   .ctx = server,
+                                   .get_info = get_info,
+                                   .health = get_health,
+                                   .lock = PTHREAD_MUTEX_INITIALIZER};
     const struct http_options options = {.io = server->io,
-                                         .address = server->options.config->node.http_address,
-                                         .stats = server->stats,
-                                         .ctx = server,
-                                         .get_info = get_info,
-                                         .health = get_health};
+                                         .address = server->http_port.address,
+                                         .hosts = server->http_hosts,
+                                         .tables = {{pages_routes, &server->pages}}};
     enum pyr_err err = http_open(&options, &server->http, reterr);
+    port_release(&server->http_port);
     if (err != PYR_OK) {
         err_wrap(reterr, "network.http_address");
         return err;
@@ -575,6 +621,7 @@ static bool workers_stop(struct server *server)
 static bool server_teardown(struct server *server)
 {
     http_close(server->http);
+    port_release(&server->http_port);
     port_release(&server->kafka_port);
     port_release(&server->client_port);
     if (server->progress >= PROGRESS_WORKERS && !workers_stop(server)) {
@@ -647,6 +694,7 @@ enum pyr_err server_start(const struct server_options *options,
     server->options = *options;
     server->client_port.held = -1;
     server->kafka_port.held = -1;
+    server->http_port.held = -1;
     server->io = io;
     server->start_ns = io_now_mono_ns(io);
     err = start_all(server, reterr);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The stream backend built on nng's byte streams. No other file calls nng.
+ * The stream backend built on nng's byte streams.
  *
  * Pitfalls of the nng library, 1.5.2 (Debian 12) to 1.12, on the left; workarounds on the right:
  *

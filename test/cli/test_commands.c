@@ -3,15 +3,15 @@
  * Runs the cluster commands against one real node. Their behavior
  * during node failures is tested in cluster/test_failover.py.
  *
- * Covers cli/common/connect.c, cli/cluster/snapshot.c, cli/cluster/status.c, cli/data/topic.c,
+ * Covers cli/common/connect.c, admin/snapshot.c, cli/cluster/status.c, cli/data/topic.c,
  * cli/data/topic_trim.c, cli/data/topic_list.c, cli/common/topic_print.c, cli/data/produce.c,
  * cli/data/produce_input.c, cli/data/produce_receipt.c, cli/common/interrupt.c, cli/data/consume.c,
  * cli/data/consume_group.c, cli/data/consume_print.c, cli/data/group.c, load/target_cluster.c and
  * load/target_embedded.c; and with cluster/test_diagnostics.py cli/cluster/why.c,
- * cli/cluster/diagnosis.c, cli/cluster/diagnosis_nodes.c, cli/cluster/rates.c, cli/cluster/check.c,
+ * admin/diagnosis.c, admin/diagnosis_nodes.c, admin/rates.c, cli/cluster/check.c,
  * cli/cluster/reassignments.c, cli/cluster/force_elect.c, cli/cluster/transfer.c,
  * cli/cluster/rebalance.c, cli/cluster/remove.c, cli/cluster/top.c, cli/cluster/top_render.c and
- * cli/common/terminal.c.
+ * cli/common/terminal.c, cli/cluster/view.c, admin/describe.c and admin/json.c.
  */
 #include <signal.h>
 #include <stdio.h>

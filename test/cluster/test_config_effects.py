@@ -6,6 +6,7 @@ become true with the value set, and must stay false for the same length of time 
 """
 import concurrent.futures
 import contextlib
+import http.client
 import json
 import os
 import re
@@ -112,6 +113,17 @@ def spreads_over_racks(cluster):
     cluster.start()
     typed(cluster, "topic", "create", "--partitions=8", "--replicas=2", "t")
     return lambda: all(4 in [one["node"] for one in row["replicas"]] for row in typed(cluster, "topic", "describe", "t")["partitions"])
+
+
+@key("network.http_allowed_hosts", "other.example, console.example")
+def serves_another_name(cluster):
+    port = begin(cluster).http.number
+
+    def is_served():
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=SECONDS_MAX)) as connection:
+            connection.request("GET", "/status", headers={"Host": "console.example:80"})
+            return connection.getresponse().status == 200
+    return is_served
 
 
 @key("network.advertised_address", lambda node: f"localhost:{node.client.number}")

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the operator's diagnostic commands while nodes are killed or paused.
 
-Covers cli/cluster/why.c, cli/cluster/reassignments.c, cli/cluster/diagnosis.c, cli/cluster/diagnosis_nodes.c,
-cli/cluster/rates.c, cli/cluster/check.c, cli/cluster/transfer.c, cli/cluster/top.c, cli/cluster/top_render.c,
+Covers cli/cluster/why.c, cli/cluster/reassignments.c, admin/diagnosis.c, admin/diagnosis_nodes.c,
+admin/rates.c, cli/cluster/check.c, cli/cluster/transfer.c, cli/cluster/top.c, cli/cluster/top_render.c,
 cli/common/terminal.c and cli/common/interrupt.c.
 """
 import fcntl

@@ -25,12 +25,14 @@ HEAP = ("malloc calloc realloc reallocarray free strdup strndup aligned_alloc po
         "asprintf vasprintf").split()
 CLOCKS = "time gettimeofday clock_gettime clock sleep usleep nanosleep".split()
 PROCESS = "exit _exit abort quick_exit atexit signal sigaction setrlimit getenv setenv".split()
+# These run only in the programs, never in the library or a simulator.
+TOOLING = {"admin", "protocol/http"}
 # In src/: what only some modules or files may call.
 BOUND = [
-    (PRINTS, {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
+    (PRINTS, TOOLING | {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
      "library code does not print: return an error or a log event"),
     # embed makes its handles before there is an io to ask; a thread in the resolver may outlast io.
-    (HEAP, {"io", "embed", "server", "cli", "load", "client", "src/transport/socket_dial.c"}, "R36",
+    (HEAP, TOOLING | {"io", "embed", "server", "cli", "load", "client", "src/transport/socket_dial.c"}, "R36",
      "memory comes from io_alloc, so that its n-th failure can be tested"),
     (CLOCKS, {"io", "cli", "load"}, "R3", "only io/io.h reads a clock or sleeps"),
     (PROCESS, {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R33",
@@ -72,7 +74,7 @@ def bound_calls(tree):
     for source in tree.under("src"):
         for line, name in calls(source):
             for names, allowed, rule, advice in BOUND:
-                if name in names and source.module() not in allowed and source.path not in allowed:
+                if name in names and source.component() not in allowed and source.path not in allowed:
                     yield Problem(source.path, line, rule, f"{name}() here: {advice}")
 
 

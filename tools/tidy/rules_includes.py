@@ -30,11 +30,13 @@ MAY_INCLUDE = {
     "embed": _TO_5,
     "node": _TO_5 + ["metadata", "group"],
     "client": ["base", "record", "wire", "transport", "io"],
+    "admin": _TO_6 + ["client"],
     "protocol": _TO_7,
-    "server": _TO_7 + ["client", "protocol"],
+    "protocol/http": ["base", "record", "wire", "io", "transport", "client", "admin", "protocol"],
+    "server": _TO_7 + ["client", "admin", "protocol"],
     # The load tool shares cli/common: argument parsing and formatting.
-    "load": _TO_7 + ["client", "server", "cli"],
-    "cli": _TO_7 + ["client", "protocol", "server", "load", "sim"],
+    "load": _TO_7 + ["client", "admin", "server", "cli"],
+    "cli": _TO_7 + ["client", "admin", "protocol", "server", "load", "sim"],
 }
 
 # R1. The subdirectories of src/partition, lowest first (see its README.md). Each may use only those
@@ -65,7 +67,7 @@ LIBRARY_MODULES = {
     "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
-    "cjson/": ["cli", "load", "config"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
+    "cjson/": ["admin", "protocol/http", "cli", "load", "config"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
     "microhttpd.h": ["server"], "openssl/": ["protocol", "transport"],
 }
 
@@ -80,7 +82,7 @@ def library_of(name):
 def include_table(tree):
     """R1: the include graph is a table."""
     for source in tree.under("src"):
-        module = source.module()
+        module = source.component()
         if module not in MAY_INCLUDE:
             yield Problem(source.path, 1, "R1", f"src/{module}/ is no module of the include table, give "
                           "it a row in docs/architecture.md and in tools/tidy/rules_includes.py")
@@ -130,7 +132,7 @@ def library_modules(tree):
     for source in tree.under("src"):
         for line, name, is_system in source.includes():
             library = library_of(name) if is_system else None
-            if library and source.module() not in LIBRARY_MODULES[library]:
+            if library and source.component() not in LIBRARY_MODULES[library]:
                 yield Problem(source.path, line, "R1", f"<{name}> belongs to "
                               f"{', '.join(LIBRARY_MODULES[library])}: call through that module")
 
@@ -138,7 +140,7 @@ def library_modules(tree):
 def sans_io(tree):
     """R2: pure and driven modules know no operating system."""
     for source in tree.under("src"):
-        allowed = HEADERS_OF_MODULE.get(source.module())
+        allowed = HEADERS_OF_MODULE.get(source.component())
         for line, name, is_system in source.includes():
             if allowed is not None and is_system and name not in allowed and not library_of(name):
                 yield Problem(source.path, line, "R2", f"<{name}> is outside what "

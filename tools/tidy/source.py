@@ -107,6 +107,10 @@ class Source:
         parts = Path(self.path).parts
         return parts[1] if parts[0] == "src" and len(parts) > 2 else ""
 
+    def component(self):
+        """Return the module, except for protocol/http, which has rules of its own (decision 0036)."""
+        return "protocol/http" if self.path.startswith("src/protocol/http/") else self.module()
+
     def stem(self):
         return Path(self.path).stem
 

@@ -9,10 +9,11 @@
  */
 #include <inttypes.h>
 
+#include "admin/diagnosis.h"
+#include "admin/format.h"
 #include "base/assert.h"
-#include "cli/cluster/diagnosis.h"
+#include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 
 /* Exit status when a node is not safe to stop. */
@@ -144,7 +145,7 @@ static int check_cluster(struct cli_session *reach,
     struct diagnosis diagnosis;
     struct pyr_error error;
     int status = 0;
-    enum pyr_err err = diagnosis_open(reach, &diagnosis, &error);
+    enum pyr_err err = diagnosis_open(reach->client, &diagnosis, &error);
     if (err != PYR_OK) {
         return args_fail(reach->command, &error);
     }
@@ -156,7 +157,7 @@ static int check_cluster(struct cli_session *reach,
     } else {
         status = check_print(&diagnosis, node, options->reach.is_json);
     }
-    diagnosis_close(reach, &diagnosis);
+    diagnosis_close(reach->client, &diagnosis);
     return status;
 }
 

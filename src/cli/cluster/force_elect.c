@@ -14,7 +14,7 @@
 
 #include "base/assert.h"
 #include "base/parse.h"
-#include "cli/cluster/snapshot.h"
+#include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "cli/common/json.h"
 #include "partition/datadir/datadir.h"
@@ -179,7 +179,7 @@ static enum pyr_err elect(struct cli_session *reach,
                           struct pyr_error *reterr)
 {
     struct view *view = NULL;
-    enum pyr_err err = view_open(reach, NULL, &view, reterr);
+    enum pyr_err err = view_open(reach->client, NULL, &view, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -207,7 +207,7 @@ static enum pyr_err elect(struct cli_session *reach,
     if (err == PYR_OK && view->meta->leader.value == 0 && !options->reach.is_json) {
         (void)fputs(name ? metadata_leaderless_hint : recent_topics_hint, stdout);
     }
-    view_close(reach, view);
+    view_close(reach->client, view);
     return err;
 }
 

@@ -9,9 +9,9 @@
  */
 #include <inttypes.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
-#include "cli/cluster/snapshot.h"
-#include "cli/common/format.h"
+#include "cli/cluster/view.h"
 
 /* Maximum number of partitions listed. */
 enum { NAMED_MAX = 20 };

@@ -10,11 +10,13 @@
 #include <string.h>
 #include <time.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "cli/cluster/rebalance_plan.h"
+#include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
+#include "cli/common/terminal.h"
 #include "client/admin/replicas.h"
 #include "io/io.h"
 
@@ -98,7 +100,7 @@ static bool row_is_finished(const struct plan_row *row, bool is_late)
 
 static void progress_show(const struct plan *plan, uint32_t over)
 {
-    if (format_is_terminal(stderr)) {
+    if (terminal_can_redraw(stderr)) {
         (void)fprintf(stderr, "\r%s %" PRIu32 " of %" PRIu32 " ",
                       format_bar(over, plan->count, 20).text, over, plan->count);
         (void)fprintf(stderr, "%s", over == plan->count ? "\n" : "");
@@ -234,7 +236,7 @@ static enum pyr_err rebalance(struct cli_session *reach,
     struct view *view = NULL;
     struct plan plan;
     bool is_json = options->reach.is_json;
-    enum pyr_err err = view_open(reach, NULL, &view, reterr);
+    enum pyr_err err = view_open(reach->client, NULL, &view, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -252,7 +254,7 @@ static enum pyr_err rebalance(struct cli_session *reach,
         *ret_is_done = err == PYR_OK && outcome_print(&plan, is_json);
     }
     plan_free(&plan);
-    view_close(reach, view);
+    view_close(reach->client, view);
     return err;
 }
 

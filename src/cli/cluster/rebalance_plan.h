@@ -11,7 +11,7 @@
 #ifndef CLUSTER_REBALANCE_PLAN_H
 #define CLUSTER_REBALANCE_PLAN_H
 
-#include "cli/cluster/snapshot.h"
+#include "admin/snapshot.h"
 
 /* The new replica set or preferred leader of one partition. */
 struct plan_row {

@@ -8,10 +8,11 @@
 #include <inttypes.h>
 #include <time.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/connect.h"
-#include "cli/common/format.h"
+#include "cli/common/terminal.h"
 #include "io/io.h"
 
 #define POLL_NS UINT64_C(300000000)
@@ -87,7 +88,7 @@ static enum pyr_err await_decommission(struct cli_session *reach,
 {
     const struct timespec pause = {.tv_nsec = POLL_NS};
     uint32_t most = 0;
-    bool is_live = format_is_terminal(stderr);
+    bool is_live = terminal_can_redraw(stderr);
     enum pyr_err err = count_remaining(reach, node, ret_remaining, reterr);
     while (err == PYR_OK && ret_remaining->held > ret_remaining->deleted) {
         uint32_t left = ret_remaining->held - ret_remaining->deleted;

@@ -5,9 +5,9 @@
  */
 #include <inttypes.h>
 
-#include "cli/cluster/snapshot.h"
+#include "admin/format.h"
+#include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/log/datadir.h"
 
@@ -172,7 +172,7 @@ static void status_json(const struct view *view)
         (void)printf("}");
     }
     (void)printf("]");
-    view_put_partitions(view);
+    view_put_partitions(stdout, view);
 }
 
 static int status_run(const struct args_command *command, int argc, char **argv)

@@ -12,10 +12,11 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
-#include "cli/common/format.h"
+#include "cli/common/terminal.h"
 #include "io/io.h"
 #include "server/signals.h"
 
@@ -29,6 +30,17 @@ struct top_options {
     int64_t interval_ns;
     bool is_once;
 };
+
+static enum pyr_err read_cluster(const struct cli_session *reach,
+                                 struct view **ret_view,
+                                 struct pyr_error *reterr)
+{
+    enum pyr_err err = view_open(reach->client, NULL, ret_view, reterr);
+    if (err == PYR_OK) {
+        (*ret_view)->hides_internal = !reach->lists_internal;
+    }
+    return err;
+}
 
 /* State of the snapshot thread. */
 struct sampler {
@@ -53,7 +65,7 @@ static void *sampler_run(void *ctx)
     for (;;) {
         struct pyr_error error = {.code = PYR_OK};
         struct view *view = NULL;
-        if (view_open(&sampler->reach, NULL, &view, &error) != PYR_OK) {
+        if (read_cluster(&sampler->reach, &view, &error) != PYR_OK) {
             view = NULL;
         }
         (void)pthread_mutex_lock(&sampler->lock);
@@ -61,7 +73,7 @@ static void *sampler_run(void *ctx)
         sampler->fresh = view ? view : late;
         sampler->error = error;
         (void)pthread_mutex_unlock(&sampler->lock);
-        view_close(&sampler->reach, view ? late : NULL);
+        view_close(sampler->reach.client, view ? late : NULL);
         sleep_ns(sampler->interval_ns);
     }
     return NULL;
@@ -81,7 +93,7 @@ static bool take_snapshot(struct sampler *sampler,
     (void)pthread_mutex_unlock(&sampler->lock);
     if (fresh) {
         ASSERT(fresh != views[1]);
-        view_close(&sampler->reach, views[0]);
+        view_close(sampler->reach.client, views[0]);
         views[0] = views[1];
         views[1] = fresh;
     }
@@ -162,10 +174,10 @@ static int once_run(struct cli_session *reach, const struct top_options *options
 {
     struct view *views[2] = {NULL, NULL};
     struct pyr_error error;
-    enum pyr_err err = view_open(reach, NULL, &views[0], &error);
+    enum pyr_err err = read_cluster(reach, &views[0], &error);
     if (err == PYR_OK) {
         sleep_ns(options->interval_ns);
-        err = view_open(reach, NULL, &views[1], &error);
+        err = read_cluster(reach, &views[1], &error);
     }
     if (err == PYR_OK) {
         const struct top top = {.before = views[0], .now = views[1]};
@@ -182,8 +194,8 @@ static int once_run(struct cli_session *reach, const struct top_options *options
             free(buffer);
         }
     }
-    view_close(reach, views[0]);
-    view_close(reach, views[1]);
+    view_close(reach->client, views[0]);
+    view_close(reach->client, views[1]);
     return err == PYR_OK ? 0 : args_fail(reach->command, &error);
 }
 
@@ -195,7 +207,7 @@ static int top_run(const struct args_command *command, int argc, char **argv)
     struct cli_session reach;
     struct pyr_error error;
     int status = args_parse_or_help(command, argc, argv, &options, &found);
-    bool is_live = !options.is_once && !options.reach.is_json && format_is_terminal(stdout) &&
+    bool is_live = !options.is_once && !options.reach.is_json && terminal_can_redraw(stdout) &&
                    isatty(STDIN_FILENO) == 1;
     if (status < 0 && is_live && signals_open(&signals, &error) != PYR_OK) {
         /* signals_open, which blocks signals, must run before any thread starts. */

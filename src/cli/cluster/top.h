@@ -11,7 +11,7 @@
 #define CLUSTER_TOP_H
 
 #include "base/strbuf.h"
-#include "cli/cluster/snapshot.h"
+#include "cli/cluster/view.h"
 #include "cli/common/terminal.h"
 
 /* Two consecutive snapshots. */

@@ -4,11 +4,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/format.h"
+#include "admin/rates.h"
 #include "base/assert.h"
 #include "base/time_units.h"
-#include "cli/cluster/rates.h"
 #include "cli/cluster/top.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 
 enum { LINE_BYTES = 512, ROWS_MIN = 8 };

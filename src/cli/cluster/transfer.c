@@ -11,7 +11,7 @@
 #include <time.h>
 
 #include "base/assert.h"
-#include "cli/cluster/snapshot.h"
+#include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "cli/common/json.h"
 #include "client/admin/replicas.h"
@@ -155,9 +155,9 @@ static void moves_run(struct cli_session *reach, const struct view *view, struct
         struct view *next = NULL;
         struct pyr_error error;
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        if (view_open(reach, NULL, &next, &error) == PYR_OK) {
+        if (view_open(reach->client, NULL, &next, &error) == PYR_OK) {
             are_done = poll_transfers(reach, next, moves);
-            view_close(reach, next);
+            view_close(reach->client, next);
         }
     }
     for (uint32_t index = 0; index < moves->count; index++) {
@@ -212,7 +212,7 @@ static enum pyr_err transfer(struct cli_session *reach,
     struct moves moves = {.count = 0};
     uint32_t first = 0;
     uint32_t count = 0;
-    enum pyr_err err = view_open(reach, NULL, &view, reterr);
+    enum pyr_err err = view_open(reach->client, NULL, &view, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -233,7 +233,7 @@ static enum pyr_err transfer(struct cli_session *reach,
         *ret_is_done &= moves.rows[index].is_done;
     }
     free(moves.rows);
-    view_close(reach, view);
+    view_close(reach->client, view);
     return err;
 }
 

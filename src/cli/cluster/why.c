@@ -6,11 +6,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/diagnosis.h"
+#include "admin/format.h"
+#include "admin/rates.h"
 #include "base/assert.h"
-#include "cli/cluster/diagnosis.h"
-#include "cli/cluster/rates.h"
+#include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 
 /* Exit status when problems are found. */
@@ -161,7 +162,7 @@ static int run_diagnosis(struct cli_session *reach,
     struct pyr_error error;
     struct findings *findings = calloc(1, sizeof *findings);
     ASSERT(findings != NULL);
-    enum pyr_err err = diagnosis_open(reach, &diagnosis, &error);
+    enum pyr_err err = diagnosis_open(reach->client, &diagnosis, &error);
     if (err != PYR_OK) {
         free(findings);
         return args_fail(reach->command, &error);
@@ -178,7 +179,7 @@ static int run_diagnosis(struct cli_session *reach,
         why_text(&diagnosis, findings, name);
     }
     int status = findings->count > 0 ? STATUS_PROBLEMS : 0;
-    diagnosis_close(reach, &diagnosis);
+    diagnosis_close(reach->client, &diagnosis);
     free(findings);
     return err == PYR_OK ? status : args_fail(reach->command, &error);
 }

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
-#include "cli/common/format.h"
 
 enum {
     HELP_INDENT = 25,    /* Column where option help starts. */

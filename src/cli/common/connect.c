@@ -10,18 +10,6 @@
 #include "base/time_units.h"
 #include "io/io.h"
 
-/* Request the metadata of the @count topics in @names. */
-static enum pyr_err request_metadata(struct cli_session *reach,
-                                     struct wire_topic_name *names,
-                                     uint32_t count,
-                                     struct client_call *call,
-                                     struct pyr_error *reterr)
-{
-    struct wire_message message = {.kind = WIRE_METADATA,
-                                   .as.metadata = {.topics = names, .topic_count = count}};
-    return client_call_sync(reach->client, call, &message, NULL, reterr);
-}
-
 bool connect_is_not_formed(const struct pyr_error *error)
 {
     return strncmp(error->message, WIRE_NOT_FORMED, strlen(WIRE_NOT_FORMED)) == 0;
@@ -36,6 +24,8 @@ static enum pyr_err probe_cluster(struct cli_session *reach,
 {
     uint64_t deadline_ns = client_deadline_ns(reach->client, 0);
     struct wire_topic_name no_topic = {.name = bytes_of_text("-")};
+    struct wire_message message = {.kind = WIRE_METADATA,
+                                   .as.metadata = {.topics = &no_topic, .topic_count = 1}};
     struct pyr_error pending = {.code = PYR_OK}; /* The latest "cluster is not formed yet" error. */
     for (uint32_t tries = 1;; tries++) {
         uint64_t probe_ns = client_deadline_ns(reach->client, tries * CONNECT_PROBE_MS);
@@ -43,7 +33,7 @@ static enum pyr_err probe_cluster(struct cli_session *reach,
         struct client_call call = {.target = CLIENT_ANY,
                                    .is_idempotent = true,
                                    .deadline_ns = is_last ? deadline_ns : probe_ns};
-        enum pyr_err err = request_metadata(reach, &no_topic, 1, &call, reterr);
+        enum pyr_err err = client_call_sync(reach->client, &call, &message, NULL, reterr);
         client_call_release(reach->client, &call);
         if (err != PYR_ERR_TIMEOUT && err != PYR_ERR_BUSY) {
             return err;
@@ -135,42 +125,12 @@ void connect_close(struct cli_session *cli_session)
     *cli_session = (struct cli_session){.command = cli_session->command};
 }
 
-enum pyr_err connect_get_metadata_from(struct cli_session *cli_session,
-                                       enum client_target target,
-                                       uint32_t timeout_ms,
-                                       const char *name,
-                                       struct client_call *ret_call,
-                                       struct pyr_error *reterr)
-{
-    struct wire_topic_name row = {.name = bytes_of_text(name ? name : "")};
-    *ret_call =
-        (struct client_call){.target = target,
-                             .is_idempotent = true,
-                             .deadline_ns = client_deadline_ns(cli_session->client, timeout_ms)};
-    if (name && (row.name.count == 0 || row.name.count > TOPIC_NAME_BYTES_MAX)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "a topic name must have 1 to %d characters, not %zu", TOPIC_NAME_BYTES_MAX,
-                       row.name.count);
-    }
-    enum pyr_err err = request_metadata(cli_session, &row, name ? 1 : 0, ret_call, reterr);
-    if (err != PYR_OK || !name) {
-        return err;
-    }
-    const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
-    ASSERT(response->topic_count <= 1);
-    if (response->topic_count == 0 || response->topics[0].error != PYR_OK) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "topic '%s' not found; see pyralog topic list",
-                       name);
-    }
-    return PYR_OK;
-}
-
 enum pyr_err connect_get_metadata(struct cli_session *cli_session,
                                   const char *name,
                                   struct client_call *ret_call,
                                   struct pyr_error *reterr)
 {
-    return connect_get_metadata_from(cli_session, CLIENT_CONTROLLER, 0, name, ret_call, reterr);
+    return view_get_metadata(cli_session->client, CLIENT_CONTROLLER, 0, name, ret_call, reterr);
 }
 
 enum pyr_err connect_open_topic(struct cli_session *cli_session,

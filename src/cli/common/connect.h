@@ -11,13 +11,13 @@
 #ifndef COMMON_CONNECT_H
 #define COMMON_CONNECT_H
 
+#include "admin/snapshot.h"
 #include "cli/common/args.h"
 #include "client/client.h"
 #include "client/consumer/fetcher.h"
 
-/* How long to retry a refused address, and how long to wait before treating a node as down. */
+/* How long to retry a refused address. */
 #define CONNECT_PROBE_MS 1000
-#define CONNECT_NODE_MS  2000
 
 /* Environment variable with the default for --server. */
 #define CONNECT_VARIABLE "PYRALOG_SERVER"
@@ -120,14 +120,5 @@ MUST_CHECK enum pyr_err connect_open_topic(struct cli_session *cli_session,
                                            const char *name,
                                            struct client_topic **ret_topic,
                                            struct pyr_error *reterr);
-
-/** Request metadata like connect_get_metadata, but from @target and within @timeout_ms (0 for
- * --timeout). */
-MUST_CHECK enum pyr_err connect_get_metadata_from(struct cli_session *cli_session,
-                                                  enum client_target target,
-                                                  uint32_t timeout_ms,
-                                                  const char *name,
-                                                  struct client_call *ret_call,
-                                                  struct pyr_error *reterr);
 
 #endif /* COMMON_CONNECT_H */

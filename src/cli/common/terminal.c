@@ -3,10 +3,12 @@
 
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include "cli/common/format.h"
+#include "admin/format.h"
 
 /* Enter the alternate screen and hide the cursor, and the reverse. */
 #define SCREEN_ENTER "\x1b[?1049h\x1b[?25l"
@@ -18,7 +20,7 @@ bool terminal_open(struct terminal *ret_terminal)
 {
     struct terminal terminal = {.is_open = true};
     *ret_terminal = (struct terminal){.is_open = false};
-    if (!format_is_terminal(stdout) || tcgetattr(STDIN_FILENO, &terminal.before) != 0) {
+    if (!terminal_can_redraw(stdout) || tcgetattr(STDIN_FILENO, &terminal.before) != 0) {
         return false;
     }
     struct termios raw = terminal.before;
@@ -62,4 +64,10 @@ int terminal_key(int signal_fd, int timeout_ms)
         return TERMINAL_END;
     }
     return read(STDIN_FILENO, &key, 1) == 1 ? key : TERMINAL_END;
+}
+
+bool terminal_can_redraw(FILE *out)
+{
+    const char *kind = getenv("TERM");
+    return isatty(fileno(out)) == 1 && kind && strcmp(kind, "dumb") != 0;
 }

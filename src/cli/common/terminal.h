@@ -9,6 +9,7 @@
 #define COMMON_TERMINAL_H
 
 #include <stdbool.h>
+#include <stdio.h>
 #include <termios.h>
 
 struct terminal {
@@ -40,5 +41,8 @@ struct terminal_extent terminal_extent(void);
 /** Wait up to @timeout_ms for a key. Returns TERMINAL_END if @signal_fd becomes readable or stdin
  * is closed. */
 int terminal_key(int signal_fd, int timeout_ms);
+
+/** Return whether @out is a terminal that can redraw a line. */
+bool terminal_can_redraw(FILE *out);
 
 #endif /* COMMON_TERMINAL_H */

@@ -4,27 +4,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "admin/format.h"
 #include "base/time_units.h"
-#include "cli/common/format.h"
-#include "cli/common/json.h"
 #include "cli/log/datadir.h"
 #include "metadata/topics.h"
 #include "record/batch.h"
-
-const char *const topic_cleanup_names[TOPIC_CLEANUP_COUNT] = {"delete", "compact",
-                                                              "compact,delete"};
-const char *const topic_sync_names[TOPIC_SYNC_COUNT] = {"always", "batch", "os"};
-
-const char *topic_sync(const struct wire_topic *topic)
-{
-    return topic->settings.sync < TOPIC_SYNC_COUNT ? topic_sync_names[topic->settings.sync]
-                                                   : "unknown";
-}
-
-static enum batch_codec codec_of(const struct wire_settings *settings)
-{
-    return (enum batch_codec)(settings->compression > 0 ? settings->compression - 1 : 0);
-}
 
 /* Print how durable a record is when it is acknowledged, such as "on stable storage". */
 static void put_durability(const struct wire_settings *settings)
@@ -103,38 +87,12 @@ void topic_put_text(const struct wire_topic *topic)
         format_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
             .text);
     put_retention(settings);
-    if (codec_of(settings) != BATCH_CODEC_NONE) {
-        (void)printf("  compression   %s\n", batch_codec_name(codec_of(settings)));
+    if (topic_codec(settings) != BATCH_CODEC_NONE) {
+        (void)printf("  compression   %s\n", batch_codec_name(topic_codec(settings)));
     }
     if (settings->cleanup_policy >= PYR_CLEANUP_COMPACT) {
         put_compaction(settings);
     }
-}
-
-void topic_put_json(const struct wire_topic *topic)
-{
-    const struct wire_settings *settings = &topic->settings;
-    char id[2 * sizeof topic->topic.value + 1];
-    format_hex(topic->topic.value, sizeof topic->topic.value, id);
-    (void)printf("{\"topic\":");
-    json_string(topic->name);
-    json_field(true, "id", id);
-    json_field(true, "sync", topic_sync(topic));
-    json_field(true, "compression", batch_codec_name(codec_of(settings)));
-    (void)printf(
-        ",\"version\":%" PRIu64 ",\"partition_count\":%" PRIu32 ",\"replication_factor\":%" PRIu32
-        ",\"write_quorum\":%" PRIu32 ",\"read_quorum\":%" PRIu32 ",\"sync_interval_ms\":%" PRIu32
-        ",\"segment_bytes\":%" PRIu64 ",\"retention_ms\":%" PRIu64 ",\"retention_bytes\":%" PRIu64
-        ",\"min_compaction_lag_ms\":%" PRIu64 ",\"max_compaction_lag_ms\":%" PRIu64
-        ",\"tombstone_retention_ms\":%" PRIu64 ",\"dirty_percent\":%" PRIu32,
-        topic->version, topic->partition_count, settings->replication_factor,
-        settings->write_quorum, settings->read_quorum, settings->sync_interval_ms,
-        settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT,
-        settings->retention_ms, settings->retention_bytes, settings->min_compaction_lag_ms,
-        settings->max_compaction_lag_ms, settings->tombstone_retention_ms, settings->dirty_percent);
-    uint8_t policy = (uint8_t)(settings->cleanup_policy - PYR_CLEANUP_DELETE);
-    json_field(true, "cleanup_policy",
-               policy < TOPIC_CLEANUP_COUNT ? topic_cleanup_names[policy] : "unknown");
 }
 
 bool topic_is_internal(const struct wire_topic *topic)

@@ -127,12 +127,12 @@ static void put_json(const struct consume_state *consumption,
     json_field(false, "topic", consumption->topic_name);
     (void)printf(",\"partition\":%" PRIu32 ",\"offset\":%" PRId64 ",\"timestamp_ms\":%" PRId64,
                  number, record->offset, record->timestamp);
-    json_bytes_field(true, "key", record->key);
-    json_bytes_field(true, "value", record->value);
+    json_bytes_field(stdout, true, "key", record->key);
+    json_bytes_field(stdout, true, "value", record->value);
     while (record_header_next(&headers, &header)) {
         (void)printf(is_first ? ",\"headers\":[{" : ",{");
-        json_bytes_field(false, "key", header.key);
-        json_bytes_field(true, "value", header.value);
+        json_bytes_field(stdout, false, "key", header.key);
+        json_bytes_field(stdout, true, "value", header.value);
         (void)printf("}");
         is_first = false;
     }

@@ -6,10 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/format.h"
+#include "admin/snapshot.h"
 #include "base/assert.h"
-#include "cli/cluster/snapshot.h"
 #include "cli/commands.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/data/consume.h"
 #include "client/admin/groups.h"
@@ -260,14 +260,14 @@ static int reset_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    enum pyr_err err = view_open(&context.reach, NULL, &view, &error);
+    enum pyr_err err = view_open(context.reach.client, NULL, &view, &error);
     if (err == PYR_OK) {
         err = view_scope(view, context.topic, &first, &count, &error);
     }
     if (err == PYR_OK) {
         err = partitions_reset(&context, &view->partitions[first], count, &error);
     }
-    view_close(&context.reach, view);
+    view_close(context.reach.client, view);
     return context_close(&context, err, &error);
 }
 

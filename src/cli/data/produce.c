@@ -15,10 +15,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/connect.h"
-#include "cli/common/format.h"
+#include "cli/common/terminal.h"
 #include "cli/data/produce_input.h"
 #include "cli/data/produce_receipt.h"
 #include "client/consumer/fetcher.h"
@@ -586,7 +587,7 @@ static int produce_all(struct produce_state *produce_state,
         err = produce_loop(produce_state, &error);
     }
     input_close(&produce_state->input);
-    if (interrupt_is_requested(&produce_state->interrupt) && format_is_terminal(stderr)) {
+    if (interrupt_is_requested(&produce_state->interrupt) && terminal_can_redraw(stderr)) {
         (void)fputc('\n', stderr); /* End the line that shows ^C. */
     }
     for (uint32_t number = 0; produce_state->queues && number < produce_state->queue_count;

@@ -9,9 +9,10 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
-#include "cli/common/format.h"
+#include "cli/common/terminal.h"
 
 #define SHOW_NS           UINT64_C(200000000)
 #define PROGRESS_DELAY_NS NS_PER_S /* Progress is shown only after this delay. */
@@ -47,7 +48,7 @@ enum pyr_err input_open(struct io *io,
         input.bytes_total += is_known ? (uint64_t)status.st_size : 0;
     }
     input.bytes_total = is_known ? input.bytes_total : 0;
-    input.is_live = format_is_terminal(stderr) && isatty(input.files[0]) != 1;
+    input.is_live = terminal_can_redraw(stderr) && isatty(input.files[0]) != 1;
     *ret_input = input;
     return PYR_OK;
 }

@@ -4,8 +4,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 
 void receipt_print(const struct client_receipt *receipt,

@@ -7,12 +7,12 @@
 #include <inttypes.h>
 #include <time.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/common/connect.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/common/topic_print.h"
 #include "quorum/sizes.h"
@@ -120,7 +120,7 @@ static int change_show(struct change *change)
         const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
         warn_about_quorums(change, &topic->settings);
         if (change->options.reach.is_json) {
-            topic_put_json(topic);
+            topic_put_json(stdout, topic);
             (void)printf("}\n");
         } else {
             topic_put_text(topic);

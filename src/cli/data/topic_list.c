@@ -4,9 +4,9 @@
  */
 #include <inttypes.h>
 
-#include "cli/cluster/snapshot.h"
+#include "admin/format.h"
+#include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/common/topic_print.h"
 
@@ -25,7 +25,7 @@ static void list_print(const struct wire_metadata_response *response,
         bool is_first = listed++ == 0;
         if (options->is_json) {
             (void)printf("%s", is_first ? "" : ",");
-            topic_put_json(topic);
+            topic_put_json(stdout, topic);
             (void)printf("}");
             continue;
         }
@@ -111,8 +111,8 @@ static void describe_text(const struct view *view)
 
 static void describe_json(const struct view *view)
 {
-    topic_put_json(&view->response->topics[0]);
-    view_put_partitions(view);
+    topic_put_json(stdout, &view->response->topics[0]);
+    view_put_partitions(stdout, view);
 }
 
 static int describe_run(const struct args_command *command, int argc, char **argv)

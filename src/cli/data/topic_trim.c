@@ -8,9 +8,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "admin/snapshot.h"
 #include "base/assert.h"
 #include "base/parse.h"
-#include "cli/cluster/snapshot.h"
 #include "cli/commands.h"
 #include "cli/common/json.h"
 #include "cli/data/consume.h"
@@ -99,7 +99,7 @@ static enum pyr_err trim(struct cli_session *reach,
 {
     struct view *view = NULL;
     struct trimming trimming = {.reach = reach, .options = options};
-    enum pyr_err err = view_open(reach, NULL, &view, reterr);
+    enum pyr_err err = view_open(reach->client, NULL, &view, reterr);
     if (err == PYR_OK) {
         err = view_scope(view, name, &trimming.first, &trimming.count, reterr);
     }
@@ -121,7 +121,7 @@ static enum pyr_err trim(struct cli_session *reach,
     }
     free(trimming.offsets);
     client_topic_close(reach->client, trimming.topic);
-    view_close(reach, view);
+    view_close(reach->client, view);
     return err;
 }
 

@@ -20,8 +20,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/log/cursor.h"
 #include "cli/log/dump.h"

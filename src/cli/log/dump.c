@@ -12,10 +12,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/endian.h"
 #include "cli/commands.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "segment/rebuild_index.h"
 

@@ -9,8 +9,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/log/dump.h"
 #include "record/compress.h"
@@ -54,16 +54,16 @@ static void record_json(const char *log, const struct record_view *view)
     json_field(false, "log", log);
     (void)printf(",\"offset\":%" PRId64 ",\"timestamp_ms\":%" PRId64, view->offset,
                  view->timestamp);
-    json_bytes_field(true, "key", view->key);
-    json_bytes_field(true, "value", view->value);
+    json_bytes_field(stdout, true, "key", view->key);
+    json_bytes_field(stdout, true, "value", view->value);
     (void)printf(",\"headers\":[");
     struct bytes rest = view->headers;
     struct record_header header;
     for (int32_t index = 0; record_header_next(&rest, &header); index++) {
         ASSERT(index < view->header_count);
         (void)printf("%s{", index > 0 ? "," : "");
-        json_bytes_field(false, "key", header.key);
-        json_bytes_field(true, "value", header.value);
+        json_bytes_field(stdout, false, "key", header.key);
+        json_bytes_field(stdout, true, "value", header.value);
         (void)printf("}");
     }
     (void)printf("]}\n");

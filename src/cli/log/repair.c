@@ -21,9 +21,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "cli/commands.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/log/datadir.h"
 #include "node/identity.h"

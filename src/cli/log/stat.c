@@ -4,8 +4,8 @@
  */
 #include <inttypes.h>
 
+#include "admin/format.h"
 #include "cli/commands.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/log/datadir.h"
 

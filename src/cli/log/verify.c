@@ -11,9 +11,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "cli/commands.h"
-#include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/log/compare.h"
 #include "cli/log/datadir.h"

@@ -141,6 +141,7 @@ static void put_partition(const struct hosted_partition *hosted, struct strbuf *
                   ",\"failed_elections\":%" PRIu32,
                   roles[consensus->role], promise, hosted_leader(hosted).value, bounds.start,
                   bounds.committed, bounds.end, since_ns / NS_PER_MS, consensus->failures);
+    strbuf_format(text, ",\"bytes\":%" PRIu64, segment_log_bytes(partition->segments));
     if (partition->quarantined > 0) {
         strbuf_format(text, ",\"quarantine\":%" PRIu64, partition->quarantined);
     }
@@ -215,6 +216,10 @@ void node_status_start(struct broker_shard *broker, struct op *op)
                   broker->now_ns, io_now_wall_ms(broker->io),
                   broker->node->identity->state == IDENTITY_FORMED ? "true" : "false",
                   broker->is_stopping ? "true" : "false");
+    if (broker->node->http_address) {
+        strbuf_put(&text, ",\"http_address\":");
+        strbuf_put_json_string(&text, string_bytes(broker->node->http_address));
+    }
     const struct dir *dir = broker->node->dir;
     if (broker->index == 0 && dir->quarantined_before + dir->quarantined > 0) {
         strbuf_format(&text, ",\"quarantine\":%" PRIu64,

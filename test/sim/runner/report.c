@@ -7,9 +7,9 @@
 
 #include "pyralog.h"
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
-#include "cli/common/format.h"
 
 enum { SEEDS_NAMED = 10, VERDICT_BYTES = 512, BAR_COLUMNS = 30 };
 

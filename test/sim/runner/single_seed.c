@@ -12,9 +12,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
-#include "cli/common/format.h"
 #include "load/progress.h"
 #include "sim/runner/report.h"
 #include "sim/runner/resume.h"

@@ -7,9 +7,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
-#include "cli/common/format.h"
+#include "cli/common/terminal.h"
 #include "load/progress.h"
 #include "load/stats.h"
 #include "sim/runner/report.h"
@@ -195,7 +196,7 @@ static void sweep_init(struct sweep *sweep,
                             .options = options,
                             .next = options->seed_first,
                             .is_handing_out = true,
-                            .is_terminal = format_is_terminal(stderr)};
+                            .is_terminal = terminal_can_redraw(stderr)};
     struct strbuf build = strbuf_of(sweep->build, sizeof sweep->build);
     struct strbuf overrides = strbuf_of(sweep->overrides, sizeof sweep->overrides);
     sim_put_build_id(&build);

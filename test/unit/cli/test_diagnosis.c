@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests cli/cluster/diagnosis.c on states that are too brief to observe on real nodes.
+ * Tests admin/diagnosis.c on states that are too brief to observe on real nodes.
  */
 #include <stdio.h>
 
-#include "cli/cluster/diagnosis.h"
+#include "admin/diagnosis.h"
 #include "lib/case.h"
 
 enum { NODES = 3 };

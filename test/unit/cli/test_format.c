@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests number and time formatting. Covers cli/common/format.c.
+ * Tests number and time formatting. Covers admin/format.c.
  */
-#include "cli/common/format.h"
+#include "admin/format.h"
 #include "lib/case.h"
 
 TEST(format_count, puts_a_comma_at_each_thousand)

@@ -43,6 +43,7 @@ static const struct expected_key expected_keys[] = {
     {"network.kafka_advertised_address", AT(node.kafka_advertised_address), "\"\"", "", "a:1", 3,
      NULL, NULL},
     {"network.http_address", AT(node.http_address), "\"\"", "", "a:1", 3, NULL, NULL},
+    {"network.http_allowed_hosts", AT(node.http_allowed_hosts), "\"\"", "", "a,b", 3, NULL, NULL},
     {"network.allow_insecure", AT(node.allow_insecure), FLAG("false", "true", 1)},
     {"network.backend", AT(node.network_backend), "\"nng\"", "nng", "socket", 0, "", "tcp"},
     {"kafka.auto_create_topics", AT(node.auto_create_topics), FLAG("true", "false", 0)},

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests the HTTP endpoints: server/http.c, server/endpoints.h, server/metrics.c, server/status.c
- * and server/dashboard.h.
+ * Tests the HTTP endpoints: server/http.c, server/pages.c, protocol/http/route.c,
+ * transport/http_client.c, server/endpoints.h, server/metrics.c, server/status.c and
+ * server/dashboard.h.
  */
 #include <arpa/inet.h>
 #include <cjson/cJSON.h>
@@ -12,6 +13,8 @@
 
 #include "lib/case.h"
 #include "server/http.h"
+#include "server/pages.h"
+#include "transport/http_client.h"
 
 enum { RESPONSE_BYTES = 1 << 20 };
 
@@ -19,6 +22,7 @@ struct http_case {
     struct io *io;
     struct stats *stats;
     struct http *http;
+    struct pages *pages;
     bool is_stopping;
     const char *problem;
     char *response;
@@ -85,12 +89,17 @@ static void begin(struct http_case *c)
     assert_int_equal(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &c->io, NULL),
                      PYR_OK);
     assert_int_equal(stats_create(c->io, 2, &c->stats, NULL), PYR_OK);
+    c->pages = calloc(1, sizeof *c->pages);
+    *c->pages = (struct pages){.io = c->io,
+                               .stats = c->stats,
+                               .ctx = c,
+                               .get_info = get_info,
+                               .health = get_health,
+                               .lock = PTHREAD_MUTEX_INITIALIZER};
     struct http_options options = {.io = c->io,
                                    .address = "127.0.0.1:0",
-                                   .stats = c->stats,
-                                   .ctx = c,
-                                   .get_info = get_info,
-                                   .health = get_health};
+                                   .hosts = "a",
+                                   .tables = {{pages_routes, c->pages}}};
     assert_int_equal(http_open(&options, &c->http, NULL), PYR_OK);
 }
 
@@ -99,6 +108,7 @@ static void end(struct http_case *c)
     http_close(c->http);
     stats_destroy(c->stats);
     io_destroy(c->io);
+    free(c->pages);
     free(c->response);
 }
 
@@ -277,9 +287,8 @@ TEST(http, rejects_unknown_methods_and_paths)
     struct http_case c;
     begin(&c);
 
-    CHECK_TEXT(http_request(&c, "POST", "/status", 405), "only GET and HEAD are allowed\n");
-    CHECK_TEXT(http_request(&c, "GET", "/../etc/passwd", 404),
-               "not found; try /, /status, /metrics, /health or /ready\n");
+    CHECK(strstr(http_request(&c, "POST", "/status", 405), "POST is not allowed for /status"));
+    CHECK(strstr(http_request(&c, "GET", "/../etc/passwd", 404), "\"code\":\"not_found\""));
     CHECK_TEXT(http_request(&c, "HEAD", "/status", 200), "");
     end(&c);
 }
@@ -307,11 +316,7 @@ TEST(http, reports_unusable_addresses)
     struct http *other = NULL;
     struct pyr_error error;
     begin(&c);
-    struct http_options options = {.io = c.io,
-                                   .address = http_address(c.http),
-                                   .stats = c.stats,
-                                   .get_info = get_info,
-                                   .health = get_health};
+    struct http_options options = {.io = c.io, .address = http_address(c.http)};
 
     CHECK_INT(http_open(&options, &other, &error), PYR_ERR_EXISTS);
     CHECK(strstr(error.message, "is in use by another program") != NULL);
@@ -321,5 +326,47 @@ TEST(http, reports_unusable_addresses)
     options.address = "[::1]:http-nowhere";
     CHECK_INT(http_open(&options, &other, &error), PYR_ERR_INVALID);
     CHECK(other == NULL);
+    end(&c);
+}
+
+static bool is_always_canceled(void *ctx)
+{
+    (void)ctx;
+    return true;
+}
+
+TEST(http, client_enforces_its_limits)
+{
+    struct http_case c;
+    char url[64];
+    char body[8] = "";
+    begin(&c);
+    (void)snprintf(url, sizeof url, "http://%s/health", http_address(c.http));
+    struct http_call call = {.url = url,
+                             .timeout_ms = 60000,
+                             .out = fmemopen(body, sizeof body, "w"),
+                             .out_bytes_max = 3};
+
+    CHECK_INT(http_call(&call, NULL), PYR_OK);
+    CHECK_INT(call.status, 200);
+    CHECK_TEXT(call.response_type, HTTP_TEXT);
+    call.out_bytes_max = 2;
+    CHECK_INT(http_call(&call, NULL), PYR_ERR_TOO_LARGE);
+    (void)fclose(call.out);
+    CHECK_TEXT(body, "ok\n");
+    call = (struct http_call){.url = url, .content_type = HTTP_JSON, .timeout_ms = 60000};
+    call.body = bytes_of_text("{}");
+    CHECK_INT(http_call(&call, NULL), PYR_OK);
+    CHECK_INT(call.status, 405);
+    call.is_canceled = is_always_canceled;
+    CHECK_INT(http_call(&call, NULL), PYR_ERR_CLOSED);
+
+    (void)snprintf(url, sizeof url, "http://%s/ready", http_address(c.http));
+    call = (struct http_call){.url = url, .timeout_ms = 50};
+    (void)pthread_mutex_lock(&c.pages->lock); /* The handler waits for it. */
+    CHECK_INT(http_call(&call, NULL), PYR_ERR_TIMEOUT);
+    (void)pthread_mutex_unlock(&c.pages->lock);
+    call.url = "ftp://a/";
+    CHECK_INT(http_call(&call, NULL), PYR_ERR_INVALID);
     end(&c);
 }

@@ -3,14 +3,14 @@
  * Diagnoses partition problems: no leader, too few replicas, failed replicas and stalled appends.
  * Partitions with the same problem and the same unavailable nodes are reported together.
  */
-#include "cli/cluster/diagnosis.h"
+#include "admin/diagnosis.h"
 
 #include <inttypes.h>
 #include <string.h>
 #include <time.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
-#include "cli/common/format.h"
 #include "quorum/sizes.h"
 
 /* Maximum number of partitions that the report lists by name for one problem. */
@@ -21,19 +21,19 @@ enum { NAMED_MAX = 3 };
 
 /* -- Snapshots -- */
 
-enum pyr_err diagnosis_open(struct cli_session *reach,
+enum pyr_err diagnosis_open(struct client *client,
                             struct diagnosis *ret_diagnosis,
                             struct pyr_error *reterr)
 {
     const struct timespec pause = {.tv_sec = PAUSE_S};
     struct diagnosis diagnosis = {.first = 0};
-    enum pyr_err err = view_open(reach, NULL, &diagnosis.before, reterr);
+    enum pyr_err err = view_open(client, NULL, &diagnosis.before, reterr);
     if (err == PYR_OK) {
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        err = view_open(reach, NULL, &diagnosis.now, reterr);
+        err = view_open(client, NULL, &diagnosis.now, reterr);
     }
     if (err != PYR_OK) {
-        diagnosis_close(reach, &diagnosis);
+        diagnosis_close(client, &diagnosis);
         return err;
     }
     diagnosis.count = diagnosis.now->partition_count + 1;
@@ -41,11 +41,11 @@ enum pyr_err diagnosis_open(struct cli_session *reach,
     return PYR_OK;
 }
 
-void diagnosis_close(struct cli_session *reach, struct diagnosis *diagnosis)
+void diagnosis_close(struct client *client, struct diagnosis *diagnosis)
 {
     ASSERT(diagnosis->now != diagnosis->before || !diagnosis->now);
-    view_close(reach, diagnosis->before);
-    view_close(reach, diagnosis->now);
+    view_close(client, diagnosis->before);
+    view_close(client, diagnosis->now);
 }
 
 /* -- Predicates -- */

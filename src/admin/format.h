@@ -6,8 +6,8 @@
  *
  *     printf("%s records in %s\n", format_count(count).text, format_duration(ns).text);
  */
-#ifndef COMMON_FORMAT_H
-#define COMMON_FORMAT_H
+#ifndef ADMIN_FORMAT_H
+#define ADMIN_FORMAT_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -45,7 +45,4 @@ void format_wrapped(FILE *out, const char *text, int column, int indent);
 /** Write @count bytes of @data to @text as hex digits, followed by a NUL. */
 void format_hex(const uint8_t *data, size_t count, char *text);
 
-/** Return whether @out is a terminal that can redraw a line. */
-bool format_is_terminal(FILE *out);
-
-#endif /* COMMON_FORMAT_H */
+#endif /* ADMIN_FORMAT_H */

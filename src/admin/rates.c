@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/cluster/rates.h"
+#include "admin/rates.h"
 
 uint64_t counter_delta(uint64_t before, uint64_t now)
 {

@@ -4,18 +4,18 @@
  * each node, which reports the node's shard count. Later rounds ask the other shards, and fetch the
  * remaining pages of any status that did not fit in one response.
  */
-#include "cli/cluster/snapshot.h"
+#include "admin/snapshot.h"
 
 #include <cjson/cJSON.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"
-#include "cli/common/json.h"
-#include "cli/common/topic_print.h"
 #include "io/io.h"
 #include "metadata/records.h"
+#include "metadata/topics.h"
 
 /* -- Parsing a shard's status -- */
 
@@ -153,6 +153,7 @@ static void parse_replica(const cJSON *row, struct view_replica *replica)
     replica->start = (int64_t)number_of(row, "start");
     replica->committed = (int64_t)number_of(row, "commit");
     replica->end = (int64_t)number_of(row, "end");
+    replica->bytes = number_of(row, "bytes");
     replica->since_ms = number_of(row, "since_ms");
     replica->failed_elections = (uint32_t)number_of(row, "failed_elections");
     replica->quarantined = number_of(row, "quarantine");
@@ -191,6 +192,7 @@ uint32_t view_merge_status(struct view *view,
         if (!is_later) {
             node->is_stopping = flag_of(shard, "is_stopping");
             node->work.now_ns = max_of(node->work.now_ns, number_of(shard, "now_ns"));
+            copy_string(shard, "http_address", node->http_address, sizeof node->http_address);
             node->wall_ms = number_of(shard, "wall_ms");
             node->quarantined += number_of(shard, "quarantine");
             parse_wal(shard, node);
@@ -210,21 +212,52 @@ enum {
 
 /* -- Metadata -- */
 
+enum pyr_err view_get_metadata(struct client *client,
+                               enum client_target target,
+                               uint32_t timeout_ms,
+                               const char *name,
+                               struct client_call *ret_call,
+                               struct pyr_error *reterr)
+{
+    struct wire_topic_name row = {.name = bytes_of_text(name ? name : "")};
+    *ret_call = (struct client_call){.target = target,
+                                     .is_idempotent = true,
+                                     .deadline_ns = client_deadline_ns(client, timeout_ms)};
+    if (name && (row.name.count == 0 || row.name.count > TOPIC_NAME_BYTES_MAX)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a topic name must have 1 to %d characters, not %zu", TOPIC_NAME_BYTES_MAX,
+                       row.name.count);
+    }
+    struct wire_message message = {.kind = WIRE_METADATA,
+                                   .as.metadata = {.topics = &row, .topic_count = name ? 1 : 0}};
+    enum pyr_err err = client_call_sync(client, ret_call, &message, NULL, reterr);
+    if (err != PYR_OK || !name) {
+        return err;
+    }
+    const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
+    ASSERT(response->topic_count <= 1);
+    if (response->topic_count == 0 || response->topics[0].error != PYR_OK) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "topic '%s' not found; see pyralog topic list",
+                       name);
+    }
+    return PYR_OK;
+}
+
 /* Request metadata for @name from the controller, falling back to any node. */
-static enum pyr_err request_metadata(struct cli_session *reach,
+static enum pyr_err request_metadata(struct client *client,
                                      const char *name,
                                      struct view *view,
                                      struct pyr_error *reterr)
 {
-    uint32_t timeout_ms = reach->timeout_ms;
-    enum pyr_err err = connect_get_metadata_from(
-        reach, CLIENT_CONTROLLER, timeout_ms < CONTROLLER_MS ? timeout_ms : CONTROLLER_MS, name,
-        &view->call, reterr);
+    uint32_t timeout_ms = client_request_timeout_ms(client);
+    enum pyr_err err = view_get_metadata(client, CLIENT_CONTROLLER,
+                                         timeout_ms < CONTROLLER_MS ? timeout_ms : CONTROLLER_MS,
+                                         name, &view->call, reterr);
     view->has_controller =
         err != PYR_ERR_BUSY && err != PYR_ERR_TIMEOUT && err != PYR_ERR_NOT_LEADER;
     if (!view->has_controller) {
-        client_call_release(reach->client, &view->call);
-        err = connect_get_metadata_from(reach, CLIENT_ANY, timeout_ms, name, &view->call, reterr);
+        client_call_release(client, &view->call);
+        err = view_get_metadata(client, CLIENT_ANY, 0, name, &view->call, reterr);
     }
     view->response = err == PYR_OK ? &view->call.response.as.metadata_response : NULL;
     /* Only older nodes send an empty node list. */
@@ -362,16 +395,19 @@ static bool add_request(struct requests *requests,
     return true;
 }
 
-static struct client_request build_request(struct cli_session *reach, const struct request *request)
+static struct client_request build_request(struct client *client,
+                                           struct node_id node,
+                                           uint32_t shard,
+                                           const char *subject)
 {
     return (struct client_request){
         .call = {.target = CLIENT_NODE,
-                 .node = request->node->row->node,
+                 .node = node,
                  .is_idempotent = true,
-                 .deadline_ns = client_deadline_ns(reach->client, CONNECT_NODE_MS)},
+                 .deadline_ns = client_deadline_ns(client, VIEW_NODE_MS)},
         .message = {.kind = WIRE_NODE_STATUS,
-                    .shard = request->shard,
-                    .as.node_status.subject = bytes_of_text(request->subject)}};
+                    .shard = shard,
+                    .as.node_status.subject = bytes_of_text(subject)}};
 }
 
 /* Process the result of @call for @request, and add follow-up requests to @next. */
@@ -406,30 +442,30 @@ static void handle_response(struct view *view,
 }
 
 /* Send the status @requests in parallel, and add follow-up requests to @next. */
-static void send_round(struct cli_session *reach,
+static void send_round(struct client *client,
                        struct view *view,
                        struct requests *requests,
                        struct requests *next)
 {
     struct client_request *asked = calloc(IN_FLIGHT_MAX, sizeof *asked);
-    ASSERT(asked != NULL);
-    for (size_t first = 0; first < requests->count; first += IN_FLIGHT_MAX) {
+    for (size_t first = 0; asked && first < requests->count; first += IN_FLIGHT_MAX) {
         size_t left = requests->count - first;
         uint32_t count = left < IN_FLIGHT_MAX ? (uint32_t)left : IN_FLIGHT_MAX;
         struct request *rows = &requests->rows[first];
         for (uint32_t index = 0; index < count; index++) {
-            asked[index] = build_request(reach, &rows[index]);
+            asked[index] = build_request(client, rows[index].node->row->node, rows[index].shard,
+                                         rows[index].subject);
         }
-        client_call_sync_all(reach->client, asked, count);
+        client_call_sync_all(client, asked, count);
         for (uint32_t index = 0; index < count; index++) {
             handle_response(view, &rows[index], &asked[index].call, next);
-            client_call_release(reach->client, &asked[index].call);
+            client_call_release(client, &asked[index].call);
         }
     }
     free(asked);
 }
 
-static void query_nodes(struct cli_session *reach, struct view *view)
+static void query_nodes(struct client *client, struct view *view)
 {
     struct requests requests = {.count = 0};
     for (uint32_t index = 0; index < view->response->node_count; index++) {
@@ -437,11 +473,47 @@ static void query_nodes(struct cli_session *reach, struct view *view)
     }
     while (requests.count > 0) {
         struct requests next = {.count = 0};
-        send_round(reach, view, &requests, &next);
+        send_round(client, view, &requests, &next);
         free(requests.rows);
         requests = next;
     }
     free(requests.rows);
+}
+
+enum pyr_err view_find_http_address(struct client *client,
+                                    struct node_id id,
+                                    char *ret_address,
+                                    struct pyr_error *reterr)
+{
+    /* The metadata tells the client where the nodes are. No topic has the name "-". */
+    struct wire_topic_name no_topic = {.name = bytes_of_text("-")};
+    struct client_request asked = {
+        .call = {.target = CLIENT_ANY, .is_idempotent = true},
+        .message = {.kind = WIRE_METADATA, .as.metadata = {.topics = &no_topic, .topic_count = 1}}};
+    enum pyr_err err = client_call_sync(client, &asked.call, &asked.message, NULL, reterr);
+    const struct wire_metadata_response *response = &asked.call.response.as.metadata_response;
+    bool is_known = false;
+    for (uint32_t index = 0; err == PYR_OK && index < response->node_count; index++) {
+        is_known |= node_id_equal(response->nodes[index].node, id);
+    }
+    client_call_release(client, &asked.call);
+    if (!is_known) {
+        return err != PYR_OK ? err
+                             : err_set(reterr, PYR_ERR_NOT_FOUND,
+                                       "the cluster has no node %" PRId32, id.value);
+    }
+    asked = build_request(client, id, 0, "");
+    err = client_call_sync(client, &asked.call, &asked.message, NULL, reterr);
+    if (err == PYR_OK) {
+        struct bytes json = asked.call.response.as.node_status_response.json;
+        cJSON *shard = cJSON_ParseWithLength((const char *)json.data, json.count);
+        copy_string(shard, "http_address", ret_address, ADDRESS_BYTES_MAX + 1);
+        cJSON_Delete(shard);
+    } else {
+        err_wrap(reterr, "node %" PRId32 " does not respond", id.value);
+    }
+    client_call_release(client, &asked.call);
+    return err;
 }
 
 bool node_sees_peer(const struct view_node *node, struct node_id other)
@@ -494,7 +566,7 @@ static void resolve_leader(const struct view *view, struct view_partition *parti
 
 /* -- Opening and closing -- */
 
-enum pyr_err view_open(struct cli_session *reach,
+enum pyr_err view_open(struct client *client,
                        const char *name,
                        struct view **ret_view,
                        struct pyr_error *reterr)
@@ -503,18 +575,17 @@ enum pyr_err view_open(struct cli_session *reach,
     if (!view) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the cluster snapshot");
     }
-    enum pyr_err err = request_metadata(reach, name, view, reterr);
+    enum pyr_err err = request_metadata(client, name, view, reterr);
     bool is_built = err == PYR_OK && build_view(view);
     if (err == PYR_OK && !is_built) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition list");
     }
     if (!is_built) {
-        view_close(reach, view);
+        view_close(client, view);
         return err;
     }
-    view->hides_internal = !name && !reach->lists_internal;
-    view->time_ns = io_now_mono_ns(reach->io);
-    query_nodes(reach, view);
+    view->time_ns = io_now_mono_ns(client_io(client));
+    query_nodes(client, view);
     for (uint32_t index = 0; index <= view->partition_count; index++) {
         resolve_leader(view, &view->partitions[index]);
     }
@@ -523,12 +594,12 @@ enum pyr_err view_open(struct cli_session *reach,
     return PYR_OK;
 }
 
-void view_close(struct cli_session *reach, struct view *view)
+void view_close(struct client *client, struct view *view)
 {
     if (!view) {
         return;
     }
-    client_call_release(reach->client, &view->call);
+    client_call_release(client, &view->call);
     free(view->nodes);
     free(view->partitions);
     free(view->replicas);
@@ -626,101 +697,7 @@ int64_t view_lag(const struct view_partition *partition, const struct view_repli
     return replica->end < leader->end ? leader->end - replica->end : 0;
 }
 
-static void put_replica(const struct view_partition *partition, const struct view_replica *replica)
-{
-    (void)printf("{\"node\":%" PRId32 ",\"is_up\":%s", replica->node.value,
-                 replica->has_response ? "true" : "false");
-    if (replica->has_response) {
-        (void)printf(",\"committed\":%" PRId64 ",\"end\":%" PRId64, replica->committed,
-                     replica->end);
-    }
-    if (view_lag(partition, replica) >= 0) {
-        (void)printf(",\"lag\":%" PRId64, view_lag(partition, replica));
-    }
-    if (replica->is_joining) {
-        (void)printf(",\"is_joining\":true");
-    }
-    if (replica->quarantined > 0) {
-        (void)printf(",\"quarantine\":%" PRIu64, replica->quarantined);
-    }
-    (void)printf("}");
-}
-
-static void put_partition(const struct view_partition *partition)
-{
-    const struct view_replica *leader = view_find_leader(partition);
-    (void)printf("{\"topic\":");
-    json_string(partition->topic->name);
-    (void)printf(",\"partition\":%" PRIu32 ",\"leader\":%" PRId32 ",\"epoch\":\"%" PRId32
-                 ".%" PRId32 "\"",
-                 partition->row->number, partition->leader.value, partition->epoch / EPOCH_NODES,
-                 partition->epoch % EPOCH_NODES);
-    if (leader) {
-        (void)printf(",\"start\":%" PRId64 ",\"committed\":%" PRId64, leader->start,
-                     leader->committed);
-    }
-    (void)printf(",\"replicas\":[");
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        (void)printf("%s", index > 0 ? "," : "");
-        put_replica(partition, &partition->replicas[index]);
-    }
-    (void)printf("]");
-    if (partition->row->is_moving) {
-        (void)printf(",\"is_moving\":true,\"leaving\":[");
-        for (uint32_t index = 0; index < partition->row->leaving_count; index++) {
-            (void)printf("%s%" PRId32, index > 0 ? "," : "",
-                         partition->row->leavings[index].node.value);
-        }
-        (void)printf("]");
-    }
-    (void)printf("}");
-}
-
 bool view_lists(const struct view *view, const struct wire_topic *topic)
 {
-    return !view->hides_internal || !topic_is_internal(topic);
-}
-
-void view_put_partitions(const struct view *view)
-{
-    const char *comma = "";
-    (void)printf(",\"partitions\":[");
-    for (uint32_t index = 0; index < view->partition_count; index++) {
-        if (view_lists(view, view->partitions[index].topic)) {
-            (void)printf("%s", comma);
-            put_partition(&view->partitions[index]);
-            comma = ",";
-        }
-    }
-    (void)printf("]}\n");
-}
-
-int view_run(const struct args_command *command,
-             int argc,
-             char **argv,
-             void (*put_text)(const struct view *view),
-             void (*put_json)(const struct view *view))
-{
-    struct view_options options = {.reach = {.is_json = false}};
-    struct args_found found;
-    struct cli_session reach;
-    struct view *view = NULL;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status < 0) {
-        status = connect_open(command, &options.reach, &reach);
-    }
-    if (status >= 0) {
-        return status;
-    }
-    const char *name = found.operand_count > 0 ? found.operands[0] : NULL;
-    enum pyr_err err = view_open(&reach, name, &view, &error);
-    if (err == PYR_OK && options.reach.is_json) {
-        put_json(view);
-    } else if (err == PYR_OK) {
-        put_text(view);
-    }
-    view_close(&reach, view);
-    connect_close(&reach);
-    return err == PYR_OK ? 0 : args_fail(command, &error);
+    return !view->hides_internal || !cluster_topic_is_internal(topic->name);
 }

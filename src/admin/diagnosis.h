@@ -8,11 +8,11 @@
  *
  * Threads: no shared state. Memory: owned by the caller.
  */
-#ifndef CLUSTER_DIAGNOSIS_H
-#define CLUSTER_DIAGNOSIS_H
+#ifndef ADMIN_DIAGNOSIS_H
+#define ADMIN_DIAGNOSIS_H
 
+#include "admin/snapshot.h"
 #include "base/strbuf.h"
-#include "cli/cluster/snapshot.h"
 
 /* Maximum number of findings, and the size of each text buffer. */
 enum { FINDINGS_MAX = 64, FINDING_BYTES = 640 };
@@ -41,12 +41,12 @@ struct diagnosis {
 
 /** Read the cluster's status twice, a second apart, and set up @ret_diagnosis to examine all
  * partitions. Returns the errors of view_open. The caller must call diagnosis_close. */
-MUST_CHECK enum pyr_err diagnosis_open(struct cli_session *reach,
+MUST_CHECK enum pyr_err diagnosis_open(struct client *client,
                                        struct diagnosis *ret_diagnosis,
                                        struct pyr_error *reterr);
 
 /** Free the views of @diagnosis. */
-void diagnosis_close(struct cli_session *reach, struct diagnosis *diagnosis);
+void diagnosis_close(struct client *client, struct diagnosis *diagnosis);
 
 /** Find the problems of the selected partitions and of the nodes that host them. */
 void diagnose(const struct diagnosis *diagnosis, struct findings *ret_findings);
@@ -91,4 +91,4 @@ struct finding *finding_add(struct findings *findings, const char *kind);
 /** Find the problems of the nodes that host the selected partitions. */
 void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings);
 
-#endif /* CLUSTER_DIAGNOSIS_H */
+#endif /* ADMIN_DIAGNOSIS_H */

@@ -5,10 +5,10 @@
  * Counters start at zero when a node starts. If a node restarted between the snapshots, its current
  * value is used as the difference.
  */
-#ifndef CLUSTER_RATES_H
-#define CLUSTER_RATES_H
+#ifndef ADMIN_RATES_H
+#define ADMIN_RATES_H
 
-#include "cli/cluster/snapshot.h"
+#include "admin/snapshot.h"
 
 /** Return the increase of a counter from @before to @now. */
 uint64_t counter_delta(uint64_t before, uint64_t now);
@@ -23,4 +23,4 @@ uint64_t histogram_delta(const struct histogram *before,
 /** Return the node in @view with the same ID as @node, or NULL. */
 const struct view_node *view_same_node(const struct view *view, const struct view_node *node);
 
-#endif /* CLUSTER_RATES_H */
+#endif /* ADMIN_RATES_H */

@@ -11,11 +11,14 @@
  *
  * Threads: blocks the calling thread. Memory: heap.
  */
-#ifndef CLUSTER_SNAPSHOT_H
-#define CLUSTER_SNAPSHOT_H
+#ifndef ADMIN_SNAPSHOT_H
+#define ADMIN_SNAPSHOT_H
 
 #include "base/histogram.h"
-#include "cli/common/connect.h"
+#include "client/client.h"
+
+/* How long to wait for a node before treating it as down. */
+#define VIEW_NODE_MS 2000
 
 /* A node's report on its link to a peer. */
 struct view_peer {
@@ -40,14 +43,15 @@ struct view_node {
     const struct wire_node *row;
     bool is_up; /* The node responded. */
     bool is_stopping;
-    char trouble[160];            /* The error, if the node did not respond. */
-    uint32_t shards;              /* Total number of shards. */
-    uint32_t shards_unresponsive; /* Shards that did not respond. */
-    uint32_t leads;               /* Partitions in this snapshot that the node leads. */
-    uint32_t replicas;            /* Partitions listed in this status report that the node hosts. */
-    uint64_t wall_ms;             /* Its wall clock; 0 if not reported. */
-    uint64_t flushing_ms;         /* Age of the oldest pending WAL write. */
-    uint64_t full_ms;             /* How long its disk has been full; 0 if not full. */
+    char http_address[ADDRESS_BYTES_MAX + 1]; /* "host:port"; empty if the node is down. */
+    char trouble[160];                        /* The error, if the node did not respond. */
+    uint32_t shards;                          /* Total number of shards. */
+    uint32_t shards_unresponsive;             /* Shards that did not respond. */
+    uint32_t leads;                           /* Partitions in this snapshot that the node leads. */
+    uint32_t replicas;    /* Partitions listed in this status report that the node hosts. */
+    uint64_t wall_ms;     /* Its wall clock; 0 if not reported. */
+    uint64_t flushing_ms; /* Age of the oldest pending WAL write. */
+    uint64_t full_ms;     /* How long its disk has been full; 0 if not full. */
     uint64_t cache_bytes; /* Bytes in the node's fullest write cache (there is one per shard). */
     uint64_t cache_bytes_max; /* Capacity of the fullest shard cache. */
     uint64_t waiting;         /* Pending requests. */
@@ -86,6 +90,7 @@ struct view_replica {
     int64_t start;
     int64_t committed;
     int64_t end;
+    uint64_t bytes;            /* Size of its segments. */
     uint64_t since_ms;         /* Time since the leader last changed or was lost. */
     uint32_t failed_elections; /* Failed elections since the last successful one. */
     uint64_t quarantined;      /* Number of quarantined files. */
@@ -108,7 +113,7 @@ struct view_partition {
 struct view {
     struct client_call call; /* Owns the memory that @response points to. */
     const struct wire_metadata_response *response;
-    bool hides_internal;     /* Omit internal topics from listings. */
+    bool hides_internal;     /* The caller may set this to omit internal topics from listings. */
     bool has_controller;     /* The metadata came from the controller. */
     uint64_t time_ns;        /* Local time of the snapshot. */
     struct view_node *nodes; /* Has response->node_count entries. */
@@ -128,15 +133,35 @@ struct view {
 /** Return whether @node receives heartbeats from @other. */
 bool node_sees_peer(const struct view_node *node, struct node_id other);
 
+/**
+ * Request the node list and the metadata of the topic @name (NULL for all) from @target, within
+ * @timeout_ms (0 for the client's timeout). The caller must release @ret_call, even on failure.
+ *
+ * Returns PYR_ERR_NOT_FOUND if the topic does not exist, or the error of the request.
+ */
+MUST_CHECK enum pyr_err view_get_metadata(struct client *client,
+                                          enum client_target target,
+                                          uint32_t timeout_ms,
+                                          const char *name,
+                                          struct client_call *ret_call,
+                                          struct pyr_error *reterr);
+
+/** Ask the node @id for its HTTP address, without taking a snapshot. @ret_address must have space
+ * for ADDRESS_BYTES_MAX + 1 bytes. PYR_ERR_NOT_FOUND: the cluster has no such node. */
+MUST_CHECK enum pyr_err view_find_http_address(struct client *client,
+                                               struct node_id id,
+                                               char *ret_address,
+                                               struct pyr_error *reterr);
+
 /** Query the cluster for the current state of the topic @name, or of all topics if it is NULL.
- * Fails like connect_get_metadata. The caller must free *@ret_view with view_close. */
-MUST_CHECK enum pyr_err view_open(struct cli_session *reach,
+ * Fails like view_get_metadata. The caller must free *@ret_view with view_close. */
+MUST_CHECK enum pyr_err view_open(struct client *client,
                                   const char *name,
                                   struct view **ret_view,
                                   struct pyr_error *reterr);
 
 /** Free @view (NULL does nothing). */
-void view_close(struct cli_session *reach, struct view *view);
+void view_close(struct client *client, struct view *view);
 
 /** Return whether listings include @topic; internal topics may be hidden. Problems are still
  * reported for hidden topics. */
@@ -166,31 +191,6 @@ const struct view_replica *view_find_leader(const struct view_partition *partiti
 /** Return how many records @replica is behind the leader of @partition, or -1 if unknown. */
 int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica);
 
-/** Print the JSON field "partitions" and close the enclosing object. Internal topics are left out
- * if @view hides them. */
-void view_put_partitions(const struct view *view);
-
-/** Print the reassignments in progress among the @count partitions starting at @first. */
-void view_print_reassignments(const struct view *view, uint32_t first, uint32_t count);
-
-/** Print how many damaged or unexpected files have been set aside (quarantined), for each node and
- * for each of the @count partitions starting at @first. */
-void view_print_quarantine(const struct view *view, uint32_t first, uint32_t count);
-
-/* Options of the read-only cluster commands. */
-struct view_options {
-    struct connect_options reach;
-};
-
-/** Run @command, whose options are a struct view_options. Fetches the state of the topic named on
- * the command line (or of all topics) and prints it with @put_text, or with @put_json for --json.
- * Returns the exit status. */
-int view_run(const struct args_command *command,
-             int argc,
-             char **argv,
-             void (*put_text)(const struct view *view),
-             void (*put_json)(const struct view *view));
-
 /* -- For snapshot.c -- */
 
 /**
@@ -204,4 +204,4 @@ uint32_t view_merge_status(struct view *view,
                            struct bytes json,
                            char *ret_next);
 
-#endif /* CLUSTER_SNAPSHOT_H */
+#endif /* ADMIN_SNAPSHOT_H */

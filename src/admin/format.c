@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/common/format.h"
+#include "admin/format.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "base/assert.h"
 
@@ -131,10 +129,4 @@ void format_hex(const uint8_t *data, size_t count, char *text)
         text[2 * index + 1] = digits[data[index] & 15];
     }
     text[2 * count] = '\0';
-}
-
-bool format_is_terminal(FILE *out)
-{
-    const char *kind = getenv("TERM");
-    return isatty(fileno(out)) == 1 && kind && strcmp(kind, "dumb") != 0;
 }

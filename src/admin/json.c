@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/common/json.h"
+#include "admin/json.h"
 
 #include <stdlib.h>
 
@@ -23,18 +23,13 @@ void json_string_to(FILE *out, struct bytes value)
     free(buffer);
 }
 
-void json_string(struct bytes value)
+void json_field_to(FILE *out, bool is_next, const char *name, const char *value)
 {
-    json_string_to(stdout, value);
+    (void)fprintf(out, "%s\"%s\":", is_next ? "," : "", name);
+    json_string_to(out, bytes_of_text(value));
 }
 
-void json_field(bool is_next, const char *name, const char *value)
-{
-    (void)printf("%s\"%s\":", is_next ? "," : "", name);
-    json_string(bytes_of_text(value));
-}
-
-static void print_base64(struct bytes value)
+static void print_base64(FILE *out, struct bytes value)
 {
     static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     for (size_t at = 0; at < value.count; at += 3) {
@@ -44,21 +39,21 @@ static void print_base64(struct bytes value)
             group = group << 8 | (index < left ? value.data[at + index] : 0U);
         }
         for (size_t index = 0; index < 4; index++) {
-            (void)putchar(index <= left ? digits[(group >> (18 - 6 * index)) & 63] : '=');
+            (void)fputc(index <= left ? digits[(group >> (18 - 6 * index)) & 63] : '=', out);
         }
     }
 }
 
-void json_bytes_field(bool is_next, const char *name, struct bytes value)
+void json_bytes_field(FILE *out, bool is_next, const char *name, struct bytes value)
 {
-    (void)printf("%s\"%s\":", is_next ? "," : "", name);
+    (void)fprintf(out, "%s\"%s\":", is_next ? "," : "", name);
     if (!value.data) {
-        (void)printf("null");
+        (void)fprintf(out, "null");
     } else if (strbuf_is_utf8(value)) {
-        json_string(value);
+        json_string_to(out, value);
     } else {
-        (void)putchar('"');
-        print_base64(value);
-        (void)printf("\",\"%s_encoding\":\"base64\"", name);
+        (void)fputc('"', out);
+        print_base64(out, value);
+        (void)fprintf(out, "\",\"%s_encoding\":\"base64\"", name);
     }
 }

@@ -6,10 +6,10 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "admin/diagnosis.h"
+#include "admin/format.h"
+#include "admin/rates.h"
 #include "base/assert.h"
-#include "cli/cluster/diagnosis.h"
-#include "cli/cluster/rates.h"
-#include "cli/common/format.h"
 
 /* Thresholds for reporting a problem. */
 #define HANG_MS       UINT64_C(1000)     /* A WAL write this slow is reported as a hung disk. */

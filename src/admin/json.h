@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Helpers for writing JSON to a file.
+ */
+#ifndef ADMIN_JSON_H
+#define ADMIN_JSON_H
+
+#include <stdio.h>
+
+#include "base/bytes.h"
+
+/** Print @value as a JSON string to @out. Invalid UTF-8 is replaced with U+FFFD. */
+void json_string_to(FILE *out, struct bytes value);
+
+/** Print "name":"value" to @out, preceded by a comma if @is_next is set. */
+void json_field_to(FILE *out, bool is_next, const char *name, const char *value);
+
+/** Print "name":value for a record's key, value or header, without losing a byte: null, a string if
+ * @value is valid UTF-8, and otherwise a base64 string followed by "name_encoding":"base64". */
+void json_bytes_field(FILE *out, bool is_next, const char *name, struct bytes value);
+
+#endif /* ADMIN_JSON_H */

@@ -1,0 +1,13 @@
+# SPDX-License-Identifier: Apache-2.0
+admin_deps = [client_dep, metadata_dep, quorum_dep, dep_cjson]
+admin_lib = static_library('admin',
+  'describe.c',
+  'diagnosis.c',
+  'diagnosis_nodes.c',
+  'format.c',
+  'json.c',
+  'rates.c',
+  'snapshot.c',
+  include_directories: includes, implicit_include_directories: false,
+  dependencies: admin_deps, gnu_symbol_visibility: 'hidden')
+admin_dep = declare_dependency(link_with: admin_lib, include_directories: includes, dependencies: admin_deps)

@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * HTTP routes: the interface between the HTTP server (server/http.h) and the handlers of its pages.
+ *
+ * A handler runs on its connection's own thread, concurrently with other handlers, and may block.
+ * It writes the response body to `out`. If it returns an error, the server discards that body and
+ * responds with {"error": {"code", "message"}}.
+ *
+ * No web page of another origin can use a route, except a probe. See route_check_access.
+ */
+#ifndef HTTP_ROUTE_H
+#define HTTP_ROUTE_H
+
+#include <stdio.h>
+
+#include "base/bytes.h"
+#include "base/err.h"
+
+enum { HTTP_TARGET_BYTES_MAX = 4096, HTTP_ARGS_MAX = 3, HTTP_QUERY_MAX = 16 };
+
+#define HTTP_JSON "application/json"
+#define HTTP_TEXT "text/plain; charset=utf-8"
+
+struct http_request {
+    const char *method;              /* "GET" for a HEAD request too. */
+    const char *path;                /* Percent-encoded, without the query. */
+    const char *args[HTTP_ARGS_MAX]; /* The decoded {x} parts of the path. */
+    struct bytes body;
+    void *ctx; /* The context of the route's table. */
+
+    FILE *out;                /* The response body. Writes fail once it is too large. */
+    const char *content_type; /* Initially that of the route. */
+    const char *policy;       /* Content-Security-Policy. The default allows no scripts. */
+    unsigned status;          /* Initially 200. After an error, it is kept if it is 400 or more. */
+
+    /* To stream a response, a handler sets `next`. Whenever `out` has been sent, the server calls
+     * it to write more, until it returns false. It should return within a second. */
+    bool (*next)(struct http_request *request);
+    /* If set, the server calls `release` when the request is over, even after an error. */
+    void (*release)(void *state);
+    void *state;
+
+    /* Set by the server and by route_parse. */
+    int socket;
+    char target[HTTP_TARGET_BYTES_MAX]; /* The path and query as the client sent them. */
+    char parsed[2 * HTTP_TARGET_BYTES_MAX];
+    const char *query[HTTP_QUERY_MAX][2]; /* Names and values. */
+};
+
+/* The number of concurrent requests is limited separately for each kind of route. */
+enum http_route_kind {
+    HTTP_ROUTE_NORMAL,
+    HTTP_ROUTE_LONG,  /* May run for many seconds, like a profile or a tail. */
+    HTTP_ROUTE_PROBE, /* Never waits, and is served to any origin and under any host name. */
+};
+
+/* A table of routes ends with a zeroed row. */
+struct http_route {
+    const char *method;
+    /* A path in which {x} matches one segment, and a final {x...} matches the rest. */
+    const char *pattern;
+    const char *content_type;
+    enum pyr_err (*handle)(struct http_request *request, struct pyr_error *reterr);
+    enum http_route_kind kind;
+};
+
+/** Return the decoded value of the query parameter @name, or NULL if it is absent. */
+const char *http_query(const struct http_request *request, const char *name);
+
+/** Parse the query parameter @name into *@value, which keeps its default if @name is absent.
+ * PYR_ERR_INVALID: the parameter is not an integer from @min to @max. */
+MUST_CHECK enum pyr_err http_query_int(const struct http_request *request,
+                                       const char *name,
+                                       int64_t min,
+                                       int64_t max,
+                                       int64_t *value,
+                                       struct pyr_error *reterr);
+
+/** Wait for @ms, which may be 0. Return false as soon as the node stops or the client has gone. */
+bool http_sleep(const struct http_request *request, uint32_t ms);
+
+/** Write @error to @out as a JSON object. */
+void http_put_error(FILE *out, const struct pyr_error *error);
+
+/* -- For the server -- */
+
+/* The request headers that decide about access. Each is NULL if it is absent. */
+struct route_headers {
+    const char *host;
+    const char *origin;
+    const char *fetch_site; /* Sec-Fetch-Site. */
+    const char *content_type;
+};
+
+/** Set the path and query of @request from its target. PYR_ERR_INVALID: it is malformed. */
+MUST_CHECK enum pyr_err route_parse(struct http_request *request, struct pyr_error *reterr);
+
+/** Return the row of @routes for @request and set its args, or return NULL. If only the method is
+ * wrong, also set the status to 405. */
+const struct http_route *route_find(const struct http_route *routes, struct http_request *request);
+
+/** Reject @request, and set its status, if a web page of another origin may have sent it. @hosts
+ * lists the node's host names, separated by commas; a port after a name is ignored. */
+MUST_CHECK enum pyr_err route_check_access(struct http_request *request,
+                                           const struct route_headers *headers,
+                                           const char *hosts,
+                                           struct pyr_error *reterr);
+
+/** Return the HTTP status for @err. */
+unsigned route_status_of(enum pyr_err err);
+
+#endif /* HTTP_ROUTE_H */
