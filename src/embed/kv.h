@@ -25,6 +25,7 @@
 #include <pyralog/kv.h>
 
 #include "embed/log.h"
+#include "io/mutex.h"
 #include "kv/secondary_index.h"
 #include "kv/table.h"
 
@@ -39,7 +40,7 @@ struct pyr_kv {
     int64_t offset_end;  /* End offset of the last write. Guarded by the lock. */
     uint64_t accepted;   /* Changes accepted; `rejected` counts the rest. Guarded by `lock`. */
     uint64_t rejected;
-    pthread_mutex_t lock; /* Guards writes to the table, and the registration of its readers. */
+    struct io_mutex lock; /* Guards writes to the table, and the registration of its readers. */
 
     /* Secondary indexes; see kv_secondary.c. */
     struct kv_secondary secondaries[KV_FIELDS_MAX];
@@ -89,10 +90,10 @@ struct pyr_kv_reader {
 struct kv_read_set;
 
 /** Acquire the table lock. */
-void kv_lock(struct pyr_kv *kv);
+#define kv_lock(kv) io_mutex_lock(&(kv)->lock)
 
 /** Release the table lock. */
-void kv_unlock(struct pyr_kv *kv);
+#define kv_unlock(kv) io_mutex_unlock(&(kv)->lock)
 
 /** Account for an append of about @bytes to the table's log, at the offsets given in @receipt, and
  * start a snapshot if one is due. The caller holds the table lock. */

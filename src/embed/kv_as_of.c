@@ -122,7 +122,7 @@ enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
     }
     view->log = kv->log;
     view->is_historical = true;
-    (void)pthread_mutex_init(&view->lock, NULL);
+    io_mutex_init(&view->lock, io, USAGE_SITE_TABLE);
     (void)pthread_mutex_init(&view->snapshot_lock, NULL);
     err = kv_table_create(&table_options, &view->table, reterr);
     if (err == PYR_OK) {

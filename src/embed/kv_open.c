@@ -7,18 +7,6 @@
 #include "base/assert.h"
 #include "embed/kv.h"
 
-void kv_lock(struct pyr_kv *kv)
-{
-    int error = pthread_mutex_lock(&kv->lock);
-    ASSERT(error == 0);
-}
-
-void kv_unlock(struct pyr_kv *kv)
-{
-    int error = pthread_mutex_unlock(&kv->lock);
-    ASSERT(error == 0);
-}
-
 void pyr_kv_options_init(struct pyr_kv_options *options)
 {
     *options = (struct pyr_kv_options){
@@ -61,6 +49,7 @@ static enum pyr_err load_table(struct pyr_kv *kv,
         .bytes_max = effective->memory_max_size,
         .is_ordered = effective->is_ordered,
         .is_cache = effective->is_cache,
+        .name = kv->log->partition->name,
     };
     store_lock(store);
     kv->offset_start = kv->log->partition->offset_start;
@@ -165,7 +154,7 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     }
     kv->waits_for_disk = waits_for_disk(kv->log);
     kv->opened_at = kv->offset_end;
-    (void)pthread_mutex_init(&kv->lock, NULL);
+    io_mutex_init(&kv->lock, kv->log->store->io, USAGE_SITE_TABLE);
     (void)pthread_mutex_init(&kv->snapshot_lock, NULL);
     *ret_kv = kv;
     return PYR_OK;
@@ -194,7 +183,7 @@ void pyr_kv_close(struct pyr_kv *kv)
     if (!kv->is_historical) {
         pyr_log_close(kv->log);
     }
-    (void)pthread_mutex_destroy(&kv->lock);
+    io_mutex_deinit(&kv->lock);
     (void)pthread_mutex_destroy(&kv->snapshot_lock);
     io_free(io, kv);
 }

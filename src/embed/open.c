@@ -151,15 +151,7 @@ static bool housekeeper_must_drive(struct pyr_store *store, uint64_t now_ns)
 static void housekeeper_sleep(struct pyr_store *store, uint64_t until_ns)
 {
     store->housekeeper_until_ns = until_ns;
-    int error = 0;
-    if (until_ns == IO_TIME_NEVER) {
-        error = pthread_cond_wait(&store->housekeeper_wake, &store->lock);
-    } else {
-        const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000),
-                                       .tv_nsec = (long)(until_ns % 1000000000)};
-        error = pthread_cond_timedwait(&store->housekeeper_wake, &store->lock, &until);
-    }
-    ASSERT(error == 0 || error == ETIMEDOUT);
+    io_mutex_wait(&store->lock, &store->housekeeper_wake, until_ns);
     store->housekeeper_until_ns = 0;
 }
 
@@ -232,21 +224,6 @@ static void housekeeper_stop(struct pyr_store *store)
 
 /* -- Stores -- */
 
-/* The lock is held for less than a microsecond at a time, so spin briefly before sleeping. */
-static int store_lock_init(struct pyr_store *store)
-{
-    pthread_mutexattr_t attributes;
-    int error = pthread_mutexattr_init(&attributes);
-    if (error == 0) {
-        error = pthread_mutexattr_settype(&attributes, PTHREAD_MUTEX_ADAPTIVE_NP);
-    }
-    if (error == 0) {
-        error = pthread_mutex_init(&store->lock, &attributes);
-    }
-    (void)pthread_mutexattr_destroy(&attributes);
-    return error;
-}
-
 static enum pyr_err store_locks_init(struct pyr_store *store, struct pyr_error *reterr)
 {
     pthread_condattr_t attributes;
@@ -256,9 +233,6 @@ static enum pyr_err store_locks_init(struct pyr_store *store, struct pyr_error *
     }
     if (error == 0) {
         error = pthread_cond_init(&store->housekeeper_wake, &attributes);
-    }
-    if (error == 0) {
-        error = store_lock_init(store);
     }
     if (error != 0) {
         return err_set_errno(reterr, error, "initialize the store's lock");
@@ -278,6 +252,7 @@ static enum pyr_err store_io_open(struct pyr_store *store,
     if (err != PYR_OK) {
         return err;
     }
+    io_mutex_init(&store->lock, store->io, USAGE_SITE_STORE);
     const struct io_loop_options loop_options = {.ops_max = STORE_OPS_MAX,
                                                  .helps_while_waiting = true};
     int error = io_loop_create(store->io, &loop_options, &store->loop);
@@ -298,10 +273,10 @@ static void store_free(struct pyr_store *store)
         dir_close(&store->dir);
     }
     io_loop_destroy(store->loop);
+    io_mutex_deinit(&store->lock);
     io_destroy(store->io);
     fork_guard_free(store->fork_mark);
     (void)pthread_cond_destroy(&store->housekeeper_wake);
-    (void)pthread_mutex_destroy(&store->lock);
     free(store);
 }
 

@@ -13,18 +13,6 @@
 #include "embed/log.h"
 #include "io/fork_guard.h"
 
-void store_lock(struct pyr_store *store)
-{
-    int error = pthread_mutex_lock(&store->lock);
-    ASSERT(error == 0);
-}
-
-void store_unlock(struct pyr_store *store)
-{
-    int error = pthread_mutex_unlock(&store->lock);
-    ASSERT(error == 0);
-}
-
 enum pyr_err store_check_fork(const struct pyr_store *store, struct pyr_error *reterr)
 {
     if (!fork_guard_is_owner(store->fork_mark)) {

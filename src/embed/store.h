@@ -38,6 +38,7 @@
 
 #include "pyralog.h"
 
+#include "io/mutex.h"
 #include "partition/lifecycle.h"
 
 struct pyr_log;
@@ -85,7 +86,7 @@ struct pyr_store {
     bool has_housekeeper;
     const uint8_t *fork_mark; /* A page that fork() wipes: 1 in the parent, 0 in a child. */
 
-    pthread_mutex_t lock; /* Guards the shards and all fields below. */
+    struct io_mutex lock; /* Guards the shards and all fields below. */
     pthread_cond_t housekeeper_wake;
     pthread_t housekeeper;
     bool is_cached; /* The write cache is enabled. */
@@ -105,10 +106,10 @@ struct pyr_store {
 };
 
 /** Acquire the store lock. */
-void store_lock(struct pyr_store *store);
+#define store_lock(store) io_mutex_lock(&(store)->lock)
 
 /** Release the store lock. */
-void store_unlock(struct pyr_store *store);
+#define store_unlock(store) io_mutex_unlock(&(store)->lock)
 
 /** Return PYR_ERR_FORKED in a child of the process that opened @store, and PYR_OK otherwise.
  * Thread-safe. */

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The backend-independent part of io.h: argument checks, memory and seeds. The event loop calls are
- * in io/loop.c.
+ * The backend-independent part of io.h: argument checks and seeds. The event loop calls are in
+ * io/loop.c, and the allocator is in io/memory.c.
  */
 #include "io/io.h"
 
 #include <errno.h>
 #include <stdlib.h>
-#include <sys/mman.h>
 #include <sys/random.h>
 #include <time.h>
 
@@ -46,14 +45,17 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
     atomic_init(&io->seed_state, seed != 0 ? seed : seed_draw());
     atomic_init(&io->syncs, 0);
     atomic_init(&io->allocations, 0);
-    atomic_init(&io->allocations_live, 0);
+    memset(&io->usage, 0, sizeof io->usage);
+    (void)pthread_mutex_init(&io->usage.lock, NULL);
     atomic_init(&io->allocation_fail_at, 0);
     io->description[0] = 0;
 }
 
 void io_deinit(struct io *io)
 {
-    ASSERT(atomic_load(&io->allocations_live) == 0); /* IO-9 */
+    ASSERT(io_testing_allocations_live(io) == 0); /* IO-9 */
+    (void)pthread_mutex_destroy(&io->usage.lock);
+    free(io->usage.stacks);
 }
 
 /* -- The environment -- */
@@ -85,72 +87,7 @@ const char *io_describe(const struct io *io)
     return io->description;
 }
 
-/* -- Memory, time, randomness -- */
-
-static void *allocate_memory(struct io *io, size_t count, size_t alignment, bool is_zeroed)
-{
-    ASSERT(count > 0);
-    ASSERT(alignment > 0);
-    ASSERT((alignment & (alignment - 1)) == 0);
-
-    uint64_t number = atomic_fetch_add_explicit(&io->allocations, 1, memory_order_relaxed) + 1;
-    if (number == atomic_load_explicit(&io->allocation_fail_at, memory_order_relaxed)) {
-        return NULL;
-    }
-    void *memory = NULL;
-    if (alignment <= _Alignof(max_align_t)) {
-        memory = is_zeroed ? calloc(1, count) : malloc(count);
-    } else if (posix_memalign(&memory, alignment, count) != 0) {
-        memory = NULL;
-    } else if (is_zeroed) {
-        memset(memory, 0, count);
-    }
-    if (memory) {
-        (void)atomic_fetch_add_explicit(&io->allocations_live, 1, memory_order_relaxed);
-    }
-    return memory;
-}
-
-void *io_alloc(struct io *io, size_t count, size_t alignment)
-{
-    return allocate_memory(io, count, alignment, true);
-}
-
-void *io_alloc_raw(struct io *io, size_t count, size_t alignment)
-{
-    void *memory = allocate_memory(io, count, alignment, false);
-    bool is_large = alignment >= IO_LARGE_PAGE_BYTES && count >= IO_LARGE_PAGE_BYTES;
-    if (memory && is_large) {
-        /* Best effort: normal pages work too. */
-        (void)madvise(memory, count - count % IO_LARGE_PAGE_BYTES, MADV_HUGEPAGE);
-    }
-    return memory;
-}
-
-void io_free(struct io *io, void *memory)
-{
-    if (memory) {
-        uint64_t live = atomic_fetch_sub_explicit(&io->allocations_live, 1, memory_order_relaxed);
-        ASSERT(live > 0); /* IO-9 */
-        free(memory);
-    }
-}
-
-void io_testing_fail_allocation(struct io *io, uint64_t nth)
-{
-    uint64_t number = nth == 0 ? 0 : atomic_load(&io->allocations) + nth;
-    atomic_store(&io->allocation_fail_at, number);
-}
-
-uint64_t io_testing_allocations(struct io *io)
-{
-    return atomic_load(&io->allocations);
-}
-
-uint64_t io_testing_allocations_live(struct io *io)
-{
-    return atomic_load(&io->allocations_live);
-}
+/* -- Time and randomness -- */
 
 uint64_t io_now_mono_ns(struct io *io)
 {
@@ -185,7 +122,11 @@ int io_open(struct io *io, const char *path, uint32_t flags, struct io_file **re
         ASSERT((flags & IO_OPEN_CREATE) != 0);
     }
 
-    return io->ops->open(io, path, flags, ret_file);
+    int error = io->ops->open(io, path, flags, ret_file);
+    if (error == 0) {
+        (*ret_file)->kind = usage_file_of(path);
+    }
+    return error;
 }
 
 void io_close(struct io *io, struct io_file *file)
@@ -206,11 +147,13 @@ int io_read_at(struct io *io,
     ASSERT(span.data || span.count == 0);
     ASSERT(position >= 0);
 
+    uint64_t start_ns = io_now_mono_ns(io);
     int error = io->ops->read_at(io, file, span, position, ret_count);
     if (error == 0) {
         ASSERT(*ret_count <= span.count);
     }
-    return error;
+    return usage_count_op(io, file->kind, USAGE_OP_READ, start_ns, error == 0 ? *ret_count : 0,
+                          error);
 }
 
 int io_read_resident(struct io *io,
@@ -223,9 +166,13 @@ int io_read_resident(struct io *io,
     ASSERT(span.data || span.count == 0);
     ASSERT(position >= 0);
 
+    uint64_t start_ns = io_now_mono_ns(io);
     int error = io->ops->read_resident(io, file, span, position, ret_count);
+    usage_lookup(io, USAGE_CACHE_PAGE, error == 0 ? USAGE_OUTCOME_HIT : USAGE_OUTCOME_ABSENT, "",
+                 (uint64_t)position, error == 0 ? *ret_count : 0);
     if (error == 0) {
         ASSERT(*ret_count <= span.count);
+        usage_count_op(io, file->kind, USAGE_OP_READ, start_ns, *ret_count, 0);
     }
     return error;
 }
@@ -241,25 +188,28 @@ int io_write_at(struct io *io,
     ASSERT(span.data || span.count == 0);
     ASSERT(position >= 0);
 
+    enum usage_op op = is_durable ? USAGE_OP_WRITE_SYNC : USAGE_OP_WRITE;
+    uint64_t start_ns = io_now_mono_ns(io);
     int error = io->ops->write_at(io, file, span, position, is_durable, ret_count);
     if (error == 0) {
         ASSERT(*ret_count <= span.count);
     }
-    return error;
+    return usage_count_op(io, file->kind, op, start_ns, error == 0 ? *ret_count : 0, error);
 }
 
-/* Count a sync that returned @error, and return @error. */
-static int count_sync(struct io *io, int error)
+/* Count a sync that began at @start_ns and returned @error, and return @error. */
+static int count_sync(struct io *io, enum usage_file file, uint64_t start_ns, int error)
 {
-    (void)atomic_fetch_add_explicit(&io->syncs, error == 0, memory_order_relaxed);
-    return error;
+    usage_add(&io->syncs, error == 0);
+    return usage_count_op(io, file, USAGE_OP_SYNC, start_ns, 0, error);
 }
 
 int io_sync(struct io *io, struct io_file *file)
 {
     ASSERT(file->io == io);
 
-    return count_sync(io, io->ops->sync(io, file));
+    uint64_t start_ns = io_now_mono_ns(io);
+    return count_sync(io, file->kind, start_ns, io->ops->sync(io, file));
 }
 
 int io_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes)
@@ -268,7 +218,9 @@ int io_write_back(struct io *io, struct io_file *file, int64_t position, int64_t
     ASSERT(position >= 0);
     ASSERT(bytes > 0);
 
-    return io->ops->write_back(io, file, position, bytes);
+    uint64_t start_ns = io_now_mono_ns(io);
+    int error = io->ops->write_back(io, file, position, bytes);
+    return usage_count_op(io, file->kind, USAGE_OP_WRITEBACK, start_ns, (size_t)bytes, error);
 }
 
 int io_allocate(struct io *io, struct io_file *file, int64_t bytes)
@@ -276,7 +228,9 @@ int io_allocate(struct io *io, struct io_file *file, int64_t bytes)
     ASSERT(file->io == io);
     ASSERT(bytes >= 0);
 
-    return bytes == 0 ? 0 : io->ops->allocate(io, file, bytes);
+    uint64_t start_ns = io_now_mono_ns(io);
+    int error = bytes == 0 ? 0 : io->ops->allocate(io, file, bytes);
+    return usage_count_op(io, file->kind, USAGE_OP_ALLOCATE, start_ns, 0, error);
 }
 
 int io_truncate(struct io *io, struct io_file *file, int64_t bytes)
@@ -331,7 +285,8 @@ int io_create_dir(struct io *io, const char *path)
 
 int io_sync_dir(struct io *io, const char *path)
 {
-    return count_sync(io, io->ops->sync_dir(io, path));
+    uint64_t start_ns = io_now_mono_ns(io);
+    return count_sync(io, USAGE_FILE_DIRECTORY, start_ns, io->ops->sync_dir(io, path));
 }
 
 int io_list(struct io *io, const char *path, struct io_entries *ret_entries)

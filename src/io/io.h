@@ -89,13 +89,16 @@ const char *io_describe(const struct io *io);
 
 /* -- Memory, time, randomness -- */
 
+/** Allocate memory and charge it to the subsystem of the source @file. Use the macros below. */
+void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed, const char *file);
+
 /** Allocate @count zeroed bytes at @alignment (a power of two), or return NULL. Free them with
  * io_free(). Thread-safe. */
-void *io_alloc(struct io *io, size_t count, size_t alignment);
+#define io_alloc(io, count, alignment) io_alloc_for(io, count, alignment, true, __FILE__)
 
 /** Allocate like io_alloc(), but without zeroing. An alignment of IO_LARGE_PAGE_BYTES requests huge
  * pages, which are cheaper to fault in and to transfer to the device. Thread-safe. */
-void *io_alloc_raw(struct io *io, size_t count, size_t alignment);
+#define io_alloc_raw(io, count, alignment) io_alloc_for(io, count, alignment, false, __FILE__)
 
 /** Free memory from io_alloc() or io_alloc_raw(); NULL is ignored. Thread-safe. */
 void io_free(struct io *io, void *memory);
@@ -264,9 +267,9 @@ struct io_op {
     int error;         /* Result: 0 or an errno value. */
     size_t count_done; /* Result: bytes moved; may be short with error 0. */
     void (*complete)(struct io_op *op);
-    void *ctx;            /* Caller-defined context. */
-    struct io_op *next;   /* Private to the loop. */
-    uint64_t reserved[6]; /* Private to the backend. */
+    void *ctx;          /* Caller-defined context. */
+    struct io_op *next; /* This field and the next are private to the loop. */
+    uint64_t submitted_ns;
 };
 
 /* A one-shot timer. Zero it and set fire and ctx before first use. Do not move it while started. */
@@ -290,7 +293,8 @@ struct io_job {
     void *ctx;
     bool is_bulk; /* Bulk jobs together get at most half of the pool's threads. */
     struct io_loop *loop;
-    struct io_job *next; /* Private to the job pool. */
+    struct io_job *next; /* This field and the next are private to the job pool. */
+    uint64_t queued_ns;
 };
 
 struct io_loop_options {

@@ -31,14 +31,14 @@ static struct io_job *pool_dequeue(struct pool *pool)
  * job had `is_bulk` set; such jobs may occupy at most half of the pool's threads. */
 static struct io_job *pool_take(struct pool *pool, bool was_bulk)
 {
-    (void)pthread_mutex_lock(&pool->lock);
+    io_mutex_lock(&pool->lock);
     pool->bulk_count -= was_bulk;
     struct io_job *job = pool_dequeue(pool);
     while (!job && !pool->is_stopping) {
-        (void)pthread_cond_wait(&pool->arrived, &pool->lock);
+        io_mutex_wait(&pool->lock, &pool->arrived, IO_TIME_NEVER);
         job = pool_dequeue(pool);
     }
-    (void)pthread_mutex_unlock(&pool->lock);
+    io_mutex_unlock(&pool->lock);
     return job;
 }
 
@@ -50,18 +50,19 @@ static void *pool_run(void *ctx)
     bool is_bulk = false;
     for (struct io_job *job = pool_take(pool, false); job; job = pool_take(pool, is_bulk)) {
         is_bulk = job->is_bulk;
+        usage_dequeue(job->loop->io, USAGE_SITE_JOB_QUEUE, job->queued_ns);
         job->run(job);
         loop_job_finished(job->loop, job);
     }
     return NULL;
 }
 
-int pool_start(struct pool *pool, uint32_t thread_count)
+int pool_start(struct pool *pool, struct io *io, uint32_t thread_count)
 {
     ASSERT(thread_count <= IO_JOB_THREADS_MAX);
 
     *pool = (struct pool){.bulk_count_max = thread_count > 1 ? thread_count / 2 : 1};
-    (void)pthread_mutex_init(&pool->lock, NULL);
+    io_mutex_init(&pool->lock, io, USAGE_SITE_JOB_POOL);
     (void)pthread_cond_init(&pool->arrived, NULL);
     for (uint32_t index = 0; index < thread_count; index++) {
         int error = kernel_thread_start(&pool->threads[index], "pyr-job", pool_run, pool);
@@ -76,18 +77,18 @@ int pool_start(struct pool *pool, uint32_t thread_count)
 
 void pool_stop(struct pool *pool)
 {
-    (void)pthread_mutex_lock(&pool->lock);
+    io_mutex_lock(&pool->lock);
     ASSERT(!pool->is_stopping);
     pool->is_stopping = true;
     (void)pthread_cond_broadcast(&pool->arrived);
-    (void)pthread_mutex_unlock(&pool->lock);
+    io_mutex_unlock(&pool->lock);
 
     for (uint32_t index = 0; index < pool->thread_count; index++) {
         (void)pthread_join(pool->threads[index], NULL);
     }
     ASSERT(!pool->first); /* IO-1: no job is dropped. */
     (void)pthread_cond_destroy(&pool->arrived);
-    (void)pthread_mutex_destroy(&pool->lock);
+    io_mutex_deinit(&pool->lock);
 }
 
 void pool_push(struct pool *pool, struct io_job *job)
@@ -96,7 +97,8 @@ void pool_push(struct pool *pool, struct io_job *job)
     ASSERT(job->run);
 
     job->next = NULL;
-    (void)pthread_mutex_lock(&pool->lock);
+    job->queued_ns = io_now_mono_ns(job->loop->io);
+    io_mutex_lock(&pool->lock);
     ASSERT(!pool->is_stopping);
     if (pool->last) {
         pool->last->next = job;
@@ -105,5 +107,5 @@ void pool_push(struct pool *pool, struct io_job *job)
     }
     pool->last = job;
     (void)pthread_cond_signal(&pool->arrived);
-    (void)pthread_mutex_unlock(&pool->lock);
+    io_mutex_unlock(&pool->lock);
 }

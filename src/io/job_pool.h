@@ -15,9 +15,10 @@
 
 #include "base/limits.h"
 #include "io/io.h"
+#include "io/mutex.h"
 
 struct pool {
-    pthread_mutex_t lock; /* Guards all below. */
+    struct io_mutex lock; /* Guards all below. */
     pthread_cond_t arrived;
     struct io_job *first; /* Jobs that no thread has taken, oldest first. */
     struct io_job *last;
@@ -29,7 +30,7 @@ struct pool {
 };
 
 /** Start @pool with @thread_count threads. Return 0 or an errno value. Undone by pool_stop. */
-MUST_CHECK int pool_start(struct pool *pool, uint32_t thread_count);
+MUST_CHECK int pool_start(struct pool *pool, struct io *io, uint32_t thread_count);
 
 /** Stop @pool when its queue is empty, and join its threads. */
 void pool_stop(struct pool *pool);

@@ -48,7 +48,11 @@ void loop_op_completed(struct io_loop *loop, struct io_op *op, int error, size_t
     ASSERT(error >= 0);
     ASSERT(count_done <= op->count);
 
-    op->error = error;
+    enum usage_op kind = op->kind == IO_OP_READ ? USAGE_OP_READ : USAGE_OP_SYNC;
+    if (op->kind == IO_OP_WRITE) {
+        kind = op->is_durable ? USAGE_OP_WRITE_SYNC : USAGE_OP_WRITE;
+    }
+    op->error = usage_count_op(loop->io, op->file->kind, kind, op->submitted_ns, count_done, error);
     op->count_done = count_done;
     op->next = atomic_load_explicit(&loop->completed, memory_order_relaxed);
     while (!atomic_compare_exchange_weak(&loop->completed, &op->next, op)) {
@@ -156,6 +160,7 @@ void io_submit(struct io_loop *loop, struct io_op *op)
     op->error = 0;
     op->count_done = 0;
     op->next = NULL;
+    op->submitted_ns = io_now_mono_ns(loop->io);
     loop->pending++;
     loop->io->ops->submit(loop, op);
 }

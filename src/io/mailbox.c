@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "io/loop.h"
+#include "io/usage.h"
 
 int io_mailbox_init(struct io_mailbox *mailbox,
                     struct io_loop *loop,
@@ -52,6 +53,9 @@ bool io_mailbox_post(struct io_mailbox *mailbox, void *msg)
     struct io_loop *loop = mailbox->loop;
     bool must_wake = false;
 
+    if (atomic_load_explicit(&mailbox->oldest_ns, memory_order_relaxed) == 0) {
+        atomic_store_explicit(&mailbox->oldest_ns, io_now_mono_ns(loop->io), memory_order_relaxed);
+    }
     loop_pin(loop);
     bool has_space = mpsc_push(&mailbox->ring, msg, &must_wake); /* IO-8 */
     /* The receiver may already have taken @msg and freed @mailbox, so do not touch @mailbox
@@ -70,8 +74,12 @@ size_t mailbox_deliver(struct io_mailbox *mailbox)
         void *msg = mpsc_pop(&mailbox->ring);
         if (!msg) {
             /* The mailbox is empty, or a sender is still posting and will wake the loop. */
+            atomic_store_explicit(&mailbox->oldest_ns, 0, memory_order_relaxed);
             return count;
         }
+        /* Only the oldest item of each delivery is timed, which saves reading the clock. */
+        uint64_t since_ns = count == 0 ? atomic_exchange(&mailbox->oldest_ns, 0) : 0;
+        usage_dequeue(mailbox->loop->io, USAGE_SITE_MAILBOX, since_ns);
         count++;
         mailbox->receive(mailbox, msg); /* IO-7 */
     }

@@ -25,6 +25,7 @@ struct io_mailbox {
     struct mpsc_cell *cells;
     size_t cell_count; /* A power of two. */
     struct io_loop *loop;
+    _Atomic uint64_t oldest_ns; /* When the oldest undelivered item was posted, or 0. */
     void (*receive)(struct io_mailbox *mailbox, void *msg);
     void *ctx;
     struct io_mailbox *next; /* Private to the loop. */

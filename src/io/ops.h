@@ -16,6 +16,7 @@
 #include <stdatomic.h>
 
 #include "io/io.h"
+#include "io/usage.h"
 
 struct io_ops {
     /* -- The environment -- */
@@ -173,17 +174,18 @@ struct io {
     const struct io_ops *ops;
     /* State of the random generator that produces seeds for other generators. */
     _Atomic uint64_t seed_state;
-    _Atomic uint64_t syncs;            /* Successful calls of io_sync and io_sync_dir so far. */
-    _Atomic uint64_t allocations;      /* Calls of io_alloc so far. */
-    _Atomic uint64_t allocations_live; /* Allocations not yet freed. */
+    _Atomic uint64_t syncs;       /* Successful calls of io_sync and io_sync_dir so far. */
+    _Atomic uint64_t allocations; /* Calls of io_alloc so far. */
     /* Number of the io_alloc call that is made to fail; 0 for none. See io/testing.h. */
     _Atomic uint64_t allocation_fail_at;
     char description[IO_DESCRIPTION_BYTES_MAX];
+    struct usage_state usage;
 };
 
 /* The part of an open file that all implementations share. */
 struct io_file {
     struct io *io;
+    enum usage_file kind;
 };
 
 /** Initialize the backend-independent fields of @io, with the backend @ops. If @seed is 0, the

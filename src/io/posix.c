@@ -31,6 +31,7 @@
 #include "base/time_units.h"
 #include "io/file_posix.h"
 #include "io/loop.h"
+#include "io/mutex.h"
 
 /* What the thread in io_loop_wait is doing. */
 enum waiter_state {
@@ -48,7 +49,7 @@ struct posix_loop {
      * asked to watch a file descriptor. */
     _Atomic int wake_fd;
 
-    pthread_mutex_t lock; /* Guards all below. */
+    struct io_mutex lock; /* Guards all below. */
     pthread_cond_t arrived;
     struct io_op *first; /* Queued operations, oldest first. */
     struct io_op *last;
@@ -115,21 +116,21 @@ static void *worker_run(void *ctx)
 {
     struct posix_loop *loop = ctx;
 
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     while (!loop->is_stopping || loop->first) {
         struct io_op *op = queue_pop(loop);
         if (!op) {
             loop->workers_idle++;
-            (void)pthread_cond_wait(&loop->arrived, &loop->lock);
+            io_mutex_wait(&loop->lock, &loop->arrived, IO_TIME_NEVER);
             loop->workers_idle--;
             continue;
         }
         wake_worker(loop); /* Each woken worker wakes the next if work remains. */
-        (void)pthread_mutex_unlock(&loop->lock);
+        io_mutex_unlock(&loop->lock);
         execute(loop, op);
-        (void)pthread_mutex_lock(&loop->lock);
+        io_mutex_lock(&loop->lock);
     }
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
     return NULL;
 }
 
@@ -140,11 +141,11 @@ static void posix_loop_destroy(struct io_loop *base)
     struct posix_loop *loop = posix_of(base);
 
     loop_deinit(base);
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     ASSERT(!loop->first); /* IO-1 */
     loop->is_stopping = true;
     (void)pthread_cond_broadcast(&loop->arrived);
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
     for (uint32_t index = 0; index < loop->worker_count; index++) {
         (void)pthread_join(loop->workers[index], NULL);
     }
@@ -152,7 +153,7 @@ static void posix_loop_destroy(struct io_loop *base)
         (void)close(loop->wake_fd);
     }
     (void)pthread_cond_destroy(&loop->arrived);
-    (void)pthread_mutex_destroy(&loop->lock);
+    io_mutex_deinit(&loop->lock);
     io_free(base->io, loop);
 }
 
@@ -168,7 +169,7 @@ static int posix_loop_create(struct io *io,
     loop->helps = options->helps_while_waiting;
     loop->watched_fd = -1;
     loop->wake_fd = -1;
-    (void)pthread_mutex_init(&loop->lock, NULL);
+    io_mutex_init(&loop->lock, io, USAGE_SITE_EVENT_LOOP);
     (void)pthread_cond_init(&loop->arrived, NULL);
 
     uint32_t wanted = options->ops_max < IO_WORKERS_MAX ? options->ops_max : IO_WORKERS_MAX;
@@ -190,7 +191,7 @@ static void posix_submit(struct io_loop *base, struct io_op *op)
 {
     struct posix_loop *loop = posix_of(base);
 
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     if (loop->last) {
         loop->last->next = op;
     } else {
@@ -201,7 +202,7 @@ static void posix_submit(struct io_loop *base, struct io_op *op)
     if (!loop->helps || loop->waiter == WAITER_BUSY) {
         wake_worker(loop);
     }
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
     if (wake_waiter) {
         loop_notify(base);
     }
@@ -211,9 +212,9 @@ static void posix_flush(struct io_loop *base)
 {
     struct posix_loop *loop = posix_of(base);
 
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     wake_worker(loop);
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
 }
 
 /* -- Waiting -- */
@@ -272,11 +273,11 @@ static bool execute_inline(struct posix_loop *loop, uint64_t deadline_ns)
         (deadline_ns != IO_TIME_NEVER && deadline_ns <= io_now_mono_ns(loop->base.io))) {
         return false;
     }
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     struct io_op *op = queue_pop(loop);
     loop->waiter = WAITER_BUSY;
     wake_worker(loop);
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
     if (op) {
         execute(loop, op);
     }
@@ -288,12 +289,12 @@ static void posix_wait(struct io_loop *base, uint64_t deadline_ns)
     struct posix_loop *loop = posix_of(base);
 
     if (!execute_inline(loop, deadline_ns)) {
-        (void)pthread_mutex_lock(&loop->lock);
+        io_mutex_lock(&loop->lock);
         wake_worker(loop);
         loop->waiter = WAITER_ASLEEP;
         bool must_sleep = loop_sleep_begin(base, deadline_ns);
         bool has_work = loop->helps && loop->first;
-        (void)pthread_mutex_unlock(&loop->lock);
+        io_mutex_unlock(&loop->lock);
         if (must_sleep && !has_work) {
             sleep_until(base, loop_sleep_deadline_ns(base, deadline_ns));
         }
@@ -301,11 +302,11 @@ static void posix_wait(struct io_loop *base, uint64_t deadline_ns)
         (void)execute_inline(loop, deadline_ns);
     }
 
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     loop->waiter = WAITER_NONE;
     /* Wake a worker for operations that were submitted while this thread was leaving the wait. */
     wake_worker(loop);
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
 }
 
 static int posix_watch(struct io_loop *base, int fd)

@@ -148,7 +148,7 @@ enum pyr_err kernel_create(const struct io_options *options,
     (void)pthread_mutex_init(&kernel->probe_lock, NULL);
 
     uint32_t threads = options->job_threads > 0 ? options->job_threads : 1;
-    int error = pool_start(&kernel->pool, options->without_jobs ? 0 : threads);
+    int error = pool_start(&kernel->pool, &kernel->base, options->without_jobs ? 0 : threads);
     if (error != 0) {
         (void)pthread_mutex_destroy(&kernel->probe_lock);
         free(kernel);

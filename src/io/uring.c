@@ -33,6 +33,7 @@
 #include "base/time_units.h"
 #include "io/file_posix.h"
 #include "io/loop.h"
+#include "io/mutex.h"
 
 /* The user_data of the read that waits for wake-ups. */
 #define WAKE_SLOT UINT64_MAX
@@ -61,7 +62,7 @@ struct slot {
 struct uring_loop {
     struct io_loop base;
 
-    pthread_mutex_t lock; /* Guards all below but wake_fd. */
+    struct io_mutex lock; /* Guards all below but wake_fd. */
     struct io_uring ring;
     bool is_dead;
     struct io_op *waiting_first; /* Operations waiting for space in the ring, oldest first. */
@@ -292,7 +293,7 @@ static void uring_submit(struct io_loop *base, struct io_op *op)
         return;
     }
 
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     if (loop->waiting_last) {
         loop->waiting_last->next = op;
     } else {
@@ -304,16 +305,16 @@ static void uring_submit(struct io_loop *base, struct io_op *op)
     if (atomic_load(&base->is_waiting)) {
         flush(loop);
     }
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
 }
 
 static void uring_flush(struct io_loop *base)
 {
     struct uring_loop *loop = uring_of(base);
 
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     flush(loop);
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
 }
 
 /* Reap completions, then submit waiting and retried operations. The lock is held. */
@@ -330,13 +331,13 @@ static void uring_reap(struct io_loop *base)
 {
     struct uring_loop *loop = uring_of(base);
 
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     /* IO-5: if a thread is waiting on the ring, leave the completions to it. Taking them here could
      * consume its wake-up and leave it asleep. */
     if (!atomic_load(&base->is_waiting)) {
         reap_and_refill(loop);
     }
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
 }
 
 /* -- Waiting -- */
@@ -385,14 +386,14 @@ static void uring_wait(struct io_loop *base, uint64_t deadline_ns)
 {
     struct uring_loop *loop = uring_of(base);
 
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     watch_arm(loop);
     flush(loop);
     reap_and_refill(loop);
     bool is_dead = loop->is_dead;
     bool is_stuck = !is_dead && io_uring_sq_ready(&loop->ring) > 0;
     bool is_readable = !is_dead && loop->watched_fd >= 0 && !loop->is_watch_armed;
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
     if (is_readable || !loop_sleep_begin(base, deadline_ns)) {
         return;
     }
@@ -410,12 +411,12 @@ static void uring_wait(struct io_loop *base, uint64_t deadline_ns)
     }
     loop_sleep_end(base);
 
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     if (error != 0) {
         fail_ring(loop);
     }
     reap_and_refill(loop);
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
 }
 
 static void uring_kick(struct io_loop *loop)
@@ -430,9 +431,9 @@ static int uring_watch(struct io_loop *base, int fd)
 {
     struct uring_loop *loop = uring_of(base);
 
-    (void)pthread_mutex_lock(&loop->lock);
+    io_mutex_lock(&loop->lock);
     loop->watched_fd = fd;
-    (void)pthread_mutex_unlock(&loop->lock);
+    io_mutex_unlock(&loop->lock);
     return 0;
 }
 
@@ -489,7 +490,7 @@ static int uring_loop_create(struct io *io,
     if (error != 0) {
         goto fail_close_wake;
     }
-    (void)pthread_mutex_init(&loop->lock, NULL);
+    io_mutex_init(&loop->lock, io, USAGE_SITE_EVENT_LOOP);
     *ret_loop = &loop->base;
     return 0;
 
@@ -522,7 +523,7 @@ static void uring_loop_destroy(struct io_loop *base)
     wake_disarm(loop);
     io_uring_queue_exit(&loop->ring);
     (void)close(loop->wake_fd);
-    (void)pthread_mutex_destroy(&loop->lock);
+    io_mutex_deinit(&loop->lock);
     io_free(base->io, loop);
 }
 

@@ -17,6 +17,9 @@
  * lookups. It grows one step if the hit rate is below the target, and shrinks one step if there
  * were at most half as many misses as the target allows.
  *
+ * To explain misses, a cache remembers the keys that it evicted or expired in a direct-mapped array
+ * of short fingerprints. A key whose fingerprint has been overwritten counts as absent.
+ *
  * Only the writer calls these functions, except for kv_table_count_use, which readers call.
  */
 #include "base/mutant.h"
@@ -29,12 +32,73 @@ enum {
     RESIZE_CHECK_INTERVAL = 64,
     RESIZE_LOOKUPS_MIN = 4096, /* Enough lookups to estimate the hit rate to within 1%. */
     PERCENT = 100,
+    /* One fingerprint per this many bytes of the memory limit, which they do not count against. */
+    BYTES_PER_FINGERPRINT = 256,
+    FINGERPRINTS_MAX = 1 << 22,
 };
 
-void kv_table_count_use(struct kv_reader_slot *slot, const struct kv_entry *entry)
+static void add_lookups(struct usage_source *source, struct usage *usage)
 {
+    const struct kv_table *table = container_of(source, struct kv_table, source);
+    for (size_t index = 0; index < KV_READERS_MAX; index++) {
+        for (size_t outcome = 0; outcome <= USAGE_OUTCOME_EXPIRED; outcome++) {
+            usage_add(&usage->caches[USAGE_CACHE_TABLE].lookups[outcome],
+                      table->epochs.slots[index].lookups[outcome]);
+        }
+    }
+}
+
+bool kv_table_init_lookups(struct kv_table *table, const char *name)
+{
+    uint64_t count = table->pool.bytes_max / BYTES_PER_FINGERPRINT + 1;
+    table->name = name ? name : "";
+    table->removed_count = count < FINGERPRINTS_MAX ? count : FINGERPRINTS_MAX;
+    table->removed = io_alloc(table->io, table->removed_count * sizeof(uint16_t), sizeof(uint16_t));
+    table->source.add = add_lookups;
+    usage_register(table->io, &table->source);
+    return table->removed;
+}
+
+/* Return the nonzero fingerprint of @hash. Its lowest bit is left free to mark an expired key. */
+static uint16_t fingerprint_of(uint64_t hash)
+{
+    return (uint16_t)((hash >> 48 | 2) & ~1U);
+}
+
+static void remember_removal(struct kv_table *table, const struct kv_entry *entry, bool is_expired)
+{
+    if (table->removed) {
+        uint64_t hash = kv_hash(table->seed, kv_entry_key(entry));
+        atomic_store_explicit(&table->removed[hash % table->removed_count],
+                              (uint16_t)(fingerprint_of(hash) | is_expired), memory_order_relaxed);
+    }
+}
+
+static enum usage_outcome explain_miss(const struct kv_table *table,
+                                       uint64_t hash,
+                                       const struct kv_entry *newest)
+{
+    if (newest && !newest->is_deleted) {
+        return kv_table_is_live(table, newest) ? USAGE_OUTCOME_ABSENT : USAGE_OUTCOME_EXPIRED;
+    }
+    uint16_t removed = table->removed[hash % table->removed_count];
+    if ((removed & ~1U) != fingerprint_of(hash)) {
+        return USAGE_OUTCOME_ABSENT;
+    }
+    return removed & 1 ? USAGE_OUTCOME_EXPIRED : USAGE_OUTCOME_EVICTED;
+}
+
+void kv_table_count_use(const struct kv_table *table,
+                        struct kv_reader_slot *slot,
+                        uint64_t hash,
+                        const struct kv_entry *newest,
+                        const struct kv_entry *entry)
+{
+    enum usage_outcome outcome = entry ? USAGE_OUTCOME_HIT : explain_miss(table, hash, newest);
+    usage_trace(table->io, USAGE_CACHE_TABLE, outcome, table->name, hash,
+                entry ? entry->value_bytes : 0);
     /* Only this reader writes the counter. */
-    _Atomic uint64_t *count = entry ? &slot->hits : &slot->misses;
+    _Atomic uint64_t *count = &slot->lookups[outcome];
     uint64_t before = atomic_load_explicit(count, memory_order_relaxed);
     atomic_store_explicit(count, before + 1, memory_order_relaxed);
     if (entry) {
@@ -166,10 +230,14 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
         bool is_page_done = false;
         const struct kv_entry *entry = examine_next_entry(table, false, &is_page_done);
         if (entry) {
+            remember_removal(table, entry, false);
             ret_entries[found++] = entry;
         }
     }
     table->evicted += found;
+    if (found > 0) {
+        usage_add(&usage_of(table->io)->totals.caches[USAGE_CACHE_TABLE].evictions, found);
+    }
     maybe_resize(table);
     return found;
 }
@@ -192,6 +260,7 @@ size_t kv_table_find_expired(struct kv_table *table, const struct kv_entry **ret
     for (size_t index = 0; index < count && found < KV_SWEEP_MAX; index++) {
         const struct kv_entry *entry = entries[index];
         if (entry->has_expiry && !kv_table_is_live(table, entry)) {
+            remember_removal(table, entry, true);
             ret_entries[found++] = entry;
         }
     }

@@ -31,6 +31,10 @@ struct kv_table {
     struct kv_order order;
     bool is_ordered;
     struct kv_table *primary;
+    /* Caches only: why keys were removed, by key hash, to explain later misses; see cache.c. */
+    _Atomic uint16_t *removed;
+    size_t removed_count;
+    const char *name;
 
     /* Only the writing thread uses this and the following fields. */
     _Alignas(KV_CACHE_LINE) struct kv_pool pool;
@@ -48,6 +52,7 @@ struct kv_table {
     uint64_t evicted;                 /* Keys chosen for eviction. */
     uint64_t reinserted; /* Times that a key escaped eviction because it had been read. */
     struct kv_cache_tuner tuner;
+    struct usage_source source;
 
     struct kv_epochs epochs;
 };
@@ -75,8 +80,16 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
  * entry itself, plus nodes of the ordered index. */
 #define KV_RETIRED_PER_CHANGE (1 + KV_ORDER_RETIRED_MAX)
 
-/** Count a cache lookup: a hit on @entry, or a miss if @entry is NULL. */
-void kv_table_count_use(struct kv_reader_slot *slot, const struct kv_entry *entry);
+/** Set up the lookup statistics of a cache. Return false if out of memory. */
+MUST_CHECK bool kv_table_init_lookups(struct kv_table *table, const char *name);
+
+/** Count a cache lookup of the key with @hash: a hit on @entry, or a miss if @entry is NULL.
+ * @newest is the key's entry in the index, or NULL. */
+void kv_table_count_use(const struct kv_table *table,
+                        struct kv_reader_slot *slot,
+                        uint64_t hash,
+                        const struct kv_entry *newest,
+                        const struct kv_entry *entry);
 
 /** Replace the entry @from with @to in the hash index and, if there is one, the ordered index. The
  * two entries have the same key, whose hash is @hash. */

@@ -38,6 +38,7 @@
 
 #include <stdatomic.h>
 
+#include "io/usage.h"
 #include "kv/cache_pages.h"
 #include "kv/queue.h"
 
@@ -52,9 +53,8 @@ struct kv_reader_slot {
     /* Reclamation epoch of the reader's last lookup, or KV_EPOCH_UNUSED or KV_EPOCH_IDLE. */
     _Alignas(KV_CACHE_LINE) _Atomic uint64_t epoch;
     int64_t limit; /* A snapshot reader sees only writes below this log offset; see kv/table.h. */
-    /* Cache hits and misses. They are not reset when a new reader reuses this struct. */
-    _Atomic uint64_t hits;
-    _Atomic uint64_t misses;
+    /* Cache lookups by outcome. They are not reset when a new reader reuses this struct. */
+    _Atomic uint64_t lookups[USAGE_OUTCOME_EXPIRED + 1];
 };
 
 /* Fields are private. */

@@ -39,7 +39,7 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
     table->prune_queue = (struct kv_queue){.pool = &table->pool};
     atomic_init(&table->visible_end, 0);
     bool is_created = kv_index_init(&table->index, &table->pool, &table->epochs);
-    if (!is_created ||
+    if (!is_created || (options->is_cache && !kv_table_init_lookups(table, options->name)) ||
         (options->is_ordered && !kv_order_init(&table->order, &table->pool, &table->epochs))) {
         kv_table_destroy(table);
         return err_set(
@@ -55,6 +55,8 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
 void kv_table_destroy(struct kv_table *table)
 {
     if (table) {
+        usage_unregister(table->io, &table->source);
+        io_free(table->io, table->removed);
         kv_pages_deinit(&table->pages);
         kv_pool_deinit(&table->pool);
         io_free(table->io, table);
@@ -407,8 +409,10 @@ void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
     };
     for (uint32_t index = 0; index < table->epochs.slots_used; index++) {
         const struct kv_reader_slot *slot = &table->epochs.slots[index];
-        ret_stat->hits += atomic_load_explicit(&slot->hits, memory_order_relaxed);
-        ret_stat->misses += atomic_load_explicit(&slot->misses, memory_order_relaxed);
+        ret_stat->hits += slot->lookups[USAGE_OUTCOME_HIT];
+        ret_stat->misses += slot->lookups[USAGE_OUTCOME_ABSENT] +
+                            slot->lookups[USAGE_OUTCOME_EVICTED] +
+                            slot->lookups[USAGE_OUTCOME_EXPIRED];
     }
 }
 
@@ -456,11 +460,11 @@ static __attribute__((noinline)) const struct kv_entry *get_slow(const struct kv
     uint64_t hash = kv_hash(table->seed, key);
     uint64_t epoch = kv_epochs_read_begin(&table->epochs, slot);
     int64_t limit = kv_table_limit(table, slot);
-    const struct kv_entry *entry = kv_index_search(&table->index, hash, key);
-    entry = kv_table_visible_version(table, entry, limit);
+    const struct kv_entry *newest = kv_index_search(&table->index, hash, key);
+    const struct kv_entry *entry = kv_table_visible_version(table, newest, limit);
     kv_epochs_read_end(slot, epoch);
     if (table->pages.pool) {
-        kv_table_count_use(slot, entry);
+        kv_table_count_use(table, slot, hash, newest, entry);
     }
     return entry;
 }
@@ -509,9 +513,9 @@ size_t kv_table_get_group(const struct kv_table *table,
         bool is_done = entry && is_plain(entry, limit);
         ret_entries[index] = is_done ? entry : kv_table_visible_version(table, entry, limit);
         found += ret_entries[index] != NULL;
-    }
-    for (size_t index = 0; table->pages.pool && index < count; index++) {
-        kv_table_count_use(slot, ret_entries[index]);
+        if (table->pages.pool) {
+            kv_table_count_use(table, slot, hashes[index], entry, ret_entries[index]);
+        }
     }
     return found;
 }

@@ -48,6 +48,7 @@ struct kv_table_options {
     uint64_t bytes_max; /* Memory limit for the whole table. */
     bool is_ordered;    /* Also maintain an ordered index. */
     bool is_cache;      /* Allow eviction; see kv_table_find_cold. */
+    const char *name;   /* Names a cache in traces, and must outlive it. May be NULL. */
     /* For a secondary index, its primary table; otherwise NULL. The index shares the primary's
      * memory limit and must be destroyed before the primary. It keeps old versions of its entries
      * while a reader of the primary still needs them. */

@@ -44,7 +44,7 @@ void pool_init(struct pool *pool, struct io *io, uint64_t bytes_max)
 
     *pool = (struct pool){.io = io, .bytes_max = bytes_max};
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
-        (void)pthread_mutex_init(&pool->classes[i].lock, NULL);
+        io_mutex_init(&pool->classes[i].lock, io, USAGE_SITE_BUFFER_POOL);
     }
 }
 
@@ -60,10 +60,10 @@ static void pool_trim(struct pool *pool)
 {
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
         struct pool_class *class = &pool->classes[i];
-        (void)pthread_mutex_lock(&class->lock);
+        io_mutex_lock(&class->lock);
         struct pool_buffer *buffer = class->first;
         class->first = NULL;
-        (void)pthread_mutex_unlock(&class->lock);
+        io_mutex_unlock(&class->lock);
         while (buffer) {
             struct pool_buffer *next = buffer->next;
             (void)atomic_fetch_sub(&pool->cached_bytes, buffer->bytes);
@@ -80,7 +80,7 @@ void pool_deinit(struct pool *pool)
     pool_trim(pool);
     ASSERT(atomic_load(&pool->bytes) == 0);
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
-        (void)pthread_mutex_destroy(&pool->classes[i].lock);
+        io_mutex_deinit(&pool->classes[i].lock);
     }
 }
 
@@ -99,12 +99,12 @@ static bool bytes_reserve(_Atomic uint64_t *bytes, uint64_t count, uint64_t byte
 
 static struct pool_buffer *class_pop(struct pool *pool, struct pool_class *class)
 {
-    (void)pthread_mutex_lock(&class->lock);
+    io_mutex_lock(&class->lock);
     struct pool_buffer *buffer = class->first;
     if (buffer) {
         class->first = buffer->next;
     }
-    (void)pthread_mutex_unlock(&class->lock);
+    io_mutex_unlock(&class->lock);
     if (buffer) {
         (void)atomic_fetch_sub(&pool->cached_bytes, buffer->bytes);
     }
@@ -196,10 +196,10 @@ struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_b
     if (own->class < POOL_CLASSES &&
         bytes_reserve(&pool->cached_bytes, own->bytes, TRANSPORT_KEPT_BYTES_MAX)) {
         struct pool_class *class = &pool->classes[own->class];
-        (void)pthread_mutex_lock(&class->lock);
+        io_mutex_lock(&class->lock);
         own->next = class->first;
         class->first = own;
-        (void)pthread_mutex_unlock(&class->lock);
+        io_mutex_unlock(&class->lock);
     } else {
         buffer_free(pool, own);
     }

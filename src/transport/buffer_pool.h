@@ -23,6 +23,7 @@
 #include <stdalign.h>
 #include <stdatomic.h>
 
+#include "io/mutex.h"
 #include "transport/transport.h"
 
 #define POOL_CLASSES   13
@@ -49,7 +50,7 @@ struct pool_buffer {
 };
 
 struct pool_class {
-    pthread_mutex_t lock;
+    struct io_mutex lock;
     struct pool_buffer *first;
 };
 

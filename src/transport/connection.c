@@ -8,18 +8,6 @@
 #include "base/time_units.h"
 #include "transport/internal.h"
 
-static void connection_lock(struct connection *connection)
-{
-    int error = pthread_mutex_lock(&connection->lock);
-    ASSERT(error == 0);
-}
-
-static void connection_unlock(struct connection *connection)
-{
-    int error = pthread_mutex_unlock(&connection->lock);
-    ASSERT(error == 0);
-}
-
 static struct transport_from connection_from(const struct connection *connection)
 {
     return (struct transport_from){
@@ -80,11 +68,11 @@ static void connection_finish(struct connection *connection)
         transport_wake(transport);
     }
 
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     atomic_store(&connection->id, 0);
     connection->state = CONNECTION_FREE;
     connection->is_finishing = false;
-    connection_unlock(connection);
+    io_mutex_unlock(&connection->lock);
     transport_free_slot(transport, connection);
 }
 
@@ -100,7 +88,7 @@ static void connection_end_activity(struct connection *connection, bool *activit
     if (can_finish && may_call) {
         connection->is_finishing = true;
     }
-    connection_unlock(connection);
+    io_mutex_unlock(&connection->lock);
 
     if (can_finish && may_call) {
         connection_finish(connection);
@@ -115,7 +103,7 @@ static void connection_fail(struct connection *connection,
                             bool *activity,
                             bool may_call)
 {
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     connection_shut(connection, reason);
     connection_end_activity(connection, activity, may_call);
 }
@@ -125,7 +113,7 @@ void connection_close(struct connection *connection,
                       const char *reason,
                       bool is_immediate)
 {
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     if (connection->id == id && connection->state == CONNECTION_OPEN && !is_immediate &&
         connection->is_writing) {
         (void)snprintf(connection->reason, sizeof connection->reason, "%s", reason);
@@ -134,7 +122,7 @@ void connection_close(struct connection *connection,
         connection_shut(connection, reason);
     }
     bool can_finish = connection_can_finish(connection);
-    connection_unlock(connection);
+    io_mutex_unlock(&connection->lock);
     if (can_finish) {
         transport_wake(connection->transport);
     }
@@ -163,12 +151,12 @@ static bool connection_refill(struct connection *connection, bool may_call)
     ASSERT(connection->batch.span_next == connection->batch.span_count);
 
     connection_count_sent(connection);
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     bool is_closed = connection->state == CONNECTION_CLOSED;
     connection->bytes_in_flight =
         is_closed ? 0 : send_queue_fill(&connection->send_queue, &connection->batch);
     if (connection->bytes_in_flight > 0) {
-        connection_unlock(connection);
+        io_mutex_unlock(&connection->lock);
         return true;
     }
     if (connection->state == CONNECTION_ENDING && !connection->is_lingering) {
@@ -261,9 +249,9 @@ enum pyr_err connection_send(struct connection *connection,
     ASSERT(frame->count > FRAME_READER_PREFIX_BYTES || frame == connection->transport->heartbeat);
     ASSERT(get_le32(frame->data) == frame->count - FRAME_READER_PREFIX_BYTES);
 
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     if (connection->id != id || connection->state != CONNECTION_OPEN) {
-        connection_unlock(connection);
+        io_mutex_unlock(&connection->lock);
         return PYR_ERR_CLOSED;
     }
     enum pyr_err err = send_queue_push(&connection->send_queue, connection->transport->io, priority,
@@ -278,7 +266,7 @@ enum pyr_err connection_send(struct connection *connection,
          * without the lock, so even storing the same value would be a data race. */
         connection->is_writing = true;
     }
-    connection_unlock(connection);
+    io_mutex_unlock(&connection->lock);
 
     if (must_write) {
         connection_write(connection, false);
@@ -290,7 +278,7 @@ enum pyr_err connection_send(struct connection *connection,
 
 void connection_flush(struct connection *connection)
 {
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     bool must_write = connection->state == CONNECTION_OPEN && !connection->is_writing &&
                       connection->send_queue.count > 0;
     if (must_write) {
@@ -298,7 +286,7 @@ void connection_flush(struct connection *connection)
          * without the lock, so even storing the same value would be a data race. */
         connection->is_writing = true;
     }
-    connection_unlock(connection);
+    io_mutex_unlock(&connection->lock);
 
     if (must_write) {
         connection_write(connection, false);
@@ -307,10 +295,10 @@ void connection_flush(struct connection *connection)
 
 uint64_t connection_bytes_queued(struct connection *connection, uint64_t id)
 {
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     uint64_t bytes =
         connection->id == id ? connection->send_queue.bytes + connection->bytes_in_flight : 0;
-    connection_unlock(connection);
+    io_mutex_unlock(&connection->lock);
     return bytes;
 }
 
@@ -328,12 +316,12 @@ static void connection_resume(struct connection *connection)
 {
     struct bytes_mut spans[FRAME_READER_SPANS_MAX];
 
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     bool must_read = connection_may_read(connection) && !connection->is_reading;
     if (must_read) {
         connection->is_reading = true;
     }
-    connection_unlock(connection);
+    io_mutex_unlock(&connection->lock);
     if (must_read) {
         uint32_t span_count = frame_reader_spans(&connection->reader, spans);
         stream_read(&connection->stream, spans, span_count);
@@ -343,7 +331,7 @@ static void connection_resume(struct connection *connection)
 /* Close @connection because its handshake failed with @error. The caller has set is_reading. */
 static void connection_reject(struct connection *connection, const struct pyr_error *error)
 {
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     if (connection->state == CONNECTION_OPEN) {
         (void)snprintf(connection->reason, sizeof connection->reason, "%.*s",
                        CONNECTION_REASON_BYTES - 1,
@@ -354,7 +342,7 @@ static void connection_reject(struct connection *connection, const struct pyr_er
     if (!connection->has_sent) {
         connection_shut(connection, "");
     }
-    connection_unlock(connection);
+    io_mutex_unlock(&connection->lock);
 }
 
 /* Handle a peer's first frame, which identifies it, and accept or reject the peer. */
@@ -422,7 +410,7 @@ static void connection_read(struct connection *connection)
     struct bytes_mut spans[FRAME_READER_SPANS_MAX];
     uint64_t window = connection->transport->limits.window_bytes;
 
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     bool is_open = connection->state == CONNECTION_OPEN;
     bool is_lingering = !is_open && connection_may_read(connection);
     if (!is_lingering && (!is_open || atomic_load(&connection->window_used) >= window)) {
@@ -433,7 +421,7 @@ static void connection_read(struct connection *connection)
         }
         return;
     }
-    connection_unlock(connection);
+    io_mutex_unlock(&connection->lock);
     if (is_lingering) {
         frame_reader_deinit(&connection->reader);
     }
@@ -463,9 +451,9 @@ static void connection_receive(struct connection *connection)
     }
 
     if (outcome == FRAME_READER_NO_MEMORY) {
-        connection_lock(connection);
+        io_mutex_lock(&connection->lock);
         connection->is_starved = true;
-        connection_unlock(connection);
+        io_mutex_unlock(&connection->lock);
         atomic_store(&connection->transport->is_starved, true);
         return;
     }
@@ -505,7 +493,7 @@ void connection_init(struct connection *connection, struct transport *transport,
 
     connection->transport = transport;
     connection->index = index;
-    (void)pthread_mutex_init(&connection->lock, NULL);
+    io_mutex_init(&connection->lock, transport->io, USAGE_SITE_CONNECTION);
     stream_init(&connection->stream, transport->poller, connection_on_read, connection_on_write,
                 connection);
 }
@@ -516,7 +504,7 @@ void connection_deinit(struct connection *connection)
 
     stream_deinit(&connection->stream);
     send_queue_deinit(&connection->send_queue, connection->transport->io);
-    (void)pthread_mutex_destroy(&connection->lock);
+    io_mutex_deinit(&connection->lock);
 }
 
 void connection_open(struct connection *connection,
@@ -540,11 +528,11 @@ void connection_open(struct connection *connection,
     frame_reader_init(&connection->reader, &transport->pool);
     connection->opened_ns = 0;
 
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     atomic_store(&connection->id, id);
     connection->is_reading = true; /* Prevents finalization during setup. */
     connection->state = CONNECTION_OPEN;
-    connection_unlock(connection);
+    io_mutex_unlock(&connection->lock);
 
     if (options->handshake) {
         /* No other thread knows the connection ID yet, so the handshake is the first frame sent. */
@@ -569,16 +557,16 @@ uint64_t connection_check(struct connection *connection, uint64_t now_ns)
     struct transport *transport = connection->transport;
     uint64_t heartbeat_ns = transport->limits.idle_ms * (uint64_t)NS_PER_MS / TRANSPORT_HEARTBEATS;
 
-    connection_lock(connection);
+    io_mutex_lock(&connection->lock);
     if (connection->is_starved) {
         connection->is_starved = false;
-        connection_unlock(connection);
+        io_mutex_unlock(&connection->lock);
         connection_receive(connection);
-        connection_lock(connection);
+        io_mutex_lock(&connection->lock);
     }
     uint64_t id = connection->id;
     if (connection->state == CONNECTION_FREE || connection->is_finishing) {
-        connection_unlock(connection);
+        io_mutex_unlock(&connection->lock);
         return 0;
     }
     const char *reason = connection->state != CONNECTION_CLOSED
@@ -595,7 +583,7 @@ uint64_t connection_check(struct connection *connection, uint64_t now_ns)
     bool must_heartbeat =
         is_open && !connection->is_writing && now_ns - connection->written_ns >= heartbeat_ns;
     uint64_t starved_ns = is_open ? now_ns - connection->fed_ns : 0;
-    connection_unlock(connection);
+    io_mutex_unlock(&connection->lock);
 
     if (can_finish) {
         connection_finish(connection);

@@ -36,6 +36,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "io/mutex.h"
 #include "transport/frame_reader.h"
 #include "transport/send_queue.h"
 #include "transport/stream.h"
@@ -71,7 +72,7 @@ struct connection {
     _Atomic bool is_listed;
     struct connection *listed_next;
 
-    pthread_mutex_t lock;
+    struct io_mutex lock;
     /* Connection ID; 0 while this slot is unused. Changed under the lock, like `state`. */
     _Atomic uint64_t id;
     _Atomic enum connection_state state;

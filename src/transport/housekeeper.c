@@ -78,9 +78,9 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
 
 void transport_check_connections(struct transport *transport, uint64_t now_ns)
 {
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     uint32_t slot_count = transport->slot_count;
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
     ASSERT(slot_count <= transport->slots_max);
 
     /* Start at a random connection, so that all connections get a fair chance at freed memory. */
@@ -115,13 +115,13 @@ void *transport_housekeeper_run(void *arg)
             due_ns = now_ns + round_ns;
         }
 
-        (void)pthread_mutex_lock(&transport->lock);
+        io_mutex_lock(&transport->lock);
         while (!transport->has_work && !transport->is_stopping &&
                io_now_mono_ns(transport->io) < due_ns) {
             transport_wait(transport, due_ns);
         }
         transport->has_work = false;
-        (void)pthread_mutex_unlock(&transport->lock);
+        io_mutex_unlock(&transport->lock);
     }
     return NULL;
 }

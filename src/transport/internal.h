@@ -18,6 +18,7 @@
 
 #include "base/limits.h"
 #include "base/prng.h"
+#include "io/mutex.h"
 #include "transport/address.h"
 #include "transport/buffer_pool.h"
 #include "transport/connection.h"
@@ -117,7 +118,7 @@ struct transport {
     /* Used only by the housekeeper. */
     struct prng prng;
 
-    pthread_mutex_t lock;
+    struct io_mutex lock;
     pthread_cond_t wakeup; /* Wakes the background thread, transport_connect and transport_stop. */
     bool has_work;         /* The background housekeeper thread has work to do. */
     _Atomic bool is_stopping;

@@ -44,13 +44,13 @@ static void dial_on_dialed(void *ctx, int error, struct stream_socket socket)
     ASSERT((error == 0) == (socket.ops != NULL));
     ASSERT(!dial->is_done);
 
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     dial->is_done = true;
     dial->error = error;
     dial->socket = socket;
     transport->has_work = true;
     (void)pthread_cond_broadcast(&transport->wakeup);
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
 }
 
 enum pyr_err dial_start(struct dial *dial, struct transport *transport, const char *url)
@@ -178,11 +178,11 @@ static void link_refresh(struct transport *transport, struct link *link)
     struct transport_buffer *before = link->handshake_used;
     ASSERT(link->state == LINK_WAITING);
 
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     link->generation_used = link->generation;
     link->address = link->address_wanted;
     link->handshake_used = link->handshake ? transport_buffer_retain(link->handshake) : NULL;
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
     transport_buffer_release(before);
     link->url_next = 0;
     link->failures = 0;
@@ -192,10 +192,10 @@ static void link_refresh(struct transport *transport, struct link *link)
 
 static void link_step(struct transport *transport, struct link *link, uint64_t now_ns)
 {
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     bool is_changed = link->generation != link->generation_used;
     bool is_done = link->dial.is_done;
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
     uint64_t id = atomic_load(&link->connection);
 
     switch (link->state) {
@@ -318,7 +318,7 @@ enum pyr_err transport_peer_add(struct transport *transport,
         return err;
     }
 
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     struct link *link = link_find_or_create(transport, node);
     if (!link) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for peer %d", node.value);
@@ -331,7 +331,7 @@ enum pyr_err transport_peer_add(struct transport *transport,
         link->generation++;
         link->is_wanted = true;
     }
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
     if (err == PYR_OK) {
         transport_wake(transport);
     }
@@ -342,7 +342,7 @@ void transport_peer_remove(struct transport *transport, struct node_id node)
 {
     struct transport_buffer *handshake = NULL;
 
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     struct link *link = link_of(transport, node);
     if (link && link->is_wanted) {
         link->is_wanted = false;
@@ -350,7 +350,7 @@ void transport_peer_remove(struct transport *transport, struct node_id node)
         handshake = link->handshake;
         link->handshake = NULL;
     }
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
     transport_buffer_release(handshake);
     transport_wake(transport);
 }
@@ -440,12 +440,12 @@ static enum pyr_err connect_once(struct transport *transport,
         return err_set(reterr, err, "%s", err_text(err));
     }
 
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     while (!dial.is_done && !transport->is_stopping && io_now_mono_ns(transport->io) < until_ns) {
         transport_wait(transport, until_ns);
     }
     bool is_timed_out = !dial.is_done;
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
 
     struct stream_socket socket = dial_end(&dial);
     if (!socket.ops && !is_timed_out && is_fallback && dial.error < 0) {
@@ -478,9 +478,9 @@ enum pyr_err transport_connect(struct transport *transport,
         return err;
     }
 
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     transport->connecting++;
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
     uint64_t until_ns = io_now_mono_ns(transport->io) + timeout_ms * NS_PER_MS;
     err = PYR_ERR_IO;
     for (uint32_t i = 0; i < server.url_count && err == PYR_ERR_IO; i++) {
@@ -489,9 +489,9 @@ enum pyr_err transport_connect(struct transport *transport,
     if (err != PYR_OK) {
         err_wrap(reterr, "connect to '%s'", address);
     }
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     transport->connecting--;
     (void)pthread_cond_broadcast(&transport->wakeup);
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
     return err;
 }

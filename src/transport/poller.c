@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "io/io.h"
+#include "io/mutex.h"
 #include "io/system.h"
 
 /* Bits of watch.state. The low bits (enum watch_direction) say whether the socket is ready to read
@@ -36,7 +37,7 @@ struct poller {
     _Atomic bool is_asleep;
     _Atomic(struct watch *) kicked;
 
-    pthread_mutex_t lock; /* Held during poller_poll_once. Guards the fields below. */
+    struct io_mutex lock; /* Held during poller_poll_once. Guards the fields below. */
     pthread_cond_t returned;
     _Atomic bool is_borrowed;
 };
@@ -234,11 +235,11 @@ static void poller_serve(struct poller *poller, bool may_sleep)
 /* Sleep while another thread does the polling. */
 static void poller_park(struct poller *poller)
 {
-    (void)pthread_mutex_lock(&poller->lock);
+    io_mutex_lock(&poller->lock);
     while (poller->is_borrowed) {
-        (void)pthread_cond_wait(&poller->returned, &poller->lock);
+        io_mutex_wait(&poller->lock, &poller->returned, IO_TIME_NEVER);
     }
-    (void)pthread_mutex_unlock(&poller->lock);
+    io_mutex_unlock(&poller->lock);
 }
 
 static void *poller_run(void *arg)
@@ -267,7 +268,7 @@ int poller_borrow(struct poller *poller)
 
 bool poller_poll_once(struct poller *poller)
 {
-    (void)pthread_mutex_lock(&poller->lock);
+    io_mutex_lock(&poller->lock);
     bool is_borrowed = poller->is_borrowed;
     if (is_borrowed) {
         poller_serve(poller, false);
@@ -278,20 +279,21 @@ bool poller_poll_once(struct poller *poller)
             poller_wake(poller);
         }
     }
-    (void)pthread_mutex_unlock(&poller->lock);
+    io_mutex_unlock(&poller->lock);
     return is_borrowed;
 }
 
 void poller_return(struct poller *poller)
 {
-    (void)pthread_mutex_lock(&poller->lock);
+    io_mutex_lock(&poller->lock);
     poller->is_borrowed = false;
     (void)pthread_cond_signal(&poller->returned);
-    (void)pthread_mutex_unlock(&poller->lock);
+    io_mutex_unlock(&poller->lock);
 }
 
 static void poller_free(struct poller *poller)
 {
+    io_mutex_deinit(&poller->lock);
     if (poller->wake.fd >= 0) {
         (void)close(poller->wake.fd);
     }
@@ -311,7 +313,7 @@ enum pyr_err poller_start(struct io *io, struct poller **ret_poller, struct pyr_
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = &poller->wake};
 
     poller->io = io;
-    (void)pthread_mutex_init(&poller->lock, NULL);
+    io_mutex_init(&poller->lock, io, USAGE_SITE_POLLER);
     (void)pthread_cond_init(&poller->returned, NULL);
     poller->epoll = epoll_create1(EPOLL_CLOEXEC);
     poller->wake.fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -344,7 +346,6 @@ void poller_destroy(struct poller *poller)
     if (poller) {
         ASSERT(poller->is_stopping);
         (void)pthread_cond_destroy(&poller->returned);
-        (void)pthread_mutex_destroy(&poller->lock);
         poller_free(poller);
     }
 }

@@ -74,20 +74,15 @@ void transport_buffer_release(struct transport_buffer *buffer)
 
 void transport_wake(struct transport *transport)
 {
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     transport->has_work = true;
     (void)pthread_cond_broadcast(&transport->wakeup);
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
 }
 
 void transport_wait(struct transport *transport, uint64_t until_ns)
 {
-    struct timespec until = {
-        .tv_sec = (time_t)(until_ns / NS_PER_S),
-        .tv_nsec = (long)(until_ns % NS_PER_S),
-    };
-    int error = pthread_cond_timedwait(&transport->wakeup, &transport->lock, &until);
-    ASSERT(error != EINVAL);
+    io_mutex_wait(&transport->lock, &transport->wakeup, until_ns);
 }
 
 /* -- The table of connections -- */
@@ -128,7 +123,7 @@ static struct connection *slot_acquire(struct transport *transport,
         kind == TRANSPORT_PEER_IN ? transport->limits.connections_max : TRANSPORT_OUTBOUND_MAX / 2;
     struct connection *connection = NULL;
 
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     if (!transport->is_stopping && transport->open_counts[kind] < count_max) {
         connection =
             transport->free_count > 0
@@ -141,7 +136,7 @@ static struct connection *slot_acquire(struct transport *transport,
         transport->open_count++;
         transport->open_counts[kind]++;
     }
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
     return connection;
 }
 
@@ -168,22 +163,22 @@ void transport_uncount(struct transport *transport, const struct connection *con
 {
     const struct slot *slot = &transport->slots[connection->index];
 
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     ASSERT(transport->open_counts[slot->kind] > 0);
     transport->open_counts[slot->kind]--;
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
 }
 
 void transport_free_slot(struct transport *transport, struct connection *connection)
 {
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     ASSERT(transport->open_count > 0);
     transport->open_count--;
     transport->free_slots[transport->free_count++] = connection->index;
     if (transport->is_stopping) {
         (void)pthread_cond_broadcast(&transport->wakeup);
     }
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
 }
 
 /* -- Coalescing writes -- */
@@ -289,7 +284,7 @@ static enum pyr_err transport_start(struct transport *transport, struct pyr_erro
     sigset_t all;
     sigset_t before;
 
-    (void)pthread_mutex_init(&transport->lock, NULL);
+    io_mutex_init(&transport->lock, transport->io, USAGE_SITE_TRANSPORT);
     (void)pthread_condattr_init(&attributes);
     (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
     (void)pthread_cond_init(&transport->wakeup, &attributes);
@@ -301,7 +296,7 @@ static enum pyr_err transport_start(struct transport *transport, struct pyr_erro
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (error != 0) {
         (void)pthread_cond_destroy(&transport->wakeup);
-        (void)pthread_mutex_destroy(&transport->lock);
+        io_mutex_deinit(&transport->lock);
         return err_set_errno(reterr, error, "start the transport's thread");
     }
     return PYR_OK;
@@ -372,31 +367,31 @@ static void connections_stop(struct transport *transport)
 {
     ASSERT(transport->is_stopping);
 
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     while (transport->open_count > 0 || transport->connecting > 0) {
         uint32_t slot_count = transport->slot_count;
-        (void)pthread_mutex_unlock(&transport->lock);
+        io_mutex_unlock(&transport->lock);
         for (uint32_t i = 0; i < slot_count; i++) {
             struct connection *connection = transport->slots[i].connection;
             connection_close(connection, connection->id, "shutting down", true);
         }
         uint64_t now_ns = io_now_mono_ns(transport->io);
         transport_check_connections(transport, now_ns);
-        (void)pthread_mutex_lock(&transport->lock);
+        io_mutex_lock(&transport->lock);
         if (transport->open_count > 0 || transport->connecting > 0) {
             transport_wait(transport, now_ns + STOP_POLL_NS);
         }
     }
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
 }
 
 void transport_stop(struct transport *transport)
 {
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     bool was_stopping = transport->is_stopping;
     transport->is_stopping = true;
     (void)pthread_cond_broadcast(&transport->wakeup);
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
     if (was_stopping) {
         return;
     }
@@ -428,7 +423,7 @@ void transport_destroy(struct transport *transport)
         io_free(transport->io, transport->slots[i].connection);
     }
     (void)pthread_cond_destroy(&transport->wakeup);
-    (void)pthread_mutex_destroy(&transport->lock);
+    io_mutex_deinit(&transport->lock);
     transport_free(transport);
 }
 
@@ -439,9 +434,9 @@ int transport_enable_inline_poll(struct transport *transport)
     /* The calling thread takes over polling the sockets from the transport's own thread. Hold the
      * lock, so that a concurrent transport_stop runs either before the takeover and prevents it, or
      * after the takeover and undoes it. */
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     int fd = transport->poller && !transport->is_stopping ? poller_borrow(transport->poller) : -1;
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
     return fd;
 }
 
@@ -476,9 +471,9 @@ void transport_close(struct transport *transport,
 
 struct transport_counters transport_read_counters(struct transport *transport)
 {
-    (void)pthread_mutex_lock(&transport->lock);
+    io_mutex_lock(&transport->lock);
     uint32_t peers_open = transport->open_counts[TRANSPORT_PEER_IN];
-    (void)pthread_mutex_unlock(&transport->lock);
+    io_mutex_unlock(&transport->lock);
     return (struct transport_counters){
         .buffer_bytes = transport->pool.bytes,
         .buffer_bytes_peak = transport->pool.bytes_peak,

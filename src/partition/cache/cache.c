@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "io/usage.h"
 #include "record/batch.h"
 
 /* -- Allocation and eviction -- */
@@ -434,8 +435,11 @@ bool cache_evict_one(struct cache *cache)
     if (log->last == chunk && chunk->bytes_used < chunk->bytes_max / 2) {
         log_shrink_chunk_bytes(log);
     }
+    log->evicted_first = log->evicted_end > 0 ? log->evicted_first : chunk->offset_first;
+    log->evicted_end = chunk->bytes_used > 0 ? chunk->offset_end : log->evicted_end;
     log_drop_first(log);
     cache->evictions++;
+    usage_add(&usage_of(cache->io)->totals.caches[USAGE_CACHE_WRITE].evictions, 1);
     return true;
 }
 

@@ -106,6 +106,8 @@ struct cache_log {
      * start of a leader epoch. The cache updates this count on appends; the partition sets it when
      * it is opened, truncated or reset. */
     int64_t internal_count;
+    int64_t evicted_first; /* The offsets that were evicted to free memory, to explain misses. */
+    int64_t evicted_end;
 };
 
 /* The chunks of one shard. */

@@ -243,6 +243,12 @@ MUST_CHECK bool compaction_marks_accept(struct compaction_marks marks,
                                         int64_t offset,
                                         int64_t *cleaned_to);
 
+/** Count a lookup of @offset in the write cache that found @bytes, or 0 for a miss. */
+void partition_count_lookup(const struct partition *partition,
+                            bool is_for_follower,
+                            int64_t offset,
+                            size_t bytes);
+
 /** Acquire a reference to the committed batches from @offset on, as partition_view_acquire() does.
  * Return PYR_ERR_OUT_OF_RANGE if compaction may have removed the tombstone of a record that the
  * reader has already read; the reader must then restart at the log start. The reader keeps

@@ -10,8 +10,30 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/usage.h"
 #include "partition/log/partition.h"
 #include "partition/shard/internal.h"
+
+void partition_count_lookup(const struct partition *partition,
+                            bool is_for_follower,
+                            int64_t offset,
+                            size_t bytes)
+{
+    enum usage_outcome outcome = USAGE_OUTCOME_COLD;
+    if (bytes > 0) {
+        outcome = USAGE_OUTCOME_HIT;
+    } else if (!partition->options.is_cached) {
+        outcome = USAGE_OUTCOME_DISABLED;
+    } else if (offset < partition->cleaned_to) {
+        outcome = USAGE_OUTCOME_COMPACTED;
+    } else if (offset >= partition->cached.evicted_first &&
+               offset < partition->cached.evicted_end) {
+        outcome = USAGE_OUTCOME_EVICTED;
+    }
+    usage_lookup(partition->shard->cache.io,
+                 is_for_follower ? USAGE_CACHE_REPLICATION : USAGE_CACHE_WRITE, outcome,
+                 partition->name, (uint64_t)offset, bytes);
+}
 
 enum pyr_err partition_view_acquire(struct partition *partition,
                                     int64_t offset,
@@ -45,9 +67,11 @@ enum pyr_err partition_view_acquire(struct partition *partition,
         view.offset_next = cursor->offset;
         ASSERT(view.data.count > 0);
         ASSERT(view.offset_next <= view.offset_end); /* PAR-2 */
+        partition_count_lookup(partition, false, offset, view.data.count);
         *ret_view = view;
         return PYR_OK;
     }
+    partition_count_lookup(partition, false, offset, 0);
     err = segment_log_view(partition->segments, offset, &view.segment, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "log '%s'", partition->name);

@@ -159,6 +159,7 @@ static bool send_from_cache(struct replica *replica,
     struct cache_chunk *chunk = cache_acquire(&partition->cached, wanted->before.end);
     if (!chunk) {
         ASSERT(wanted->before.end < partition->offset_written); /* PAR-9 */
+        partition_count_lookup(partition, true, wanted->before.end, 0);
         return false;
     }
     struct follower_stream *stream = &replica->streams[number];
@@ -170,6 +171,7 @@ static bool send_from_cache(struct replica *replica,
         offset_end = batches_limit(&batches, bytes_max);
         stream->cursor = (struct cache_cursor){0};
     }
+    partition_count_lookup(partition, true, wanted->before.end, batches.count);
     send_batches(replica, number, message, batches, offset_end);
     cache_chunk_release(chunk);
     return true;

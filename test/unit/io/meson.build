@@ -13,3 +13,5 @@ foreach implementation, extra : backend_tests_of
     protocol: 'tap', suite: implementation == 'sim' ? ['unit'] : ['unit', 'threads'])
 endforeach
 test('region', executable('test_region', 'test_region.c', dependencies: [sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
+test('usage', executable('test_usage', 'test_usage.c', dependencies: [io_dep, case_dep]), protocol: 'tap',
+  suite: ['unit', 'threads'])

@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The allocator behind io_alloc(), which counts memory by subsystem and samples call stacks.
+ *
+ * io_free() learns an allocation's size, subsystem and stack from a tag in the last bytes of the
+ * block. A tag in front of the block would waste a whole page for each page-aligned allocation.
+ */
+#include <malloc.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+
+#include "base/assert.h"
+#include "io/ops.h"
+#include "io/testing.h"
+
+/* AddressSanitizer must still report an overflow that reaches only the tag. */
+#if __has_include(<sanitizer/asan_interface.h>)
+#include <sanitizer/asan_interface.h>
+#else
+#define ASAN_POISON_MEMORY_REGION(memory, bytes)   ((void)0)
+#define ASAN_UNPOISON_MEMORY_REGION(memory, bytes) ((void)0)
+#endif
+
+/* One stack is sampled per this many bytes. The number is prime, so that a repeating pattern of
+ * allocations is not always sampled at the same place. */
+#define SAMPLE_BYTES 524287
+
+struct __attribute__((packed)) tag {
+    uint64_t bytes;
+    uint16_t subsystem;
+    uint16_t stack; /* One more than the index of the sampled stack, or 0. */
+};
+
+/* A source file belongs to the first subsystem that lists a part of its path. */
+static const struct {
+    const char *name;
+    const char *paths[3];
+} subsystems[USAGE_SUBSYSTEM_COUNT] = {
+    [USAGE_SUBSYSTEM_WRITE_CACHE] = {"write_cache", {"src/partition/cache/"}},
+    {"wal", {"src/wal/"}},
+    {"segment", {"src/segment/"}},
+    {"replication", {"src/partition/replica/", "src/node/peer/"}},
+    {"table", {"src/kv/", "src/embed/kv_"}},
+    {"partition", {"src/partition/", "src/embed/"}},
+    {"metadata", {"src/metadata/", "src/node/controller/"}},
+    {"group", {"src/group/"}},
+    {"request", {"src/node/service/", "src/protocol/", "src/io/region.c"}},
+    {"node", {"src/node/"}},
+    {"transport", {"src/transport/"}},
+    {"client", {"src/client/", "src/admin/"}},
+    {"server", {"src/server/"}},
+    {"observability", {"src/stats/", "src/profile/", "src/trace/"}},
+    {"io", {"src/io/"}},
+    {"other", {""}},
+};
+
+const char *usage_subsystem_name(size_t subsystem)
+{
+    return subsystems[subsystem].name;
+}
+
+/* Return the subsystem of the source @file. Results are cached by the address of the string. */
+static uint16_t subsystem_of(struct usage_state *state, const char *file)
+{
+    uint64_t key = (uint64_t)(uintptr_t)file << 8;
+    _Atomic uint64_t *cached = &state->subsystem_of_file[(uintptr_t)file % USAGE_FILES_MAX];
+    uint64_t entry = atomic_load_explicit(cached, memory_order_relaxed);
+    for (size_t index = 0; (entry & ~UINT64_C(0xff)) != key; index++) {
+        const char *path = subsystems[index / 3].paths[index % 3];
+        if (path && strstr(file, path)) {
+            entry = key | index / 3;
+            atomic_store_explicit(cached, entry, memory_order_relaxed);
+        }
+    }
+    return entry & 0xff;
+}
+
+static struct tag *tag_of(void *memory)
+{
+    return (struct tag *)((uint8_t *)memory + malloc_usable_size(memory)) - 1;
+}
+
+/* Return how many bytes a sampled allocation of @bytes stands for. */
+static uint64_t sample_weight(uint64_t bytes)
+{
+    return bytes > SAMPLE_BYTES ? bytes : SAMPLE_BYTES;
+}
+
+static void count_allocation(struct io *io, struct tag *tag)
+{
+    struct usage_memory *memory = &io->usage.totals.memory[tag->subsystem];
+    usage_add(&memory->allocations, 1);
+    uint64_t before = usage_add(&memory->allocated_bytes, tag->bytes);
+    uint64_t freed = atomic_load_explicit(&memory->freed_bytes, memory_order_relaxed);
+    if (before + tag->bytes > freed) {
+        usage_raise(&memory->peak_bytes, before + tag->bytes - freed);
+    }
+    bool is_sampled = before % SAMPLE_BYTES + tag->bytes >= SAMPLE_BYTES;
+    struct usage_stack *stack = is_sampled ? usage_find_stack(io, tag->subsystem) : NULL;
+    if (stack) {
+        tag->stack = (uint16_t)(stack - io->usage.stacks + 1);
+        usage_add(&stack->values[0], sample_weight(tag->bytes));
+        usage_add(&stack->values[1], sample_weight(tag->bytes));
+    }
+}
+
+void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed, const char *file)
+{
+    ASSERT(count > 0);
+    ASSERT(alignment > 0);
+    ASSERT((alignment & (alignment - 1)) == 0);
+
+    uint64_t number = usage_add(&io->allocations, 1) + 1;
+    if (number == atomic_load_explicit(&io->allocation_fail_at, memory_order_relaxed) ||
+        count > SIZE_MAX / 2) {
+        return NULL;
+    }
+    void *memory = NULL;
+    size_t bytes = count + sizeof(struct tag);
+    if (alignment <= _Alignof(max_align_t)) {
+        memory = is_zeroed ? calloc(1, bytes) : malloc(bytes);
+    } else if (posix_memalign(&memory, alignment, bytes) != 0) {
+        memory = NULL;
+    } else if (is_zeroed) {
+        memset(memory, 0, count);
+    } else if (alignment >= IO_LARGE_PAGE_BYTES && count >= IO_LARGE_PAGE_BYTES) {
+        /* Best effort: normal pages work too. */
+        (void)madvise(memory, count - count % IO_LARGE_PAGE_BYTES, MADV_HUGEPAGE);
+    }
+    if (memory) {
+        struct tag *tag = tag_of(memory);
+        *tag = (struct tag){.bytes = count, .subsystem = subsystem_of(&io->usage, file)};
+        count_allocation(io, tag);
+        ASAN_POISON_MEMORY_REGION(tag, sizeof *tag);
+    }
+    return memory;
+}
+
+void io_free(struct io *io, void *memory)
+{
+    if (!memory) {
+        return;
+    }
+    struct tag *tag = tag_of(memory);
+    ASAN_UNPOISON_MEMORY_REGION(tag, sizeof *tag);
+    ASSERT(tag->subsystem < USAGE_SUBSYSTEM_COUNT && tag->stack <= USAGE_STACKS_MAX);
+    usage_add(&io->usage.totals.memory[tag->subsystem].frees, 1);
+    usage_add(&io->usage.totals.memory[tag->subsystem].freed_bytes, tag->bytes);
+    if (tag->stack != 0) {
+        usage_add(&io->usage.stacks[tag->stack - 1].values[1], -sample_weight(tag->bytes));
+    }
+    free(memory);
+}
+
+void io_testing_fail_allocation(struct io *io, uint64_t nth)
+{
+    uint64_t number = nth == 0 ? 0 : atomic_load(&io->allocations) + nth;
+    atomic_store(&io->allocation_fail_at, number);
+}
+
+uint64_t io_testing_allocations(struct io *io)
+{
+    return atomic_load(&io->allocations);
+}
+
+uint64_t io_testing_allocations_live(struct io *io)
+{
+    uint64_t count = 0;
+    for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
+        count -= io->usage.totals.memory[index].frees;
+        count += io->usage.totals.memory[index].allocations;
+    }
+    return count;
+}

@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "io/mutex.h"
+
+#include <errno.h>
+
+#include "base/time_units.h"
+
+/* A site records the stack of this many waits, and from then on of one wait in this many. */
+#define SAMPLE_INTERVAL 64
+
+static void add_acquisitions(struct usage_source *source, struct usage *usage)
+{
+    struct io_mutex *mutex = container_of(source, struct io_mutex, source);
+    usage_add(&usage->sites[mutex->site].acquisitions, mutex->acquisitions);
+}
+
+void io_mutex_init(struct io_mutex *mutex, struct io *io, enum usage_site site)
+{
+    *mutex = (struct io_mutex){.holder = "", .io = io, .site = site};
+    pthread_mutexattr_t attributes;
+    (void)pthread_mutexattr_init(&attributes);
+    if (site == USAGE_SITE_STORE) {
+        /* This lock is held for less than a microsecond at a time, so spin before sleeping. */
+        (void)pthread_mutexattr_settype(&attributes, PTHREAD_MUTEX_ADAPTIVE_NP);
+    }
+    (void)pthread_mutex_init(&mutex->mutex, &attributes);
+    (void)pthread_mutexattr_destroy(&attributes);
+    mutex->source.add = add_acquisitions;
+    usage_register(io, &mutex->source);
+}
+
+void io_mutex_deinit(struct io_mutex *mutex)
+{
+    if (mutex->io) {
+        usage_unregister(mutex->io, &mutex->source);
+        (void)pthread_mutex_destroy(&mutex->mutex);
+    }
+}
+
+/* Return the edge from @waiter to the holder of @mutex, or NULL if the wait graph is full. */
+static struct usage_edge *find_edge(struct io_mutex *mutex, const char *waiter)
+{
+    const uint64_t multiplier = UINT64_C(0x9e3779b97f4a7c15);
+    const char *holder = atomic_load_explicit(&mutex->holder, memory_order_relaxed);
+    uint64_t key = ((uintptr_t)waiter * multiplier + (uintptr_t)holder) * multiplier + mutex->site;
+    struct usage_edge *edges = usage_of(mutex->io)->edges;
+    for (uint64_t probe = 0; probe < USAGE_EDGES_MAX; probe++) {
+        struct usage_edge *edge = &edges[((key >> 48) + probe) % USAGE_EDGES_MAX];
+        uint64_t found = edge->key;
+        if (found == 0 && atomic_compare_exchange_strong(&edge->key, &found, key)) {
+            edge->site = mutex->site;
+            edge->waiter = waiter;
+            edge->holder = holder;
+            edge->is_ready = true;
+            return edge;
+        }
+        if (found == key) {
+            return edge;
+        }
+    }
+    return NULL;
+}
+
+void io_mutex_lock_contended(struct io_mutex *mutex, const char *caller)
+{
+    struct usage_waits *site = &usage_of(mutex->io)->totals.sites[mutex->site];
+    struct usage_edge *edge = find_edge(mutex, caller);
+    uint64_t number = usage_add(&site->started, 1);
+    uint64_t weight = number < SAMPLE_INTERVAL ? 1 : SAMPLE_INTERVAL;
+    struct usage_stack *stack = number % weight == 0 ? usage_find_stack(mutex->io, -1) : NULL;
+
+    uint64_t start_ns = io_now_mono_ns(mutex->io);
+    int error = pthread_mutex_lock(&mutex->mutex);
+    ASSERT(error == 0);
+    uint64_t wait_ns = io_now_mono_ns(mutex->io) - start_ns;
+
+    usage_time(&site->wait, wait_ns);
+    if (edge) {
+        usage_add(&edge->waits, 1);
+        usage_add(&edge->total_ns, wait_ns);
+    }
+    if (stack) {
+        usage_add(&stack->values[0], weight);
+        usage_add(&stack->values[1], weight * wait_ns);
+    }
+}
+
+void io_mutex_wait(struct io_mutex *mutex, pthread_cond_t *condition, uint64_t until_ns)
+{
+    const char *holder = atomic_load_explicit(&mutex->holder, memory_order_relaxed);
+    const struct timespec until = {(time_t)(until_ns / NS_PER_S), (long)(until_ns % NS_PER_S)};
+    int error = until_ns == IO_TIME_NEVER
+                    ? pthread_cond_wait(condition, &mutex->mutex)
+                    : pthread_cond_timedwait(condition, &mutex->mutex, &until);
+    ASSERT(error == 0 || error == ETIMEDOUT);
+    atomic_store_explicit(&mutex->holder, holder, memory_order_relaxed);
+}

@@ -1,0 +1,274 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Counters of memory, waits, file I/O and cache lookups, for the profiler and the metrics.
+ *
+ * Each struct io has one set, so it describes one node or one embedded store. The counters are
+ * always on, and nothing in the engine makes a decision from them.
+ *
+ * Most events add to a shared atomic counter. That is too slow for an uncontended lock or a table
+ * lookup, so such an object counts in its own memory and registers a struct usage_source.
+ *
+ * Threads: any thread may call these functions.
+ */
+#ifndef IO_USAGE_H
+#define IO_USAGE_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "io/io.h"
+
+#define USAGE_BUCKETS      24
+#define USAGE_FILES_MAX    509
+#define USAGE_EDGES_MAX    128
+#define USAGE_STACKS_MAX   1024
+#define USAGE_FRAMES_MAX   32
+#define USAGE_ACCESSES_MAX 100000
+
+/* The owner of an allocation, which follows from the source file that calls io_alloc(). */
+enum usage_subsystem {
+    USAGE_SUBSYSTEM_WRITE_CACHE,
+    USAGE_SUBSYSTEM_COUNT = 16, /* See the table in io/memory.c. */
+};
+
+/* A place where work waits. All instances count together, such as the locks of all connections. */
+enum usage_site {
+    USAGE_SITE_STORE,
+    USAGE_SITE_TABLE,
+    USAGE_SITE_TRANSPORT,
+    USAGE_SITE_CONNECTION,
+    USAGE_SITE_POLLER,
+    USAGE_SITE_BUFFER_POOL,
+    USAGE_SITE_EVENT_LOOP,
+    USAGE_SITE_JOB_POOL,
+    USAGE_SITE_JOB_QUEUE, /* The sites from here on are queues, and the others are locks. */
+    USAGE_SITE_MAILBOX,
+    USAGE_SITE_COUNT,
+};
+
+/* The kind of a file, which follows from its path. */
+enum usage_file {
+    USAGE_FILE_OTHER,
+    USAGE_FILE_WAL,
+    USAGE_FILE_SEGMENT,
+    USAGE_FILE_INDEX, /* A segment's offset index, time index or digests. */
+    USAGE_FILE_SNAPSHOT,
+    USAGE_FILE_CHECKPOINT,
+    USAGE_FILE_DIRECTORY,
+    USAGE_FILE_COUNT,
+};
+
+enum usage_op {
+    USAGE_OP_READ,
+    USAGE_OP_WRITE,
+    USAGE_OP_WRITE_SYNC, /* A write and its fsync, in one call. */
+    USAGE_OP_SYNC,
+    USAGE_OP_WRITEBACK,
+    USAGE_OP_ALLOCATE,
+    USAGE_OP_COUNT,
+};
+
+enum usage_cache {
+    USAGE_CACHE_WRITE,       /* The write cache, when a log is read. */
+    USAGE_CACHE_REPLICATION, /* The write cache, when the leader reads for a follower. */
+    USAGE_CACHE_PAGE,        /* The kernel's page cache, when a segment is read. */
+    USAGE_CACHE_TABLE,       /* Embedded tables that are caches. */
+    USAGE_CACHE_COUNT,
+};
+
+/* The outcome of a cache lookup: a hit, or the reason for a miss. */
+enum usage_outcome {
+    USAGE_OUTCOME_HIT,
+    USAGE_OUTCOME_ABSENT,
+    USAGE_OUTCOME_EVICTED,
+    USAGE_OUTCOME_EXPIRED,
+    USAGE_OUTCOME_COLD, /* The data was written before the log was opened. */
+    USAGE_OUTCOME_COMPACTED,
+    USAGE_OUTCOME_DISABLED,
+    USAGE_OUTCOME_COUNT,
+};
+
+struct usage_memory {
+    _Atomic uint64_t freed_bytes; /* Read first, so that it never exceeds allocated_bytes. */
+    _Atomic uint64_t frees;
+    _Atomic uint64_t allocated_bytes;
+    _Atomic uint64_t allocations;
+    _Atomic uint64_t peak_bytes;
+    _Atomic uint64_t padding[3]; /* Limits false sharing between subsystems. */
+};
+
+struct usage_timing {
+    _Atomic uint64_t total_ns;
+    _Atomic uint64_t max_ns;
+    /* Bucket i counts the durations below 2^i microseconds that no earlier bucket counts. The last
+     * bucket has no upper bound. */
+    _Atomic uint64_t buckets[USAGE_BUCKETS];
+};
+
+struct usage_waits {
+    _Atomic uint64_t started; /* Waits for a lock that have begun; decides which are sampled. */
+    struct usage_timing wait; /* Contended acquisitions of a lock, or timed items of a queue. */
+    _Atomic uint64_t acquisitions;
+};
+
+struct usage_ops {
+    _Atomic uint64_t bytes;
+    _Atomic uint64_t errors;
+    struct usage_timing latency;
+};
+
+struct usage_lookups {
+    _Atomic uint64_t lookups[USAGE_OUTCOME_COUNT];
+    _Atomic uint64_t evictions;
+};
+
+/* All members are 64-bit counters, so that the struct can be copied as an array. It is too
+ * large for the stack. */
+struct usage {
+    struct usage_memory memory[USAGE_SUBSYSTEM_COUNT];
+    struct usage_waits sites[USAGE_SITE_COUNT];
+    struct usage_ops files[USAGE_FILE_COUNT][USAGE_OP_COUNT];
+    struct usage_lookups caches[USAGE_CACHE_COUNT];
+};
+
+/* An object that keeps its own counts. `add` adds them to @usage, and may run on any thread. */
+struct usage_source {
+    void (*add)(struct usage_source *source, struct usage *usage);
+    struct usage_source *next;
+    struct usage_source **link;
+};
+
+/* An edge of the wait graph: the function `waiter` waited for a lock that `holder` had taken. */
+struct usage_edge {
+    _Atomic uint64_t key; /* A hash of the next three fields; 0 if the edge is unused. */
+    enum usage_site site;
+    const char *waiter;
+    const char *holder;
+    atomic_bool is_ready; /* The three fields above are set. */
+    _Atomic uint64_t waits;
+    _Atomic uint64_t total_ns;
+};
+
+/* A call stack that allocated memory or waited for a lock. The values are estimated totals. */
+struct usage_stack {
+    int subsystem; /* Negative if the stack waited for a lock. */
+    int depth;
+    void *frames[USAGE_FRAMES_MAX]; /* Return addresses, innermost first. */
+    _Atomic uint64_t values[2]; /* Bytes allocated and bytes in use, or waits and nanoseconds. */
+};
+
+/* One cache lookup in a trace. */
+struct usage_access {
+    uint64_t time_ns;
+    enum usage_cache cache;
+    enum usage_outcome outcome;
+    uint64_t key;   /* A log offset, a file position or the hash of a table's key. */
+    uint64_t bytes; /* Bytes found. */
+    char name[64];  /* The log or table, truncated if necessary. */
+};
+
+struct usage_state {
+    _Atomic(struct usage_stack *) stacks; /* NULL while stacks are not sampled. */
+    _Atomic uint32_t stack_count;         /* Stacks are only ever appended. */
+    atomic_bool is_tracing;
+    /* Maps a source file's name to its subsystem; see io/memory.c. */
+    _Atomic uint64_t subsystem_of_file[USAGE_FILES_MAX];
+    struct usage totals;
+    struct usage_edge edges[USAGE_EDGES_MAX];
+
+    pthread_mutex_t lock; /* Guards the fields below, and the appending of stacks. */
+    struct usage_source *sources;
+    struct usage_access *accesses;
+    size_t access_count;
+};
+
+/** Add @amount to @counter, and return the value that it had before. */
+static inline uint64_t usage_add(_Atomic uint64_t *counter, uint64_t amount)
+{
+    return atomic_fetch_add_explicit(counter, amount, memory_order_relaxed);
+}
+
+/** Return the counters of @io. */
+struct usage_state *usage_of(struct io *io);
+
+/** Copy the counters of @io, including those of its sources. */
+void usage_read(struct io *io, struct usage *ret_usage);
+
+/** Raise @counter to at least @value. */
+void usage_raise(_Atomic uint64_t *counter, uint64_t value);
+
+/** Include @source in the counters of @io. The caller must call usage_unregister(). */
+void usage_register(struct io *io, struct usage_source *source);
+
+/** Keep the final counts of @source, and forget it. Does nothing if it was never registered. */
+void usage_unregister(struct io *io, struct usage_source *source);
+
+/** Record one duration in @timing. */
+void usage_time(struct usage_timing *timing, uint64_t duration_ns);
+
+/** Return the number of durations in @timing. */
+uint64_t usage_timing_count(const struct usage_timing *timing);
+
+/** Return the kind of the file at @path. */
+enum usage_file usage_file_of(const char *path);
+
+/** Record an operation that began at @start_ns and moved @bytes or failed. Return @error. */
+int usage_count_op(struct io *io,
+                   enum usage_file file,
+                   enum usage_op op,
+                   uint64_t start_ns,
+                   size_t bytes,
+                   int error);
+
+/** Record that an item left the queue @site, which it entered at @since_ns (0 if unknown). */
+void usage_dequeue(struct io *io, enum usage_site site, uint64_t since_ns);
+
+/** Count a cache lookup and, if a trace is running, record it. */
+void usage_lookup(struct io *io,
+                  enum usage_cache cache,
+                  enum usage_outcome outcome,
+                  const char *name,
+                  uint64_t key,
+                  uint64_t bytes);
+
+/** Like usage_lookup(), for a caller that counts the lookup itself. */
+void usage_trace(struct io *io,
+                 enum usage_cache cache,
+                 enum usage_outcome outcome,
+                 const char *name,
+                 uint64_t key,
+                 uint64_t bytes);
+
+/** Record cache lookups in @accesses, which has USAGE_ACCESSES_MAX elements. Return false if a
+ * trace is already running. */
+MUST_CHECK bool usage_trace_start(struct io *io, struct usage_access *accesses);
+
+/** Stop the trace. Return the number of lookups that it recorded. */
+size_t usage_trace_stop(struct io *io);
+
+/** Sample call stacks from now on. Return false if out of memory. */
+MUST_CHECK bool usage_sample_stacks(struct io *io);
+
+/** Return the entry for the caller's stack, or NULL if stacks are not sampled. When the table is
+ * full, new stacks share an entry without frames. */
+struct usage_stack *usage_find_stack(struct io *io, int subsystem);
+
+/** Return the name of @subsystem, such as "wal". */
+const char *usage_subsystem_name(size_t subsystem);
+
+/** Return the name of @site, such as "store". */
+const char *usage_site_name(size_t site);
+
+/** Return the name of the kind of @file, such as "segment". */
+const char *usage_file_name(size_t file);
+
+/** Return the name of @op, such as "read". */
+const char *usage_op_name(size_t op);
+
+/** Return the name of @cache, such as "write". */
+const char *usage_cache_name(size_t cache);
+
+/** Return the name of @outcome, such as "evicted". */
+const char *usage_outcome_name(size_t outcome);
+
+#endif /* IO_USAGE_H */
