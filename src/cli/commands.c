@@ -32,6 +32,7 @@ static const struct args_command *const commands[] = {
     &group_delete_command,
     &why_command,
     &top_command,
+    &slow_command,
     &cluster_status_command,
     &cluster_check_command,
     &cluster_transfer_command,

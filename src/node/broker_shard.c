@@ -360,6 +360,8 @@ enum pyr_err broker_open(struct io_loop *loop,
     broker->index = options->shard.index;
     broker->now_ns = io_now_mono_ns(io);
     broker->prng = prng_of(options->seed, 0);
+    broker->tracing.options = options->tracing;
+    broker->tracing.prng = prng_of(options->seed, 1);
     broker->scratch = io_alloc_raw(io, BROKER_SCRATCH_BYTES, BLOCK_BYTES);
     broker->rows = io_alloc_raw(io, BROKER_ROWS_BYTES, BLOCK_BYTES);
     broker->fetch_memory.bytes_max =

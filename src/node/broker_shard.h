@@ -37,6 +37,7 @@
 #include "node/identity.h"
 #include "partition/lifecycle.h"
 #include "stats/snapshot.h"
+#include "trace/trace.h"
 
 struct broker_shard;
 struct shard_msg;
@@ -131,11 +132,22 @@ struct broker_node {
     uint32_t requests_max;
 };
 
+/* Selects the requests whose traces a shard reports. All zeros select none. */
+struct broker_tracing {
+    uint64_t slow_ns;       /* Report every request that takes this long; 0 for none. */
+    uint32_t sample_one_in; /* Sample one in this many requests; 0 for none. */
+    uint32_t traces_per_s;  /* The limit on sampled requests; 0 turns sampling off. */
+    /** Called on the shard's thread. It must not block. */
+    void (*record)(void *ctx, const struct trace *trace);
+    void *ctx;
+};
+
 struct broker_options {
     const struct broker_node *node;
     struct broker_env env;
     struct shard_options shard;      /* Storage options. Their delete_grace_ns is ignored. */
     struct stats_counters *counters; /* Request counters, owned by the caller. May be NULL. */
+    struct broker_tracing tracing;
     uint64_t seed;
     /* Memory for fetch results that are not sent yet; 0 means FETCH_MEMORY_BYTES_DEFAULT. */
     uint64_t fetch_bytes_max;

@@ -183,6 +183,6 @@ void broker_count_op(struct broker_shard *broker, const struct op *op)
     } else if (op_rules_of(op)->is_read || op->kind == OP_PRODUCER_ID) {
         category = STATS_REQUEST_META;
     }
-    count.latency_ns = io_now_mono_ns(broker->io) - op->since_ns;
+    count.latency_ns = broker->now_ns - op->since_ns;
     stats_count(broker->counters, category, &count);
 }

@@ -39,6 +39,7 @@ struct op_queue {
 
 /* Where and how one kind of operation runs. Exactly one of the start functions is set. */
 struct op_rules {
+    const char *name; /* For traces and the slow log. */
     /* Starts an operation that addresses a partition. */
     void (*start_on)(struct hosted_partition *hosted, struct op *op);
     void (*start)(struct broker_shard *broker, struct op *op);
@@ -152,6 +153,7 @@ struct hosted_partition {
     uint32_t deferred_count;
     struct op_queue awaiting_space;  /* Produces waiting for cache space. */
     struct op_queue awaiting_commit; /* Produces appended and waiting for commit. */
+    uint64_t traced_sync_ns;         /* The end of the last fsync that their traces include. */
     /* Committed deletions of records, waiting for the log start offset to advance. */
     struct op_queue awaiting_trim;
     struct op_queue fetching; /* Fetches waiting for records. */
@@ -251,6 +253,27 @@ struct backlog {
     bool is_behind; /* The time slice ended before the work did. */
 };
 
+/* A follower that had not acknowledged a sampled write when the write completed. */
+struct late_ack {
+    struct node_id node; /* 0 once it has. */
+    struct log_id log;
+    int64_t offset_end;
+    uint64_t appended_ns;
+    struct trace_context context;
+};
+
+#define LATE_ACKS_MAX 128
+
+/* See service/tracing.h. */
+struct tracing {
+    struct broker_tracing options;
+    struct prng prng;
+    uint64_t second_end_ns;
+    uint32_t sample_count;               /* Samples taken in the second that ends then. */
+    struct late_ack late[LATE_ACKS_MAX]; /* A ring that overwrites its oldest entry. */
+    uint64_t late_count;
+};
+
 struct broker_shard {
     const struct broker_node *node;
     struct broker_env env;
@@ -281,6 +304,7 @@ struct broker_shard {
     struct fetch_memory fetch_memory;
     struct validator validator;
     struct backlog backlog;
+    struct tracing tracing;
     struct time_lookups lookups;
     uint32_t read_count;             /* Segment reads on the job pool or waiting for it. */
     uint32_t read_job_count;         /* Segment reads on the job pool. */

@@ -36,8 +36,9 @@ node_lib = static_library('node',
   'service/routing.c',
   'service/service.c',
   'service/status.c',
+  'service/tracing.c',
   'service/validator.c',
-  include_directories: includes, dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, metadata_dep, group_dep, stats_dep],
+  include_directories: includes, dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, metadata_dep, group_dep, stats_dep, trace_dep],
   pic: true, gnu_symbol_visibility: 'hidden')
 node_dep = declare_dependency(link_with: node_lib, include_directories: includes,
-  dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, metadata_dep, group_dep, stats_dep])
+  dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, metadata_dep, group_dep, stats_dep, trace_dep])

@@ -5,7 +5,6 @@
 
 #include "base/limits.h"
 #include "record/compress.h"
-#include "record/iterator.h"
 
 /* When estimating the work of decompressing gzip or zstd, count each input byte this many times.
  * These codecs build Huffman tables for each block, so input that consists of tiny blocks takes a
@@ -104,6 +103,16 @@ static enum pyr_err check_timestamps(const struct batch_validation *validation,
     return PYR_OK;
 }
 
+static void visit_records(const struct batch_validation *validation, struct bytes records)
+{
+    struct record_iter walk;
+    struct record_view view;
+
+    record_iter_init(&walk, &validation->header, records);
+    while (record_iter_next(&walk, &view) && validation->visit(validation->ctx, &view)) {
+    }
+}
+
 enum pyr_err batch_validate_records(struct batch_validation *validation,
                                     uint8_t *scratch,
                                     struct pyr_error *reterr)
@@ -130,6 +139,9 @@ enum pyr_err batch_validate_records(struct batch_validation *validation,
     if (err == PYR_OK) {
         err =
             records_check_produced(&validation->header, records, validation->is_compacted, reterr);
+    }
+    if (err == PYR_OK && validation->visit) {
+        visit_records(validation, records);
     }
     if (err == PYR_OK && validation->has_time_limits) {
         return check_timestamps(validation, records, reterr);

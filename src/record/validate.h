@@ -17,7 +17,7 @@
 #ifndef RECORD_VALIDATE_H
 #define RECORD_VALIDATE_H
 
-#include "record/batch.h"
+#include "record/iterator.h"
 
 /* A batch whose header is valid and whose records have yet to be validated. */
 struct batch_validation {
@@ -34,6 +34,9 @@ struct batch_validation {
     bool has_time_limits;
     int64_t earliest_ms;
     int64_t latest_ms;
+    /* If the caller sets this, it is called for each valid record until it returns false. */
+    bool (*visit)(void *ctx, const struct record_view *record);
+    void *ctx;
 };
 
 /**

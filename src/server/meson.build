@@ -24,6 +24,7 @@ server_lib = static_library('server', files(
   'load_config.c',
   'signals.c',
   'status.c',
+  'tracer.c',
   'shard_thread.c'), server_dashboard,
   include_directories: includes, implicit_include_directories: false,
   dependencies: server_deps, gnu_symbol_visibility: 'hidden')

@@ -23,6 +23,7 @@
 #include "server/map_guard.h"
 #include "server/memory_plan.h"
 #include "server/pages.h"
+#include "server/tracer.h"
 
 /* Time allowed for an opened shard to start running. */
 #define START_NS (60 * NS_PER_S)
@@ -53,6 +54,7 @@ struct server {
     struct seed_node seeds[CONFIG_NODES_MAX];
     struct broker_node node;
     struct stats *stats;
+    struct tracer *tracer;
     struct port client_port;
     struct port kafka_port;
     struct port http_port;
@@ -513,6 +515,7 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
         .broker = {.node = &server->node,
                    .env = network_broker_env(&server->network),
                    .shard = shard_options_of(server, server->dir.shards),
+                   .tracing = tracer_shard_options(server->tracer, server->dir.shards),
                    .fetch_bytes_max = socket_server_fetch_bytes(server->clients)},
         .ctx = server,
         .after_iteration = on_loop_iteration,
@@ -564,10 +567,11 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                                    .get_info = get_info,
                                    .health = get_health,
                                    .lock = PTHREAD_MUTEX_INITIALIZER};
-    const struct http_options options = {.io = server->io,
-                                         .address = server->http_port.address,
-                                         .hosts = server->http_hosts,
-                                         .tables = {{pages_routes, &server->pages}}};
+    const struct http_options options = {
+        .io = server->io,
+        .address = server->http_port.address,
+        .hosts = server->http_hosts,
+        .tables = {{pages_routes, &server->pages}, {tracer_routes, server->tracer}}};
     enum pyr_err err = http_open(&options, &server->http, reterr);
     port_release(&server->http_port);
     if (err != PYR_OK) {
@@ -628,6 +632,7 @@ static bool server_teardown(struct server *server)
         return false;
     }
     socket_server_destroy(server->clients);
+    tracer_close(server->tracer);
     network_close(&server->network);
     view_publisher_deinit(&server->views, server->io);
     stats_destroy(server->stats);
@@ -651,6 +656,10 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
     if (err == PYR_OK) {
         log_guarantees(server);
         err = start_network(server, reterr);
+    }
+    if (err == PYR_OK) {
+        err = tracer_open(server->io, &server->options.config->node, server->options.logger,
+                          &server->tracer, reterr);
     }
     if (err == PYR_OK) {
         err = start_workers(server, reterr);

@@ -448,6 +448,7 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
          * sync does that. */
     } else if (wal->unsynced_end == 0) {
         wal->durable_position = end; /* WAL-1 */
+        wal->sync_start_ns = wal->sync_start_ns > 0 ? wal->sync_start_ns : flush->start_ns;
     } else {
         wal->durable_wanted = end > wal->durable_wanted ? end : wal->durable_wanted;
     }

@@ -183,6 +183,7 @@ struct wal {
     /* Positions. */
     uint64_t written_position;
     uint64_t durable_position;
+    uint64_t sync_start_ns;  /* See wal_take_sync_start_ns(). */
     uint64_t durable_wanted; /* A caller is waiting for this position to be durable. */
     /* WAL position after the last write that still needs a sync; 0 if there is none. */
     uint64_t unsynced_end;

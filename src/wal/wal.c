@@ -339,6 +339,14 @@ uint64_t wal_durable_position(const struct wal *wal)
 
 /* -- Statistics -- */
 
+uint64_t wal_take_sync_start_ns(struct wal *wal)
+{
+    uint64_t start_ns = wal->sync_start_ns;
+
+    wal->sync_start_ns = 0;
+    return start_ns;
+}
+
 void wal_usage(const struct wal *wal, struct wal_usage *ret_usage)
 {
     *ret_usage = (struct wal_usage){

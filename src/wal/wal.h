@@ -347,6 +347,10 @@ uint64_t wal_written_position(const struct wal *wal);
 /** Return the WAL position up to which everything is on stable storage (WAL-1). */
 uint64_t wal_durable_position(const struct wal *wal);
 
+/** Return when the oldest durable write that has completed since the last call was submitted.
+ * Return 0 if there is none, or if latency is not measured. */
+uint64_t wal_take_sync_start_ns(struct wal *wal);
+
 /** Return the state. If the WAL has failed and @ret_reason is not NULL, store the cause there. */
 enum wal_state wal_state(const struct wal *wal, struct pyr_error *ret_reason);
 

@@ -33,7 +33,7 @@ enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
 
 /* Supported protocol versions. */
 #define WIRE_VERSION_MIN 1
-#define WIRE_VERSION     1
+#define WIRE_VERSION     2
 
 /* Until the cluster is formed, nodes reject requests with PYR_ERR_BUSY and a message that starts
  * with this text. */

@@ -4,6 +4,7 @@
 Each key has a test value and a probe. The probe sets up the cluster and returns a predicate. The predicate must
 become true with the value set, and must stay false for the same length of time without it.
 """
+import collections
 import concurrent.futures
 import contextlib
 import http.client
@@ -17,6 +18,7 @@ import unittest
 from pathlib import Path
 
 import clients
+import collector
 import harness
 import preload
 import wire
@@ -106,6 +108,38 @@ key("log.file", "own.log")(has_files("own.log"))
 def logs_clients(cluster):
     node = begin(cluster)
     return lambda: "client_connected" in node.log.read_text()
+
+
+@key("tracing.slow_request_ms", 1, beside={"tracing.slow_request_ms": 0})
+def logs_slow_requests(cluster):
+    begin(cluster, kib=2000)
+    return lambda: typed(cluster, "slow")["latest"]
+
+
+def exports(name, value, beside, count=1):
+    """Register a probe that passes once @count fetches of one burst have been exported."""
+    sinks = collections.defaultdict(collector.Collector)  # One for each cluster.
+
+    def url(node):
+        return sinks[node.directory].url
+
+    def probe(cluster):
+        sink = sinks[begin(cluster).directory]
+        cluster.closing.callback(sink.close)
+        log = clients.find_partition(cluster, "t", 0)["log"]
+        with cluster.connect(1) as client:
+            for _ in range(count):
+                client.send("FETCH", log=log, bytes_max=1)
+            for _ in range(count):
+                client.response()
+        return lambda: sum(span["name"] == "fetch" for span in sink.spans()) >= count
+
+    key(name, value or url, beside={"tracing.otlp_url": url, "tracing.slow_request_ms": 0, "tracing.sample_one_in": 1, **beside})(probe)
+
+
+exports("tracing.otlp_url", None, {"tracing.otlp_url": ""})
+exports("tracing.sample_one_in", 1, {"tracing.sample_one_in": 0})
+exports("tracing.traces_per_s", 10000, {"tracing.traces_per_s": 1}, count=100)
 
 
 @key("node.rack", lambda node: "left" if node.number < 4 else "right", nodes=4)

@@ -275,6 +275,7 @@ class Client:
         self.socket = socket.create_connection((host.strip("[]"), int(port)), timeout_s)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.correlation, self.version = 0, 1
+        self.shard_key = 0  # Must be set to reach a log on a node that has several shards.
         self.hello, _ = self.call("CLIENT_HELLO", version_min=1, version_max=version_max or TABLES.version,
                                   client="wire.py")
         self.version = self.hello["version"]
@@ -300,7 +301,7 @@ class Client:
     def send(self, kind, payload=b"", **fields):
         """Send a request and return its correlation id."""
         self.correlation += 1
-        self.socket.sendall(encode(kind, fields, payload, self.version, 0, self.correlation))
+        self.socket.sendall(encode(kind, fields, payload, self.version, self.shard_key, self.correlation))
         return self.correlation
 
     def response(self):

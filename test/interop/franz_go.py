@@ -21,20 +21,25 @@ RECORD_COUNT = 100_000  # Per ETL test. The suite's default is 500,000.
 SECONDS_MAX = 900
 
 
-def build(directory):
+def download(go, module, directory, env):
+    output = interop.run(go, "mod", "download", "-json", module, cwd=directory, env=env)
+    return json.loads(output[output.index("{"):])["Dir"]
+
+
+def install_go(directory):
+    """Download the Go toolchain to @directory/go. Return the path of its go command, and the environment for it."""
     env = {"GOPATH": str(directory / "go"), "GOMODCACHE": str(directory / "go" / "modules"),
            "GOCACHE": str(directory / "go" / "cache"), "GOFLAGS": "-modcacherw", "GOTOOLCHAIN": "local", "CGO_ENABLED": "0"}
-
-    def download(go, module):
-        output = interop.run(go, "mod", "download", "-json", module, cwd=directory, env=env)
-        return json.loads(output[output.index("{"):])["Dir"]
-
     architecture = interop.run("go", "env", "GOARCH", env=env).strip()
-    toolchain = download("go", f"golang.org/toolchain@v0.0.1-{TOOLCHAIN}.linux-{architecture}")
+    toolchain = download("go", f"golang.org/toolchain@v0.0.1-{TOOLCHAIN}.linux-{architecture}", directory, env)
     interop.run("chmod", "-R", "+x", f"{toolchain}/bin", f"{toolchain}/pkg/tool")  # A module does not record file modes.
-    env["GOROOT"] = toolchain
-    shutil.copytree(download(f"{toolchain}/bin/go", MODULE), directory / "source")
-    interop.run(f"{toolchain}/bin/go", "test", "-c", "-vet=off", "-o", directory / "kgo.test", "./pkg/kgo",
+    return f"{toolchain}/bin/go", env | {"GOROOT": toolchain}
+
+
+def build(directory):
+    go, env = install_go(directory)
+    shutil.copytree(download(go, MODULE, directory, env), directory / "source")
+    interop.run(go, "test", "-c", "-vet=off", "-o", directory / "kgo.test", "./pkg/kgo",
                 cwd=directory / "source", env=env, seconds_max=3600)
     shutil.rmtree(directory / "go")
 

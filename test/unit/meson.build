@@ -9,6 +9,7 @@ foreach module : [
   'config',
   'io',
   'stats',
+  'trace',
   'wal',
   'segment',
   'transport',

@@ -29,7 +29,8 @@ PROCESS = "exit _exit abort quick_exit atexit signal sigaction setrlimit getenv 
 TOOLING = {"admin", "protocol/http"}
 # In src/: what only some modules or files may call.
 BOUND = [
-    (PRINTS, TOOLING | {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
+    # trace writes only to the stream that its caller passes.
+    (PRINTS, TOOLING | {"trace", "server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
      "library code does not print: return an error or a log event"),
     # embed makes its handles before there is an io to ask; a thread in the resolver may outlast io.
     (HEAP, TOOLING | {"io", "embed", "server", "cli", "load", "client", "src/transport/socket_dial.c"}, "R36",

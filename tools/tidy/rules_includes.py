@@ -5,7 +5,7 @@ import re
 from .source import Problem
 
 # R1. Each module and the modules it may include, as docs/architecture.md has them.
-_TO_3 = ["base", "record", "quorum", "wire", "config", "io", "stats", "wal", "segment",
+_TO_3 = ["base", "record", "quorum", "wire", "config", "io", "stats", "trace", "wal", "segment",
          "replication"]
 _TO_4 = _TO_3 + ["partition"]
 _TO_5 = _TO_4 + ["kv"]
@@ -19,6 +19,7 @@ MAY_INCLUDE = {
     "config": ["base"],
     "io": ["base"],
     "stats": ["base", "io"],
+    "trace": ["base", "io"],
     "wal": ["base", "io"],
     "segment": ["base", "record", "io"],
     "replication": ["base", "record", "quorum"],

@@ -6,6 +6,7 @@
  */
 #include "node/internal.h"
 #include "node/peer/codec.h"
+#include "node/service/tracing.h"
 
 /* -- Sending -- */
 
@@ -42,6 +43,10 @@ void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg
     struct wire_message message = {.shard = hosted->key};
 
     peer_msg_to_wire(msg, &message);
+    if (message.kind == WIRE_APPEND_RESPONSE && msg->message.as.response.buffered == 0) {
+        message.as.append_response.wal_write_ns = hosted->partition->last_sync.wal_write_ns;
+        message.as.append_response.fsync_ns = hosted->partition->last_sync.fsync_ns;
+    }
     broker_send(hosted->broker, to->node, priority_of(msg->message.kind), &message);
 }
 
@@ -131,6 +136,12 @@ void rpc_receive(struct broker_shard *broker,
 
     if (peer_msg_from_wire(message, &msg)) {
         hosted = hosted_find(broker, &msg.envelope.log);
+    }
+    const struct wire_append_response *ack = &message->as.append_response;
+    if (hosted && message->kind == WIRE_APPEND_RESPONSE &&
+        ack->outcome == CONSENSUS_OUTCOME_MATCHED) {
+        tracing_on_ack(hosted, message->sender.node, ack->held > 0 ? ack->held : ack->durable,
+                       (struct partition_sync){ack->wal_write_ns, ack->fsync_ns, broker->now_ns});
     }
     bool waits = hosted && (hosted->deferred_first || msg_deliver(hosted, &msg) == PYR_ERR_BUSY);
     if (waits) {

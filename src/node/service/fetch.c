@@ -394,12 +394,14 @@ static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fet
 /* Serve @fetch, which is in no queue, or else park it. */
 static enum fetch_progress fetch_run(struct hosted_partition *hosted, struct fetch_op *fetch)
 {
+    trace_enter(&fetch->op.timer, TRACE_READ, hosted->broker->now_ns);
     enum fetch_progress progress = fetch_try(hosted, fetch);
 
     if (progress != FETCH_DONE) {
         queue_push(&hosted->fetching, &fetch->op);
     }
     if (progress == FETCH_SLEEPS) {
+        trace_enter(&fetch->op.timer, TRACE_WAIT, hosted->broker->now_ns);
         hosted_wake_at(hosted, fetch_deadline_ns(hosted, fetch));
     }
     return progress;

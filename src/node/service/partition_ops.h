@@ -56,6 +56,9 @@ struct produce_op {
     struct batch_validation validation;
     bool is_validated; /* The batch's records are valid. */
     struct replica_response response;
+    uint64_t appended_ns;
+    struct trace_replica replicas[REPLICATION_FACTOR_MAX]; /* The voters, with the leader. */
+    uint32_t replica_count;
 };
 
 enum read_level {

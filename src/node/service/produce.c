@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "node/service/tracing.h"
 #include "node/service/validator.h"
 #include "record/compress.h"
 
@@ -278,9 +279,17 @@ static enum status append_op(struct hosted_partition *hosted,
     if (produce->op.kind == OP_DELETE_RECORDS) {
         return status_of(delete_records(hosted, produce, reterr));
     }
+    trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
     enum pyr_err err = validator_check(hosted->broker, produce, reterr);
-    return err != PYR_OK ? validator_status(err)
-                         : status_of(produce_append(hosted, produce, reterr));
+    tracing_enter(hosted->broker, &produce->op, TRACE_APPEND);
+    enum status status =
+        err != PYR_OK ? validator_status(err) : status_of(produce_append(hosted, produce, reterr));
+    if (status == STATUS_OK) {
+        tracing_on_append(hosted, produce);
+    } else {
+        trace_enter(&produce->op.timer, TRACE_QUEUE, hosted->broker->now_ns);
+    }
+    return status;
 }
 
 /* Append queued operations until the cache is full or a batch has to wait for validation. */
@@ -316,8 +325,9 @@ static enum status check_batch(const struct hosted_partition *hosted,
     const struct produce_limits *limits = &hosted->limits;
     struct batch_validation *validation = &produce->validation;
     struct batch_header header;
-    enum pyr_err err = batch_validate_header(produce->batch, validation, reterr);
 
+    trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
+    enum pyr_err err = batch_validate_header(produce->batch, validation, reterr);
     if (err == PYR_OK && produce->batch.count > limits->batch_bytes_max) {
         err = err_set(reterr, PYR_ERR_TOO_LARGE,
                       "the batch has %zu bytes, but the topic's max.message.bytes is %" PRIu32
@@ -332,6 +342,8 @@ static enum status check_batch(const struct hosted_partition *hosted,
         validation->latest_ms =
             limits->after_ms_max < INT64_MAX - now_ms ? now_ms + limits->after_ms_max : INT64_MAX;
     }
+    validation->visit = hosted->broker->tracing.options.traces_per_s ? tracing_find_parent : NULL;
+    validation->ctx = &produce->op;
     validation->is_compacted = hosted->partition->options.is_compacted;
     if (err == PYR_ERR_UNSUPPORTED && batch_header_read(produce->batch, &header, NULL) == PYR_OK &&
         batch_is_transactional(&header)) {
@@ -356,12 +368,20 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
     queue_push(&hosted->awaiting_space, op);
     if (hosted->awaiting_space.first == op) {
         append_queued(hosted);
+    } else {
+        tracing_enter(hosted->broker, op, TRACE_QUEUE);
     }
     hosted_wake(hosted);
 }
 
 bool produce_poll(struct hosted_partition *hosted)
 {
+    const struct partition *partition = hosted->partition;
+
+    if (hosted->traced_sync_ns != partition->last_sync.end_ns) {
+        hosted->traced_sync_ns = partition->last_sync.end_ns;
+        tracing_on_ack(hosted, hosted->self.node, partition->offset_durable, partition->last_sync);
+    }
     append_queued(hosted);
     respond_to_committed(hosted);
     respond_to_trims(hosted);

@@ -16,6 +16,7 @@
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
 #include "node/service/group_ops.h"
+#include "node/service/tracing.h"
 #include "node/shard_msg.h"
 
 enum {
@@ -183,6 +184,9 @@ void service_submit(struct session *session, struct op *op)
     ASSERT(!op->session); /* An operation is submitted only once. */
 
     op_attach(broker, op);
+    broker->now_ns = io_now_mono_ns(broker->io);
+    op->timer.start_ns = op->timer.start_ns > 0 ? op->timer.start_ns : broker->now_ns;
+    trace_enter(&op->timer, TRACE_QUEUE, broker->now_ns);
     op->session = session;
     op->shard = rule->needs_shard_0 ? 0 : op->shard_key % broker->node->dir->shards;
     op->away_count = 1;
@@ -195,7 +199,6 @@ void service_submit(struct session *session, struct op *op)
         mail_send(broker, op->shard, &op->mail, MAIL_OP);
         return;
     }
-    broker->now_ns = io_now_mono_ns(broker->io);
     service->needs_step = true;
     op_arrive(broker, op);
 }
@@ -222,6 +225,7 @@ void service_release(struct op *op)
     struct fetch_op *fetch = op->kind == OP_FETCH ? (struct fetch_op *)op : NULL;
     ASSERT(!list_is_linked(&op->session_link));
 
+    tracing_on_release(op);
     if (fetch && fetch->result) {
         if (op->shard == op->origin->index) {
             fetch_result_free(op->origin, fetch->result);

@@ -10,6 +10,7 @@
 #include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
 #include "node/service/group_host.h"
+#include "node/service/tracing.h"
 
 /* -- Statuses -- */
 
@@ -58,39 +59,42 @@ static void metadata_start(struct broker_shard *broker, struct op *op)
 #define ADMIN_RULES .start = forwarder_start, .needs_shard_0 = true
 
 static const struct op_rules rules[OP_KIND_COUNT] = {
-    [OP_PRODUCE] = {WRITE_RULES},
-    [OP_RAISE_TOKEN] = {WRITE_RULES},
-    [OP_DELETE_RECORDS] = {WRITE_RULES},
-    [OP_FETCH] = {.start_on = fetch_start,
+    [OP_PRODUCE] = {.name = "produce", WRITE_RULES},
+    [OP_RAISE_TOKEN] = {.name = "raise_token", WRITE_RULES},
+    [OP_DELETE_RECORDS] = {.name = "delete_records", WRITE_RULES},
+    [OP_FETCH] = {.name = "fetch",
+                  .start_on = fetch_start,
                   .cancel = fetch_cancel,
                   .is_read = true,
                   .is_long_poll = true},
-    [OP_FIND_OFFSET] = {.start_on = list_offsets_start, .is_read = true},
-    [OP_PRODUCER_ID] = {.start = producer_id_start, .needs_shard_0 = true},
+    [OP_FIND_OFFSET] = {.name = "list_offsets", .start_on = list_offsets_start, .is_read = true},
+    [OP_PRODUCER_ID] = {.name = "producer_id", .start = producer_id_start, .needs_shard_0 = true},
 
-    [OP_OFFSETS_COMMIT] = {.start_on = group_enqueue},
-    [OP_OFFSETS_FETCH] = {.start_on = group_enqueue},
-    [OP_OFFSETS_DELETE] = {.start_on = group_enqueue},
-    [OP_GROUP_JOIN] = {WAIT_RULES},
-    [OP_GROUP_SYNC] = {WAIT_RULES},
-    [OP_GROUP_HEARTBEAT] = {.start_on = group_enqueue},
-    [OP_GROUP_LEAVE] = {.start_on = group_enqueue},
-    [OP_GROUP_LIST] = {.start_on = group_enqueue},
-    [OP_GROUP_DESCRIBE] = {.start_on = group_enqueue},
-    [OP_GROUP_DELETE] = {.start_on = group_enqueue},
+    [OP_OFFSETS_COMMIT] = {.name = "offsets_commit", .start_on = group_enqueue},
+    [OP_OFFSETS_FETCH] = {.name = "offsets_fetch", .start_on = group_enqueue},
+    [OP_OFFSETS_DELETE] = {.name = "offsets_delete", .start_on = group_enqueue},
+    [OP_GROUP_JOIN] = {.name = "group_join", WAIT_RULES},
+    [OP_GROUP_SYNC] = {.name = "group_sync", WAIT_RULES},
+    [OP_GROUP_HEARTBEAT] = {.name = "group_heartbeat", .start_on = group_enqueue},
+    [OP_GROUP_LEAVE] = {.name = "group_leave", .start_on = group_enqueue},
+    [OP_GROUP_LIST] = {.name = "group_list", .start_on = group_enqueue},
+    [OP_GROUP_DESCRIBE] = {.name = "group_describe", .start_on = group_enqueue},
+    [OP_GROUP_DELETE] = {.name = "group_delete", .start_on = group_enqueue},
 
-    [OP_TOPIC_CREATE] = {ADMIN_RULES},
-    [OP_TOPIC_ALTER] = {ADMIN_RULES},
-    [OP_TOPIC_DELETE] = {ADMIN_RULES},
-    [OP_TOPIC_RESTORE] = {ADMIN_RULES},
-    [OP_REASSIGN] = {ADMIN_RULES},
-    [OP_FORCE_RECONFIGURE] = {.start_on = force_reconfigure_start},
-    [OP_LEADER_MOVE] = {.start_on = leader_move_start},
-    [OP_LEADER_REQUEST] = {.start = leader_request_start},
-    [OP_DECOMMISSION] = {.start = controller_enqueue, .needs_shard_0 = true},
-    [OP_LOG_USAGE] = {.start = log_usage_start, .is_read = true},
-    [OP_NODE_STATUS] = {.start = node_status_start, .is_read = true},
-    [OP_METADATA] = {.start = metadata_start, .is_read = true},
+    [OP_TOPIC_CREATE] = {.name = "topic_create", ADMIN_RULES},
+    [OP_TOPIC_ALTER] = {.name = "topic_alter", ADMIN_RULES},
+    [OP_TOPIC_DELETE] = {.name = "topic_delete", ADMIN_RULES},
+    [OP_TOPIC_RESTORE] = {.name = "topic_restore", ADMIN_RULES},
+    [OP_REASSIGN] = {.name = "reassign", ADMIN_RULES},
+    [OP_FORCE_RECONFIGURE] = {.name = "force_reconfigure", .start_on = force_reconfigure_start},
+    [OP_LEADER_MOVE] = {.name = "leader_move", .start_on = leader_move_start},
+    [OP_LEADER_REQUEST] = {.name = "leader_request", .start = leader_request_start},
+    [OP_DECOMMISSION] = {.name = "decommission",
+                         .start = controller_enqueue,
+                         .needs_shard_0 = true},
+    [OP_LOG_USAGE] = {.name = "log_usage", .start = log_usage_start, .is_read = true},
+    [OP_NODE_STATUS] = {.name = "node_status", .start = node_status_start, .is_read = true},
+    [OP_METADATA] = {.name = "metadata", .start = metadata_start, .is_read = true},
 };
 
 const struct op_rules *op_rules_of(const struct op *op)
@@ -185,6 +189,8 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
     struct pyr_error error;
     enum status status = authorize(op, hosted, &error);
 
+    /* A group join or sync waits for the other members. A fetch sets its own stages. */
+    trace_enter(&op->timer, rule->is_long_poll ? TRACE_WAIT : TRACE_EXECUTE, broker->now_ns);
     if (status != STATUS_OK) {
         op_fail_as(broker, op, status, error.message);
     } else if (broker->is_stopping && op->kind != OP_NODE_STATUS) {
@@ -241,6 +247,7 @@ void op_complete(struct broker_shard *broker, struct op *op, enum status status)
     }
     op->status = status;
     op->message = op->message ? op->message : status_text(status);
+    tracing_on_complete(broker, op);
     broker_count_op(broker, op);
     routing_return(broker, op);
 }

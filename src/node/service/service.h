@@ -29,6 +29,7 @@
 #include "base/log_id.h"
 #include "base/node_id.h"
 #include "io/region.h"
+#include "trace/trace.h"
 
 struct broker_shard;
 struct op_queue;
@@ -112,6 +113,8 @@ struct op {
     /* The leader epoch that the client expects. It is checked only if `has_leader_epoch` is set. */
     int32_t leader_epoch;
     bool has_leader_epoch;
+    /* The front end may set timer.start_ns to the time at which it began to decode the request. */
+    struct trace_timer timer;
 
     /* Results. */
     enum status status;
@@ -140,6 +143,7 @@ struct op {
     struct op *previous;
     uint64_t since_ns;
     uint64_t deadline_ns;
+    struct trace_context trace;
 };
 
 /** Return the library's error code for @status. */
@@ -177,7 +181,7 @@ bool service_is_overloaded(const struct broker_shard *broker);
 bool service_lacks_fetch_memory(const struct broker_shard *broker);
 
 /* The size of the memory that service_op_create returns. */
-#define OP_BLOCK_BYTES 1024
+#define OP_BLOCK_BYTES 1216
 
 /** Return a zeroed block of OP_BLOCK_BYTES that starts with a struct op, or NULL if out of memory.
  * The block comes from a pool in @broker; callers may also allocate operations themselves. The

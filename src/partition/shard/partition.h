@@ -68,6 +68,14 @@ struct partition_pending {
     uint64_t since_ns;      /* When the WAL entry was appended, if latency is being measured. */
 };
 
+/* How long the oldest append that an fsync covered took to become durable. All zeros if latency is
+ * not measured. */
+struct partition_sync {
+    uint64_t wal_write_ns; /* From the append until its durable write was submitted. */
+    uint64_t fsync_ns;     /* From then until `end_ns`. */
+    uint64_t end_ns;
+};
+
 /* What the scrub found in a log since the shard was opened; see partition/cleanup/scrub.c. */
 struct partition_scrub {
     uint64_t passes; /* Completed scrub passes over the log. */
@@ -260,6 +268,7 @@ struct partition {
     uint64_t checkpoint_number;
 
     struct partition_scrub scrub;
+    struct partition_sync last_sync;
 
     uint64_t appends;
     uint64_t appends_bytes;

@@ -57,6 +57,7 @@ void pending_pop_durable(struct shard *shard)
     uint32_t count = shard->pending_count;
     struct histogram *append_ns = shard->options.append_ns;
     uint64_t now_ns = append_ns && count > 0 ? io_now_mono_ns(shard->io) : 0;
+    uint64_t sync_start_ns = wal_take_sync_start_ns(shard->wal);
     while (shard->pending_count > 0) {
         const struct partition_pending *row = &shard->pending[shard->pending_first];
         if (row->position > durable) {
@@ -65,6 +66,11 @@ void pending_pop_durable(struct shard *shard)
         ASSERT(row->partition->pending_count > 0);
         if (append_ns) {
             histogram_record(append_ns, now_ns - row->since_ns, 1);
+        }
+        if (row->partition->last_sync.end_ns != now_ns) {
+            uint64_t start_ns = sync_start_ns > row->since_ns ? sync_start_ns : row->since_ns;
+            row->partition->last_sync =
+                (struct partition_sync){start_ns - row->since_ns, now_ns - start_ns, now_ns};
         }
         row->partition->pending_count--;
         row->partition->epoch_durable = row->promised_epoch;

@@ -67,6 +67,16 @@ void call_run_steps(struct call_state *state)
     while (state->step && state->pending_count == 0 && !state->sleep.is_started) {
         run(state, NULL);
     }
+    state->has_waited = true;
+    /* Until now, the completed operations have waited for the rest of the request. That is not
+     * their own slowness: the rest may be a long poll. */
+    uint64_t end_ns = call_is_finished(state) ? io_now_mono_ns(state->region.io) : 0;
+    for (struct call_op *entry = state->ops; end_ns > 0 && entry; entry = entry->next) {
+        if (entry->op->timer.stage == TRACE_RESPONSE) {
+            entry->op->timer.stage = TRACE_WAIT;
+            trace_enter(&entry->op->timer, TRACE_RESPONSE, end_ns);
+        }
+    }
 }
 
 bool call_is_finished(const struct call_state *state)
@@ -228,6 +238,7 @@ void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, 
     state->ops = entry;
     op->done = on_op_done;
     op->ctx = entry;
+    op->timer.start_ns = state->has_waited ? 0 : state->start_ns;
     if (!state->queued && is_in_window(state, op)) {
         state->pending_count++;
         service_submit(call->session, op);

@@ -62,6 +62,7 @@ struct call_state {
     size_t charged_bytes; /* This request's memory, as counted against the node's limit. */
 
     uint64_t start_ns;
+    bool has_waited;     /* The handler has waited for an operation or a timer. */
     struct call_op *ops; /* All operations that were submitted, newest first. */
     /* Operations that have not started, oldest first. They wait because a request may run only a
      * limited number of operations at once. */

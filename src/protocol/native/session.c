@@ -262,6 +262,7 @@ static void session_receive(struct protocol_session *session, const struct broke
     session->references++;
     request->session = session;
     request->frame = *frame;
+    request->as.op.timer.start_ns = io_now_mono_ns(broker->io);
     if (decode_request(broker, frame->bytes, &message, &error) != PYR_OK) {
         reject_frame(request, &error);
         return;

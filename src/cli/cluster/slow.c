@@ -1,0 +1,216 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog slow`: merges the slow logs of all nodes (trace/slow_log.h), and prints them.
+ */
+#include <cjson/cJSON.h>
+#include <stdlib.h>
+
+#include "admin/format.h"
+#include "base/time_units.h"
+#include "cli/cluster/view.h"
+#include "cli/commands.h"
+#include "transport/http_client.h"
+
+enum { TOP_MAX = 10, PAGE_BYTES_MAX = 1 << 20 };
+
+struct slow_options {
+    struct connect_options reach;
+    int64_t count;
+};
+
+static uint64_t number_of(const cJSON *row, const char *name)
+{
+    double value = cJSON_GetNumberValue(cJSON_GetObjectItem(row, name));
+    return value >= 0 && value < (double)INT64_MAX ? (uint64_t)value : 0;
+}
+
+static const char *text_of(const cJSON *row, const char *name)
+{
+    const char *value = cJSON_GetStringValue(cJSON_GetObjectItem(row, name));
+    return value ? value : "";
+}
+
+/* Move the rows of the list @name of @page into @list, which keeps the @count_max rows that have
+ * the largest @key, in descending order. */
+static void merge(cJSON *list, cJSON *page, const char *name, const char *key, int count_max)
+{
+    cJSON *rows = cJSON_GetObjectItem(page, name);
+
+    for (cJSON *row; (row = cJSON_DetachItemFromArray(rows, 0)) != NULL;) {
+        int at = 0;
+        for (cJSON *other = list->child; other; other = other->next) {
+            at += number_of(other, key) >= number_of(row, key);
+        }
+        (void)cJSON_AddNumberToObject(row, "node", (double)number_of(page, "node"));
+        (void)cJSON_InsertItemInArray(list, at, row);
+        cJSON_DeleteItemFromArray(list, count_max);
+    }
+}
+
+/* Return the slow log of @node, or NULL after printing a warning. */
+static cJSON *fetch_page(const struct view_node *node, uint32_t timeout_ms)
+{
+    char url[ADDRESS_BYTES_MAX + 32];
+    char *text = NULL;
+    size_t bytes = 0;
+    struct pyr_error error = {.message = "the response is not a slow log"};
+    struct http_call call = {.url = url,
+                             .timeout_ms = timeout_ms,
+                             .out = open_memstream(&text, &bytes),
+                             .out_bytes_max = PAGE_BYTES_MAX};
+
+    (void)snprintf(url, sizeof url, "http://%s/debug/slow", node->http_address);
+    bool is_read = node->is_up && call.out && http_call(&call, &error) == PYR_OK;
+    is_read = call.out && fclose(call.out) == 0 && is_read && call.status == 200;
+    cJSON *page = is_read ? cJSON_Parse(text) : NULL;
+    if (!page) {
+        (void)fprintf(stderr, "pyralog: slow: cannot read the slow log of node %d: %s\n",
+                      node->row->node.value, node->is_up ? error.message : node->trouble);
+    }
+    free(text);
+    return page;
+}
+
+/* Print the columns that both tables end with, and then each stage that took at least 1% of
+ * @total_ns. */
+static void print_stages(const cJSON *row, uint64_t total_ns)
+{
+    const cJSON *stages = cJSON_GetObjectItem(row, "stages");
+    const char *separator = "\n    ";
+
+    (void)printf("  %4d  %-14s %-16s %9s  %s", (int)number_of(row, "node"),
+                 text_of(row, "operation"), text_of(row, "partition"),
+                 format_duration(total_ns).text, text_of(row, "slowest_stage"));
+    if (number_of(row, "slowest_follower") > 0) {
+        (void)printf(" (node %d)", (int)number_of(row, "slowest_follower"));
+    }
+    for (const cJSON *stage = stages ? stages->child : NULL; stage; stage = stage->next) {
+        uint64_t stage_ns = number_of(stages, stage->string);
+        if (stage_ns > total_ns / 100) {
+            (void)printf("%s%s %s", separator, stage->string, format_duration(stage_ns).text);
+            separator = ", ";
+        }
+    }
+    (void)putchar('\n');
+}
+
+static void print_request(const cJSON *row)
+{
+    const cJSON *follower = NULL;
+
+    (void)printf("%s", format_time((int64_t)number_of(row, "time_ms")).text);
+    print_stages(row, number_of(row, "duration_ns"));
+    cJSON_ArrayForEach(follower, cJSON_GetObjectItem(row, "followers"))
+    {
+        uint64_t ack_ns = number_of(follower, "duration_ns");
+        uint64_t write_ns = number_of(follower, "wal_write_ns");
+        uint64_t fsync_ns = number_of(follower, "fsync_ns");
+        (void)printf("    follower %d: ", (int)number_of(follower, "node"));
+        if (cJSON_IsTrue(cJSON_GetObjectItem(follower, "has_acked"))) {
+            (void)printf("%s (network %s, wal_write %s, fsync %s)\n", format_duration(ack_ns).text,
+                         format_duration(ack_ns - write_ns - fsync_ns).text,
+                         format_duration(write_ns).text, format_duration(fsync_ns).text);
+        } else {
+            (void)printf("no ack yet\n");
+        }
+    }
+    (void)printf("    client %s, %s%s%s%s%s\n", text_of(row, "client"),
+                 format_bytes(number_of(row, "bytes")).text,
+                 text_of(row, "trace_id")[0] ? ", trace " : "", text_of(row, "trace_id"),
+                 text_of(row, "error")[0] ? ", failed: " : "", text_of(row, "error"));
+}
+
+static void print_tables(const cJSON *latest, const cJSON *top)
+{
+    static const char columns[] = "NODE  OPERATION      PARTITION         DURATION  SLOWEST STAGE";
+
+    if (!top->child) {
+        (void)printf("No slow requests. The threshold is set by tracing.slow_request_ms.\n");
+        return;
+    }
+    (void)printf("Latest slow requests:\n%-24s  %s\n", "TIME", columns);
+    for (const cJSON *row = latest->child; row; row = row->next) {
+        print_request(row);
+    }
+    (void)printf("\nTop ten by total time:\n%-12s %11s  %s\n", "REQUESTS", "LONGEST", columns);
+    for (const cJSON *row = top->child; row; row = row->next) {
+        (void)printf("%-12s %11s", format_count(number_of(row, "count")).text,
+                     format_duration(number_of(row, "max_ns")).text);
+        print_stages(row, number_of(row, "total_ns"));
+    }
+}
+
+static enum pyr_err print_logs(const struct view *view,
+                               const struct slow_options *options,
+                               struct pyr_error *reterr)
+{
+    cJSON *all = cJSON_CreateObject();
+    cJSON *latest = cJSON_AddArrayToObject(all, "latest");
+    cJSON *top = cJSON_AddArrayToObject(all, "top");
+    bool has_page = false;
+
+    for (uint32_t index = 0; latest && top && index < view->response->node_count; index++) {
+        cJSON *page =
+            fetch_page(&view->nodes[index], (uint32_t)(options->reach.timeout_ns / NS_PER_MS));
+        merge(latest, page, "latest", "time_ms", (int)options->count);
+        merge(top, page, "top", "total_ns", TOP_MAX);
+        has_page = has_page || page;
+        cJSON_Delete(page);
+    }
+    char *text = has_page ? cJSON_PrintUnformatted(all) : NULL;
+    enum pyr_err err = text ? PYR_OK : err_set(reterr, PYR_ERR_IO, "no slow log could be read");
+    if (text && options->reach.is_json) {
+        (void)puts(text);
+    } else if (text) {
+        print_tables(latest, top);
+    }
+    free(text);
+    cJSON_Delete(all);
+    return err;
+}
+
+static int slow_run(const struct args_command *command, int argc, char **argv)
+{
+    struct slow_options options = {.count = 0};
+    struct args_found found;
+    struct cli_session session;
+    struct pyr_error error;
+    struct view *view = NULL;
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
+
+    if (status >= 0 || (status = connect_open(command, &options.reach, &session)) >= 0) {
+        return status;
+    }
+    bool is_printed = view_open(session.client, NULL, &view, &error) == PYR_OK &&
+                      print_logs(view, &options, &error) == PYR_OK;
+    view_close(session.client, view);
+    connect_close(&session);
+    return is_printed ? 0 : args_fail(command, &error);
+}
+
+static const struct args_option slow_table[] = {
+    {.name = "count",
+     .short_name = 'c',
+     .value = "N",
+     .default_value = "10",
+     .kind = ARGS_NUMBER,
+     .field = offsetof(struct slow_options, count),
+     .range = {1, 1000},
+     .help = "how many of the latest slow requests to show"},
+    CONNECT_ROWS(offsetof(struct slow_options, reach), "print one JSON object"),
+};
+
+const struct args_command slow_command = {
+    .words = "pyralog slow",
+    .summary = "show slow requests, and where their time went",
+    .usage = (const char *const[]){"pyralog slow [options]", NULL},
+    .about =
+        (const char *const[]){
+            "Shows the latest requests that took at least tracing.slow_request_ms on any",
+            "node, with the time of each stage and of each follower. Then lists the ten",
+            "operations and partitions that have spent the most time in slow requests.", NULL},
+    .options = slow_table,
+    .option_count = sizeof slow_table / sizeof *slow_table,
+    .examples = (const char *const[]){"pyralog slow", "pyralog slow --count=100 --json", NULL},
+    .run = slow_run,
+};

@@ -1,0 +1,222 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/service/tracing.h"
+
+#include "base/time_units.h"
+
+bool tracing_find_parent(void *ctx, const struct record_view *record)
+{
+    struct op *op = ctx;
+    struct record_header header;
+    struct trace_context found;
+
+    /* A batch continues one trace: the first sampled one, or else the first. */
+    if (record_header_find(record, bytes_of_text("traceparent"), &header) &&
+        trace_parse_parent(header.value, &found) &&
+        (found.is_requested || op->trace.parent_id == 0)) {
+        op->trace = found;
+    }
+    return !op->trace.is_requested;
+}
+
+/* -- Replicas -- */
+
+void tracing_on_append(struct hosted_partition *hosted, struct produce_op *produce)
+{
+    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
+
+    tracing_enter(hosted->broker, &produce->op, TRACE_COMMIT);
+    produce->appended_ns = hosted->broker->now_ns;
+    for (int32_t index = 0; produce->response.result == REPLICA_APPENDED &&
+                            index < set->member_count && index < REPLICATION_FACTOR_MAX;
+         index++) {
+        produce->replicas[produce->replica_count++].node = (uint16_t)set->members[index].node.value;
+    }
+}
+
+static uint32_t capped_us(uint64_t ns, uint32_t us_max)
+{
+    return ns / NS_PER_US < us_max ? (uint32_t)(ns / NS_PER_US) : us_max;
+}
+
+/* @sync describes the oldest write that an fsync covered, so it may be too long for this one. */
+static void set_acked(struct trace_replica *replica, uint64_t since_ns, struct partition_sync sync)
+{
+    replica->has_acked = true;
+    replica->ack_us = capped_us(sync.end_ns > since_ns ? sync.end_ns - since_ns : 0, UINT32_MAX);
+    replica->fsync_us = capped_us(sync.fsync_ns, replica->ack_us);
+    replica->wal_write_us = capped_us(sync.wal_write_ns, replica->ack_us - replica->fsync_us);
+}
+
+static struct trace_replica *find_replica(struct produce_op *produce, struct node_id node)
+{
+    for (uint32_t index = 0; index < produce->replica_count; index++) {
+        if (produce->replicas[index].node == node.value) {
+            return &produce->replicas[index];
+        }
+    }
+    return NULL;
+}
+
+void tracing_on_ack(struct hosted_partition *hosted,
+                    struct node_id node,
+                    int64_t offset_end,
+                    struct partition_sync sync)
+{
+    struct tracing *tracing = &hosted->broker->tracing;
+
+    /* Start with the newest write, and stop at the writes that earlier acknowledgements covered. */
+    for (struct op *op = hosted->awaiting_commit.last; op; op = op->previous) {
+        struct produce_op *produce = (struct produce_op *)op;
+        struct trace_replica *replica = find_replica(produce, node);
+        if (replica && replica->has_acked) {
+            break;
+        }
+        if (replica && produce->response.proposal.offset_end <= offset_end) {
+            set_acked(replica, produce->appended_ns, sync);
+        }
+    }
+    for (size_t index = 0; index < LATE_ACKS_MAX && index < tracing->late_count; index++) {
+        struct late_ack *late = &tracing->late[index];
+        if (node_id_equal(late->node, node) && late->offset_end <= offset_end &&
+            log_id_equal(&late->log, &hosted->id)) {
+            struct trace trace = {.context = late->context,
+                                  .appended_ns = late->appended_ns,
+                                  .followers = {{.node = (uint16_t)node.value}},
+                                  .follower_count = 1};
+            set_acked(&trace.followers[0], late->appended_ns, sync);
+            tracing->options.record(tracing->options.ctx, &trace);
+            late->node.value = 0;
+        }
+    }
+}
+
+/* Divide the time that @produce has waited for its commit among the disk and the followers. */
+static void split_commit_wait(const struct broker_shard *broker, struct produce_op *produce)
+{
+    const struct trace_replica *own = find_replica(produce, broker->node->self.node);
+    struct trace_timer *timer = &produce->op.timer;
+    uint64_t start_ns = produce->appended_ns;
+    uint32_t last_us = 0;
+
+    for (uint32_t index = 0; index < produce->replica_count; index++) {
+        uint32_t ack_us = produce->replicas[index].ack_us;
+        last_us = ack_us > last_us ? ack_us : last_us;
+    }
+    timer->stage = produce->op.status == STATUS_OK ? TRACE_REPLICATION : TRACE_FSYNC;
+    if (own && own->has_acked) {
+        timer->stage = TRACE_WAL_WRITE;
+        trace_enter(timer, TRACE_FSYNC,
+                    start_ns + ((own->ack_us - own->fsync_us) * (uint64_t)NS_PER_US));
+        trace_enter(timer, TRACE_REPLICATION, start_ns + (own->ack_us * (uint64_t)NS_PER_US));
+    }
+    if (produce->op.status == STATUS_OK) { /* A failed write was still waiting for a replica. */
+        trace_enter(timer, TRACE_COMMIT, start_ns + (last_us * (uint64_t)NS_PER_US));
+    }
+}
+
+/* Remember the followers that the sampled @produce did not wait for, to add their spans later. */
+static void await_late_acks(struct broker_shard *broker, const struct produce_op *produce)
+{
+    struct tracing *tracing = &broker->tracing;
+
+    for (uint32_t index = 0; index < produce->replica_count; index++) {
+        struct node_id node = {produce->replicas[index].node};
+        if (!produce->replicas[index].has_acked && !node_id_equal(node, broker->node->self.node)) {
+            tracing->late[tracing->late_count++ % LATE_ACKS_MAX] =
+                (struct late_ack){node, produce->op.log, produce->response.proposal.offset_end,
+                                  produce->appended_ns, produce->op.trace};
+        }
+    }
+}
+
+/* -- Sampling and reporting -- */
+
+static bool is_slow(const struct tracing *tracing, const struct op *op)
+{
+    return tracing->options.slow_ns > 0 &&
+           trace_duration_ns(&op->timer) >= tracing->options.slow_ns;
+}
+
+/* Return whether to export the trace of @op. Only slow requests may use the second half of each
+ * second's budget, so clients that mark everything as sampled cannot crowd them out. */
+static bool take_sample(struct tracing *tracing, const struct op *op, uint64_t now_ns)
+{
+    const struct broker_tracing *options = &tracing->options;
+
+    if (now_ns >= tracing->second_end_ns) {
+        tracing->second_end_ns = now_ns + NS_PER_S;
+        tracing->sample_count = 0;
+    }
+    bool is_wanted =
+        op->trace.parent_id != 0
+            ? op->trace.is_requested
+            : options->sample_one_in > 0 && prng_chance(&tracing->prng, 1, options->sample_one_in);
+    bool is_taken = is_slow(tracing, op)
+                        ? tracing->sample_count < options->traces_per_s
+                        : is_wanted && 2 * tracing->sample_count < options->traces_per_s;
+    tracing->sample_count += is_taken;
+    return is_taken;
+}
+
+void tracing_on_complete(struct broker_shard *broker, struct op *op)
+{
+    struct tracing *tracing = &broker->tracing;
+    struct produce_op *produce = op->kind == OP_PRODUCE ? (struct produce_op *)op : NULL;
+
+    if (produce && produce->replica_count > 0) {
+        split_commit_wait(broker, produce);
+    }
+    tracing_enter(broker, op, TRACE_RESPONSE);
+    if (tracing->options.traces_per_s == 0 || !take_sample(tracing, op, broker->now_ns)) {
+        return;
+    }
+    if (op->trace.parent_id == 0) {
+        op->trace.trace_id[0] = prng_next(&tracing->prng) | 1;
+        op->trace.trace_id[1] = prng_next(&tracing->prng);
+    }
+    /* No id may be 0, and the ids of the child spans count up from this one. */
+    op->trace.span_id = (prng_next(&tracing->prng) >> 1) + 1;
+    if (produce) {
+        await_late_acks(broker, produce);
+    }
+}
+
+static void report(struct broker_shard *broker, const struct op *op)
+{
+    const struct produce_op *produce = (const struct produce_op *)op;
+    struct trace trace = {.operation = op_rules_of(op)->name,
+                          .error = status_error(op->status) ? status_text(op->status) : NULL,
+                          .timer = op->timer,
+                          .context = op->trace};
+    int32_t number = 0;
+    const struct topic_id id = cluster_log_topic(&op->log, &number);
+    const struct view_topic *topic = view_topic_by_id(service_metadata(broker), &id);
+
+    if (topic) {
+        (void)snprintf(trace.partition, sizeof trace.partition, "%s-%d", topic->topic.name, number);
+    }
+    string_copy(string_bytes(op->session->address), trace.client, sizeof trace.client);
+    if (op->kind == OP_FETCH) {
+        trace.bytes = ((const struct fetch_op *)op)->bytes;
+    } else if (op->kind == OP_PRODUCE) {
+        trace.bytes = produce->batch.count;
+        trace.appended_ns = produce->appended_ns;
+        for (uint32_t index = 0; index < produce->replica_count; index++) {
+            if (produce->replicas[index].node != broker->node->self.node.value) {
+                trace.followers[trace.follower_count++] = produce->replicas[index];
+            }
+        }
+    }
+    broker->tracing.options.record(broker->tracing.options.ctx, &trace);
+}
+
+void tracing_on_release(struct op *op)
+{
+    if (op->timer.stage != TRACE_RESPONSE) {
+        return; /* The operation was never submitted, or has been released before. */
+    }
+    trace_enter(&op->timer, TRACE_WAIT, io_now_mono_ns(op->origin->io));
+    if (op->trace.span_id != 0 || is_slow(&op->origin->tracing, op)) {
+        report(op->origin, op);
+    }
+}

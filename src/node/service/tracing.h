@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Times the stages of every operation, and passes the slow and the sampled ones to the host.
+ *
+ * Nobody knows in advance which request will be slow, so all are timed. Most stages begin at a time
+ * that the shard has read anyway. The shard that runs an operation decides whether to sample it;
+ * the session's shard reports it once the response has been sent.
+ */
+#ifndef SERVICE_TRACING_H
+#define SERVICE_TRACING_H
+
+#include "node/internal.h"
+
+/** Read the clock into broker->now_ns, and move @op to @stage. */
+static inline void tracing_enter(struct broker_shard *broker, struct op *op, enum trace_stage stage)
+{
+    broker->now_ns = io_now_mono_ns(broker->io);
+    trace_enter(&op->timer, stage, broker->now_ns);
+}
+
+/** Continue the trace that the `traceparent` header of @record names, if it has one. @ctx is the
+ * operation. Implements batch_validation.visit. */
+bool tracing_find_parent(void *ctx, const struct record_view *record);
+
+/** Start timing the replicas of @produce, which has just been appended. */
+void tracing_on_append(struct hosted_partition *hosted, struct produce_op *produce);
+
+/** Note that @node has acknowledged the log up to @offset_end, and that its disk took @sync. */
+void tracing_on_ack(struct hosted_partition *hosted,
+                    struct node_id node,
+                    int64_t offset_end,
+                    struct partition_sync sync);
+
+/** Begin the response stage of @op, whose status is set, and decide whether to sample it. */
+void tracing_on_complete(struct broker_shard *broker, struct op *op);
+
+/** Report @op, whose response has been sent, if it was slow or is sampled. */
+void tracing_on_release(struct op *op);
+
+#endif /* SERVICE_TRACING_H */
