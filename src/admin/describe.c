@@ -10,6 +10,7 @@
 
 const char *const topic_cleanup_names[TOPIC_CLEANUP_COUNT] = {"delete", "compact",
                                                               "compact,delete"};
+const char *const topic_codec_names[TOPIC_CODEC_COUNT] = {"none", "gzip", "snappy", "lz4", "zstd"};
 const char *const topic_sync_names[TOPIC_SYNC_COUNT] = {"always", "batch", "os"};
 
 const char *topic_sync(const struct wire_topic *topic)
@@ -85,8 +86,8 @@ static void put_partition(FILE *out, const struct view_partition *partition)
                   partition->row->number, partition->leader.value, partition->epoch / EPOCH_NODES,
                   partition->epoch % EPOCH_NODES);
     if (leader) {
-        (void)fprintf(out, ",\"start\":%" PRId64 ",\"committed\":%" PRId64, leader->start,
-                      leader->committed);
+        (void)fprintf(out, ",\"start\":%" PRId64 ",\"committed\":%" PRId64 ",\"bytes\":%" PRIu64,
+                      leader->start, leader->committed, leader->bytes);
     }
     (void)fprintf(out, ",\"replicas\":[");
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
@@ -117,4 +118,178 @@ void view_put_partitions(FILE *out, const struct view *view)
         }
     }
     (void)fprintf(out, "]}\n");
+}
+
+/* -- Health -- */
+
+bool tally_add(struct tally *tally, const struct view_partition *partition)
+{
+    bool is_in_sync = partition->leader.value > 0;
+    bool is_short = false;
+    const struct view_replica *leader = view_find_leader(partition);
+    tally->partitions++;
+    tally->online += is_in_sync;
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        int64_t lag = view_lag(partition, replica);
+        is_short |=
+            !replica->has_response || replica->is_joining || replica->role == VIEW_ROLE_STOPPED;
+        is_in_sync = is_in_sync && lag == 0 && !replica->is_joining;
+        tally->max_lag = lag > tally->max_lag ? lag : tally->max_lag;
+    }
+    tally->in_sync += is_in_sync;
+    tally->under_replicated += is_short;
+    tally->records += leader ? leader->committed - leader->start : 0;
+    tally->bytes += leader ? leader->bytes : 0;
+    return is_in_sync;
+}
+
+static void put_tally(FILE *out, const struct tally *tally)
+{
+    (void)fprintf(out,
+                  ",\"online\":%" PRIu32 ",\"under_replicated\":%" PRIu32 ",\"max_lag\":%" PRId64
+                  ",\"records\":%" PRId64 ",\"bytes\":%" PRIu64,
+                  tally->online, tally->under_replicated, tally->max_lag, tally->records,
+                  tally->bytes);
+}
+
+/* Write @topic as an unclosed object. Its partitions in @view start at index @first. */
+static void put_topic(FILE *out,
+                      const struct view *view,
+                      const struct wire_topic *topic,
+                      uint32_t first)
+{
+    struct tally tally = {.partitions = 0};
+    for (uint32_t index = first; index < first + topic->partition_count; index++) {
+        (void)tally_add(&tally, &view->partitions[index]);
+    }
+    topic_put_json(out, topic);
+    put_tally(out, &tally);
+}
+
+void view_put_topic(FILE *out, const struct view *view)
+{
+    put_topic(out, view, view->response->topics, 0);
+    view_put_partitions(out, view);
+}
+
+void view_put_topics(FILE *out, const struct view *view)
+{
+    const char *comma = "";
+    uint32_t first = 0;
+    (void)fputs("{\"topics\":[", out);
+    for (uint32_t index = 0; index < view->response->topic_count; index++) {
+        const struct wire_topic *topic = &view->response->topics[index];
+        if (view_lists(view, topic)) {
+            (void)fputs(comma, out);
+            put_topic(out, view, topic, first);
+            (void)fputc('}', out);
+            comma = ",";
+        }
+        first += topic->partition_count;
+    }
+    (void)fputs("]}\n", out);
+}
+
+void view_put_cluster(FILE *out, const struct view *view)
+{
+    const struct wire_metadata_response *response = view->response;
+    char id[2 * sizeof response->cluster.value + 1];
+    format_hex(response->cluster.value, sizeof response->cluster.value, id);
+    json_open_object(out, "cluster", id);
+    (void)fprintf(out, ",\"controller\":%" PRId32 ",\"nodes\":[", response->controller.value);
+    for (uint32_t index = 0; index < response->node_count; index++) {
+        const struct view_node *node = &view->nodes[index];
+        (void)fprintf(out, "%s{\"node\":%" PRId32 ",\"address\":", index > 0 ? "," : "",
+                      node->row->node.value);
+        json_string_to(out, node->row->address);
+        json_field_to(out, true, "http_address", node->http_address);
+        (void)fputs(",\"rack\":", out);
+        json_string_to(out, node->row->rack);
+        (void)fprintf(out, ",\"is_up\":%s,\"leads\":%" PRIu32 ",\"replicas\":%" PRIu32,
+                      node->is_up ? "true" : "false", node->leads, node->replicas);
+        if (node->quarantined > 0) {
+            (void)fprintf(out, ",\"quarantine\":%" PRIu64, node->quarantined);
+        }
+        (void)fputc('}', out);
+    }
+    struct tally tally = {.partitions = 0};
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        if (view_lists(view, view->partitions[index].topic)) {
+            (void)tally_add(&tally, &view->partitions[index]);
+        }
+    }
+    (void)fprintf(out, "],\"partition_count\":%" PRIu32, tally.partitions);
+    put_tally(out, &tally);
+}
+
+void findings_put_json(FILE *out, const struct findings *findings, struct append_latency stats)
+{
+    (void)fprintf(out, "{\"is_healthy\":%s,\"findings\":[",
+                  findings->count == 0 ? "true" : "false");
+    for (uint32_t index = 0; index < findings->count; index++) {
+        const struct finding *finding = &findings->rows[index];
+        (void)fprintf(out, "%s{", index > 0 ? "," : "");
+        json_field_to(out, false, "kind", finding->kind);
+        json_field_to(out, true, "what", finding->what);
+        json_field_to(out, true, "why", finding->why);
+        json_field_to(out, true, "next", finding->next);
+        (void)fprintf(out, "}");
+    }
+    (void)fprintf(out,
+                  "],\"omitted\":%" PRIu32 ",\"appends\":%" PRIu64 ",\"append_ns_p50\":%" PRIu64
+                  ",\"append_ns_p99\":%" PRIu64 ",\"flush_ns_p50\":%" PRIu64 "}\n",
+                  findings->omitted, stats.appends, stats.p50_ns, stats.p99_ns, stats.disk_ns);
+}
+
+/* -- Groups -- */
+
+const char *group_state_name(enum pyr_group_state state)
+{
+    static const char *const names[] = {[PYR_GROUP_EMPTY] = "empty",
+                                        [PYR_GROUP_PREPARING_REBALANCE] = "joining",
+                                        [PYR_GROUP_COMPLETING_REBALANCE] = "assigning",
+                                        [PYR_GROUP_STABLE] = "stable"};
+    return (size_t)state < sizeof names / sizeof *names ? names[state] : "?";
+}
+
+void group_put_entry(FILE *out, bool is_next, const struct pyr_group_entry *group, int64_t lag)
+{
+    (void)fputs(is_next ? "," : "", out);
+    json_open_object(out, "group", group->name);
+    json_field_to(out, true, "state", group_state_name(group->state));
+    if (lag >= 0) {
+        (void)fprintf(out, ",\"lag\":%" PRId64, lag);
+    }
+    (void)fprintf(out, ",\"members\":%" PRIu32 "}", group->member_count);
+}
+
+void group_put_json(FILE *out, const char *name, const struct pyr_group *group)
+{
+    json_open_object(out, "group", name);
+    json_field_to(out, true, "state", group_state_name(group->state));
+    (void)fprintf(out, ",\"generation\":%" PRId32 ",\"members\":[", group->generation);
+    for (size_t index = 0; index < group->member_count; index++) {
+        (void)fputs(index > 0 ? "," : "", out);
+        json_open_object(out, "member", group->members[index].id);
+        json_field_to(out, true, "instance", group->members[index].instance);
+        json_field_to(out, true, "client", group->members[index].client);
+        (void)fputc('}', out);
+    }
+    (void)fputs("],\"partitions\":[", out);
+    for (size_t index = 0; index < group->partition_count; index++) {
+        const struct pyr_group_partition *row = &group->partitions[index];
+        char log[LOG_NAME_BYTES_MAX];
+        (void)snprintf(log, sizeof log, "%s-%" PRIu32, row->topic, row->partition);
+        (void)fputs(index > 0 ? "," : "", out);
+        json_open_object(out, "log", log);
+        json_field_to(out, true, "topic", row->topic);
+        (void)fprintf(out,
+                      ",\"partition\":%" PRIu32 ",\"offset\":%" PRId64 ",\"end\":%" PRId64
+                      ",\"lag\":%" PRId64,
+                      row->partition, row->offset, row->offset_end, row->lag > 0 ? row->lag : 0);
+        json_field_to(out, true, "member", row->member ? row->member->id : "");
+        (void)fputc('}', out);
+    }
+    (void)fputs("]}\n", out);
 }

@@ -51,6 +51,18 @@ void diagnosis_close(struct client *client, struct diagnosis *diagnosis);
 /** Find the problems of the selected partitions and of the nodes that host them. */
 void diagnose(const struct diagnosis *diagnosis, struct findings *ret_findings);
 
+/* Number and latency of appends on the selected partitions' leaders, between two cluster
+ * snapshots. */
+struct append_latency {
+    uint64_t appends;
+    uint64_t p50_ns;  /* Median append latency of the slowest node. */
+    uint64_t p99_ns;  /* The p99 append latency of the slowest node. */
+    uint64_t disk_ns; /* Fsync p50 of the slowest node. */
+};
+
+/** Return the appends that the leaders of the selected partitions handled. */
+struct append_latency diagnosis_latency(const struct diagnosis *diagnosis);
+
 /* -- Helpers shared with `pyralog cluster check` -- */
 
 /* The effect on a partition of stopping one node. */

@@ -483,3 +483,37 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
         }
     }
 }
+
+/* -- Latency -- */
+
+static bool node_leads(const struct diagnosis *diagnosis, const struct view_node *node)
+{
+    bool leads = false;
+    for (uint32_t index = 0; index < diagnosis->count; index++) {
+        const struct view_partition *one = &diagnosis->now->partitions[diagnosis->first + index];
+        leads |= node_id_equal(one->leader, node->row->node);
+    }
+    return leads;
+}
+
+struct append_latency diagnosis_latency(const struct diagnosis *diagnosis)
+{
+    struct append_latency stats = {.appends = 0};
+    const struct view *view = diagnosis->now;
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        const struct view_node *node = &view->nodes[index];
+        const struct view_node *before = view_same_node(diagnosis->before, node);
+        uint64_t p50_ns = 0;
+        if (!node->is_up || !before || !before->is_up || !node_leads(diagnosis, node)) {
+            continue;
+        }
+        const struct histogram *then = &before->work.produce_ns;
+        stats.appends += histogram_delta(then, &node->work.produce_ns, 50, &p50_ns);
+        if (p50_ns > stats.p50_ns) {
+            stats.p50_ns = p50_ns;
+            (void)histogram_delta(then, &node->work.produce_ns, 99, &stats.p99_ns);
+            (void)histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 50, &stats.disk_ns);
+        }
+    }
+    return stats;
+}

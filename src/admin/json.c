@@ -29,6 +29,12 @@ void json_field_to(FILE *out, bool is_next, const char *name, const char *value)
     json_string_to(out, bytes_of_text(value));
 }
 
+void json_open_object(FILE *out, const char *name, const char *value)
+{
+    (void)fputc('{', out);
+    json_field_to(out, false, name, value);
+}
+
 static void print_base64(FILE *out, struct bytes value)
 {
     static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";

@@ -15,6 +15,9 @@ void json_string_to(FILE *out, struct bytes value);
 /** Print "name":"value" to @out, preceded by a comma if @is_next is set. */
 void json_field_to(FILE *out, bool is_next, const char *name, const char *value);
 
+/** Print {"name":"value" to @out. */
+void json_open_object(FILE *out, const char *name, const char *value);
+
 /** Print "name":value for a record's key, value or header, without losing a byte: null, a string if
  * @value is valid UTF-8, and otherwise a base64 string followed by "name_encoding":"base64". */
 void json_bytes_field(FILE *out, bool is_next, const char *name, struct bytes value);

@@ -242,6 +242,15 @@ enum pyr_err client_open(const struct client_options *options,
     return PYR_OK;
 }
 
+void client_abort(struct client *client)
+{
+    client_lock(client);
+    client->is_aborted = true;
+    client_wake(client);
+    (void)pthread_cond_broadcast(&client->progress);
+    client_unlock(client);
+}
+
 void client_close(struct client *client)
 {
     if (!client) {

@@ -69,6 +69,10 @@ MUST_CHECK enum pyr_err client_open(const struct client_options *options,
  * briefly. */
 void client_close(struct client *client);
 
+/** Make all current and future calls of @client expire at once, so that the threads that wait for
+ * them return and @client can be closed. */
+void client_abort(struct client *client);
+
 /** Return PYR_ERR_IO if the addresses point at the wrong port: no handshake has ever completed, and
  * every address that accepts connections has closed one during the handshake. Does not wait. */
 MUST_CHECK enum pyr_err client_check_addresses(struct client *client, struct pyr_error *reterr);

@@ -95,6 +95,7 @@ struct client {
     pthread_cond_t progress; /* Broadcast after a metadata refresh or a timer callback. */
     pthread_t housekeeper;
     bool has_work;
+    bool is_aborted; /* See client_abort. */
     bool is_closing;
     bool is_used;     /* A request was sent since the client's background thread last slept. */
     uint64_t wake_ns; /* When the background thread will next wake up. */

@@ -335,7 +335,8 @@ static enum pyr_err topic_await(struct client *client,
            ((topic->is_missing || !accepts_cached) && topic->confirmed_ns < since_ns)) {
         client->is_stale = true;
         client_wake(client);
-        if (!client_cond_wait(&client->progress, &client->lock, deadline_ns)) {
+        if (client->is_aborted ||
+            !client_cond_wait(&client->progress, &client->lock, deadline_ns)) {
             return topic_timeout_error(client, topic, reterr);
         }
     }

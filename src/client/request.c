@@ -305,7 +305,7 @@ static void call_poll(struct client *client,
 {
     ASSERT(call->state != CALL_ENDED);
 
-    if (call->deadline_ns <= now_ns) {
+    if (call->deadline_ns <= now_ns || client->is_aborted) {
         call_expire(client, call);
         return;
     }

@@ -48,6 +48,7 @@ struct body {
 struct exchange {
     struct http *http;
     struct http_request request;
+    const struct http_table *table;
     const struct http_route *route;
     struct pyr_error error;
     struct body upload;
@@ -239,8 +240,9 @@ static enum pyr_err exchange_start(struct exchange *exchange,
         return PYR_ERR_INVALID;
     }
     for (size_t index = 0; index < HTTP_TABLES_MAX && !exchange->route; index++) {
-        exchange->route = route_find(options->tables[index].routes, request);
-        request->ctx = options->tables[index].ctx;
+        exchange->table = &options->tables[index];
+        exchange->route = route_find(exchange->table->routes, request);
+        request->ctx = exchange->table->ctx;
     }
     if (!exchange->route && request->status == MHD_HTTP_METHOD_NOT_ALLOWED) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "%.16s is not allowed for %s", request->method,
@@ -271,14 +273,17 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
     request->content_type = exchange->route->content_type;
     /* The handler's time must not count as inactivity of the client. */
     (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
-    enum pyr_err err = exchange->route->handle(request, reterr);
+    enum pyr_err err =
+        exchange->table->prepare ? exchange->table->prepare(request, reterr) : PYR_OK;
+    err = err == PYR_OK ? exchange->route->handle(request, reterr) : err;
     (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, (unsigned)TIMEOUT_S);
     (void)fflush(request->out);
     if (!request->next) { /* A client that reads slowly does not keep its place. */
         exchange_dismiss(exchange, connection);
     }
     if (err == PYR_OK && exchange->page.is_truncated) {
-        return err_set(reterr, PYR_ERR_BUSY, "too many large HTTP responses in memory; retry");
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the response does not fit into the memory that is left for HTTP; retry");
     }
     return err;
 }
@@ -325,7 +330,7 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
         }
     }
     const char *const headers[][2] = {
-        {"Content-Type", request->content_type},
+        {"Content-Type", request->content_type ? request->content_type : HTTP_TEXT},
         {"Content-Security-Policy", request->policy ? request->policy : DEFAULT_POLICY},
         {"Cache-Control", "no-store"},
         {"X-Content-Type-Options", "nosniff"}};

@@ -16,7 +16,7 @@
 #include "io/io.h"
 #include "protocol/http/route.h"
 
-enum { HTTP_TABLES_MAX = 4 };
+enum { HTTP_TABLES_MAX = 8 };
 
 struct http;
 
@@ -26,10 +26,7 @@ struct http_options {
     const char *address; /* "host:port"; port 0 picks a free port. */
     const char *hosts;   /* The node's host names; see route_check_access. */
 
-    struct {
-        const struct http_route *routes; /* NULL if the entry is unused. */
-        void *ctx;
-    } tables[HTTP_TABLES_MAX];
+    struct http_table tables[HTTP_TABLES_MAX];
 };
 
 /** Start serving. Fails with PYR_ERR_EXISTS if the port is in use, or PYR_ERR_INVALID for a bad

@@ -15,6 +15,7 @@
 #include "node/service/service.h"
 #include "node/service/view_publisher.h"
 #include "partition/reshard.h"
+#include "protocol/http/api.h"
 #include "server/channel_limits.h"
 #include "server/dispatch.h"
 #include "server/free_port.h"
@@ -65,6 +66,7 @@ struct server {
     struct worker *workers;
     uint32_t worker_count;
     struct http *http;
+    struct http_api api;
     struct pages pages;
     uint64_t start_ns;
     _Atomic bool is_stopping;
@@ -567,11 +569,16 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                                    .get_info = get_info,
                                    .health = get_health,
                                    .lock = PTHREAD_MUTEX_INITIALIZER};
+    server->api.node = server->node.self.node;
+    server->api.client_address = server->node.client_address;
+    server->api.http_address = server->http_advertised;
     const struct http_options options = {
         .io = server->io,
         .address = server->http_port.address,
         .hosts = server->http_hosts,
-        .tables = {{pages_routes, &server->pages}, {tracer_routes, server->tracer}}};
+        .tables = {{pages_routes, &server->pages, NULL},
+                   {tracer_routes, server->tracer, NULL},
+                   {http_api_routes, &server->api, http_api_prepare}}};
     enum pyr_err err = http_open(&options, &server->http, reterr);
     port_release(&server->http_port);
     if (err != PYR_OK) {
@@ -624,7 +631,9 @@ static bool workers_stop(struct server *server)
 /* Tear down whatever was started. Return false on timeout. */
 static bool server_teardown(struct server *server)
 {
+    http_api_stop(&server->api);
     http_close(server->http);
+    http_api_close(&server->api);
     port_release(&server->http_port);
     port_release(&server->kafka_port);
     port_release(&server->client_port);
@@ -704,6 +713,7 @@ enum pyr_err server_start(const struct server_options *options,
     server->client_port.held = -1;
     server->kafka_port.held = -1;
     server->http_port.held = -1;
+    (void)pthread_mutex_init(&server->api.lock, NULL);
     server->io = io;
     server->start_ns = io_now_mono_ns(io);
     err = start_all(server, reterr);

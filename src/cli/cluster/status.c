@@ -8,34 +8,10 @@
 #include "admin/format.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/log/datadir.h"
 
 /* Maximum number of partitions listed. */
 enum { NAMED_MAX = 20 };
-
-/* Health counts for a set of partitions. */
-struct tally {
-    uint32_t partitions;
-    uint32_t online;
-    uint32_t in_sync; /* Partitions whose replicas all responded and have no lag. */
-    int64_t max_lag;  /* Largest lag of any replica. */
-};
-
-/* Add @partition to @tally. Return whether it is online and fully in sync. */
-static bool tally_add(struct tally *tally, const struct view_partition *partition)
-{
-    bool is_in_sync = partition->leader.value > 0;
-    tally->partitions++;
-    tally->online += is_in_sync;
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        int64_t lag = view_lag(partition, &partition->replicas[index]);
-        is_in_sync = is_in_sync && lag == 0 && !partition->replicas[index].is_joining;
-        tally->max_lag = lag > tally->max_lag ? lag : tally->max_lag;
-    }
-    tally->in_sync += is_in_sync;
-    return is_in_sync;
-}
 
 /* -- Text -- */
 
@@ -153,25 +129,7 @@ static void status_text(const struct view *view)
 
 static void status_json(const struct view *view)
 {
-    const struct wire_metadata_response *response = view->response;
-    char id[2 * sizeof response->cluster.value + 1];
-    format_hex(response->cluster.value, sizeof response->cluster.value, id);
-    (void)printf("{");
-    json_field(false, "cluster", id);
-    (void)printf(",\"controller\":%" PRId32 ",\"nodes\":[", response->controller.value);
-    for (uint32_t index = 0; index < response->node_count; index++) {
-        const struct view_node *node = &view->nodes[index];
-        (void)printf("%s{\"node\":%" PRId32 ",\"address\":", index > 0 ? "," : "",
-                     node->row->node.value);
-        json_string(node->row->address);
-        (void)printf(",\"is_up\":%s,\"leads\":%" PRIu32 ",\"replicas\":%" PRIu32,
-                     node->is_up ? "true" : "false", node->leads, node->replicas);
-        if (node->quarantined > 0) {
-            (void)printf(",\"quarantine\":%" PRIu64, node->quarantined);
-        }
-        (void)printf("}");
-    }
-    (void)printf("]");
+    view_put_cluster(stdout, view);
     view_put_partitions(stdout, view);
 }
 

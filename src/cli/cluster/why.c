@@ -8,57 +8,12 @@
 
 #include "admin/diagnosis.h"
 #include "admin/format.h"
-#include "admin/rates.h"
 #include "base/assert.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 
 /* Exit status when problems are found. */
 enum { STATUS_PROBLEMS = 4 };
-
-/* -- Latency -- */
-
-/* Number and latency of appends on the selected partitions' leaders, between two cluster
- * snapshots. */
-struct stats {
-    uint64_t appends;
-    uint64_t p50_ns;  /* Median append latency of the slowest node. */
-    uint64_t p99_ns;  /* The p99 append latency of the slowest node. */
-    uint64_t disk_ns; /* Fsync p50 of the slowest node. */
-};
-
-static bool node_leads(const struct diagnosis *diagnosis, const struct view_node *node)
-{
-    bool leads = false;
-    for (uint32_t index = 0; index < diagnosis->count; index++) {
-        const struct view_partition *one = &diagnosis->now->partitions[diagnosis->first + index];
-        leads |= node_id_equal(one->leader, node->row->node);
-    }
-    return leads;
-}
-
-static struct stats append_stats_of(const struct diagnosis *diagnosis)
-{
-    struct stats stats = {.appends = 0};
-    const struct view *view = diagnosis->now;
-    for (uint32_t index = 0; index < view->response->node_count; index++) {
-        const struct view_node *node = &view->nodes[index];
-        const struct view_node *before = view_same_node(diagnosis->before, node);
-        uint64_t p50_ns = 0;
-        if (!node->is_up || !before || !before->is_up || !node_leads(diagnosis, node)) {
-            continue;
-        }
-        const struct histogram *then = &before->work.produce_ns;
-        stats.appends += histogram_delta(then, &node->work.produce_ns, 50, &p50_ns);
-        if (p50_ns > stats.p50_ns) {
-            stats.p50_ns = p50_ns;
-            (void)histogram_delta(then, &node->work.produce_ns, 99, &stats.p99_ns);
-            (void)histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 50, &stats.disk_ns);
-        }
-    }
-    return stats;
-}
 
 /* -- Printing -- */
 
@@ -101,7 +56,7 @@ static void print_healthy(const struct diagnosis *diagnosis, const char *name)
                  name ? name : "The cluster", count, count == 1 ? "" : "s");
 }
 
-static void print_append_stats(const struct stats *stats)
+static void print_append_stats(const struct append_latency *stats)
 {
     if (stats->appends == 0) {
         (void)printf("The leaders handled no appends in the last second.\n");
@@ -117,7 +72,7 @@ static void why_text(const struct diagnosis *diagnosis,
                      const struct findings *findings,
                      const char *name)
 {
-    const struct stats stats = append_stats_of(diagnosis);
+    const struct append_latency stats = diagnosis_latency(diagnosis);
     ASSERT(findings->count <= FINDINGS_MAX);
     for (uint32_t index = 0; index < findings->count; index++) {
         finding_print(&findings->rows[index]);
@@ -131,24 +86,6 @@ static void why_text(const struct diagnosis *diagnosis,
     print_append_stats(&stats);
     view_print_reassignments(diagnosis->now, diagnosis->first, diagnosis->count);
     view_print_quarantine(diagnosis->now, diagnosis->first, diagnosis->count);
-}
-
-static void why_json(struct stats stats, const struct findings *findings)
-{
-    ASSERT(findings->count <= FINDINGS_MAX);
-    (void)printf("{\"is_healthy\":%s,\"findings\":[", findings->count == 0 ? "true" : "false");
-    for (uint32_t index = 0; index < findings->count; index++) {
-        const struct finding *finding = &findings->rows[index];
-        (void)printf("%s{", index > 0 ? "," : "");
-        json_field(false, "kind", finding->kind);
-        json_field(true, "what", finding->what);
-        json_field(true, "why", finding->why);
-        json_field(true, "next", finding->next);
-        (void)printf("}");
-    }
-    (void)printf("],\"omitted\":%" PRIu32 ",\"appends\":%" PRIu64 ",\"append_ns_p50\":%" PRIu64
-                 ",\"append_ns_p99\":%" PRIu64 ",\"flush_ns_p50\":%" PRIu64 "}\n",
-                 findings->omitted, stats.appends, stats.p50_ns, stats.p99_ns, stats.disk_ns);
 }
 
 /* -- The command -- */
@@ -174,7 +111,7 @@ static int run_diagnosis(struct cli_session *reach,
         diagnose(&diagnosis, findings);
     }
     if (err == PYR_OK && options->reach.is_json) {
-        why_json(append_stats_of(&diagnosis), findings);
+        findings_put_json(stdout, findings, diagnosis_latency(&diagnosis));
     } else if (err == PYR_OK) {
         why_text(&diagnosis, findings, name);
     }
@@ -196,7 +133,7 @@ static int report_not_formed(const struct pyr_error *error, bool is_json)
                    "Start every node in node.cluster_nodes. If all are running, check their logs "
                    "for unreachable peers or configurations that differ.");
     if (is_json) {
-        why_json((struct stats){.appends = 0}, findings);
+        findings_put_json(stdout, findings, (struct append_latency){.appends = 0});
     } else {
         finding_print(finding);
     }

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/describe.h"
 #include "admin/format.h"
-#include "admin/snapshot.h"
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/json.h"
@@ -26,15 +26,6 @@ struct context {
     const char *topic;
     struct cli_session reach;
 };
-
-static const char *state_name(enum pyr_group_state state)
-{
-    static const char *const names[] = {[PYR_GROUP_EMPTY] = "empty",
-                                        [PYR_GROUP_PREPARING_REBALANCE] = "joining",
-                                        [PYR_GROUP_COMPLETING_REBALANCE] = "assigning",
-                                        [PYR_GROUP_STABLE] = "stable"};
-    return (size_t)state < sizeof names / sizeof *names ? names[state] : "?";
-}
 
 /* -- Setup and teardown -- */
 
@@ -91,12 +82,9 @@ static void groups_print(const struct pyr_groups *groups, bool is_json)
     for (size_t index = 0; index < groups->group_count; index++) {
         const struct pyr_group_entry *group = &groups->groups[index];
         if (is_json) {
-            (void)printf("%s{", index > 0 ? "," : "");
-            json_field(false, "group", group->name);
-            json_field(true, "state", state_name(group->state));
-            (void)printf(",\"members\":%" PRIu32 "}", group->member_count);
+            group_put_entry(stdout, index > 0, group, -1);
         } else {
-            (void)printf("%-40s %-12s %8" PRIu32 "\n", group->name, state_name(group->state),
+            (void)printf("%-40s %-12s %8" PRIu32 "\n", group->name, group_state_name(group->state),
                          group->member_count);
         }
     }
@@ -122,23 +110,11 @@ static int list_run(const struct args_command *command, int argc, char **argv)
 
 /* -- Describe -- */
 
-static void row_print(const struct pyr_group *group,
-                      const struct pyr_group_partition *row,
-                      bool is_json,
-                      bool is_first)
+static void row_print(const struct pyr_group *group, const struct pyr_group_partition *row)
 {
     char name[LOG_NAME_BYTES_MAX];
     bool has_lag = row->lag >= 0;
     (void)snprintf(name, sizeof name, "%s-%" PRIu32, row->topic, row->partition);
-    if (is_json) {
-        (void)printf("%s{", is_first ? "" : ",");
-        json_field(false, "log", name);
-        (void)printf(",\"offset\":%" PRId64 ",\"end\":%" PRId64 ",\"lag\":%" PRId64, row->offset,
-                     row->offset_end, has_lag ? row->lag : 0);
-        json_field(true, "member", row->member ? row->member->id : "");
-        (void)printf("}");
-        return;
-    }
     (void)printf("%-32s %13s %13s %11s %7s\n", name,
                  row->offset >= 0 ? format_count((uint64_t)row->offset).text : "-",
                  row->offset_end >= 0 ? format_count((uint64_t)row->offset_end).text : "-",
@@ -147,47 +123,22 @@ static void row_print(const struct pyr_group *group,
                              : "-");
 }
 
-static void members_print(const struct pyr_group *group, bool is_json)
+static void group_print(const char *name, const struct pyr_group *group)
 {
-    if (!is_json && group->member_count > 0) {
+    (void)printf("group %s: %s, members: %zu\n", name, group_state_name(group->state),
+                 group->member_count);
+    if (group->member_count > 0) {
         (void)printf("\n%6s  %-40s %s\n", "MEMBER", "ID", "CLIENT");
     }
     for (size_t index = 0; index < group->member_count; index++) {
         const struct pyr_group_member *member = &group->members[index];
-        if (is_json) {
-            (void)printf("%s{", index > 0 ? "," : "");
-            json_field(false, "member", member->id);
-            json_field(true, "instance", member->instance);
-            json_field(true, "client", member->client);
-            (void)printf("}");
-        } else {
-            (void)printf("%6zu  %-40s %s\n", index + 1, member->id, member->client);
-        }
+        (void)printf("%6zu  %-40s %s\n", index + 1, member->id, member->client);
     }
-}
-
-static void group_print(const char *name, const struct pyr_group *group, bool is_json)
-{
-    if (is_json) {
-        (void)printf("{");
-        json_field(false, "group", name);
-        json_field(true, "state", state_name(group->state));
-        (void)printf(",\"generation\":%" PRId32 ",\"members\":[", group->generation);
-    } else {
-        (void)printf("group %s: %s, members: %zu\n", name, state_name(group->state),
-                     group->member_count);
-    }
-    members_print(group, is_json);
-    if (is_json) {
-        (void)printf("],\"partitions\":[");
-    } else {
-        (void)printf("\n%-32s %13s %13s %11s %7s\n", "PARTITION", "COMMITTED", "END OFFSET", "LAG",
-                     "MEMBER");
-    }
+    (void)printf("\n%-32s %13s %13s %11s %7s\n", "PARTITION", "COMMITTED", "END OFFSET", "LAG",
+                 "MEMBER");
     for (size_t index = 0; index < group->partition_count; index++) {
-        row_print(group, &group->partitions[index], is_json, index == 0);
+        row_print(group, &group->partitions[index]);
     }
-    (void)printf("%s", is_json ? "]}\n" : "");
 }
 
 static int describe_run(const struct args_command *command, int argc, char **argv)
@@ -200,10 +151,12 @@ static int describe_run(const struct args_command *command, int argc, char **arg
         return status;
     }
     enum pyr_err err = client_group_read(context.reach.client, context.name, &group, &error);
-    if (err == PYR_OK) {
-        group_print(context.name, group, context.options.reach.is_json);
-        pyr_group_free(group);
+    if (err == PYR_OK && context.options.reach.is_json) {
+        group_put_json(stdout, context.name, group);
+    } else if (err == PYR_OK) {
+        group_print(context.name, group);
     }
+    pyr_group_free(group);
     return context_close(&context, err, &error);
 }
 

@@ -20,9 +20,6 @@
 /* Retries after a concurrent change to the topic, and the pause before each. */
 enum { ALTER_RETRIES = 250, PAUSE_NS = 20000000 };
 
-/* In the order of enum batch_codec. */
-static const char *const codec_names[] = {"none", "gzip", "snappy", "lz4", "zstd"};
-
 struct topic_options {
     struct connect_options reach;
     int64_t partitions;
@@ -424,8 +421,8 @@ static const struct args_option create_table[] = {
      .value = "CODEC",
      .kind = ARGS_CHOICE,
      FIELD(compression),
-     .names = codec_names,
-     .name_count = sizeof codec_names / sizeof *codec_names,
+     .names = topic_codec_names,
+     .name_count = TOPIC_CODEC_COUNT,
      .help = "compress batches that arrive uncompressed: none, gzip, snappy, lz4 or zstd"},
     {.name = "segment-size",
      .value = "BYTES",
@@ -533,8 +530,8 @@ static const struct args_option alter_table[] = {
      .value = "CODEC",
      .kind = ARGS_CHOICE,
      FIELD(compression),
-     .names = codec_names,
-     .name_count = sizeof codec_names / sizeof *codec_names,
+     .names = topic_codec_names,
+     .name_count = TOPIC_CODEC_COUNT,
      .help = "compress batches that arrive uncompressed: none, gzip, snappy, lz4 or zstd"},
     {.name = "retention",
      .value = "TIME",

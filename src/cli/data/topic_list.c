@@ -111,8 +111,7 @@ static void describe_text(const struct view *view)
 
 static void describe_json(const struct view *view)
 {
-    topic_put_json(stdout, &view->response->topics[0]);
-    view_put_partitions(stdout, view);
+    view_put_topic(stdout, view);
 }
 
 static int describe_run(const struct args_command *command, int argc, char **argv)

@@ -60,6 +60,7 @@ static bool path_matches(struct http_request *request, const char *pattern)
     char *spare = request->parsed + HTTP_TARGET_BYTES_MAX;
     const char *path = request->path;
     size_t count = 0;
+    memset(request->args, 0, sizeof request->args);
     while (*pattern) {
         if (*pattern != '{') {
             if (*pattern++ != *path++) {

@@ -16,6 +16,8 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
+struct pyr_client;
+
 enum { HTTP_TARGET_BYTES_MAX = 4096, HTTP_ARGS_MAX = 3, HTTP_QUERY_MAX = 16 };
 
 #define HTTP_JSON "application/json"
@@ -26,7 +28,8 @@ struct http_request {
     const char *path;                /* Percent-encoded, without the query. */
     const char *args[HTTP_ARGS_MAX]; /* The decoded {x} parts of the path. */
     struct bytes body;
-    void *ctx; /* The context of the route's table. */
+    void *ctx;                 /* The context of the route's table. */
+    struct pyr_client *client; /* For the routes of the API: a client of the cluster. */
 
     FILE *out;                /* The response body. Writes fail once it is too large. */
     const char *content_type; /* Initially that of the route. */
@@ -83,6 +86,13 @@ bool http_sleep(const struct http_request *request, uint32_t ms);
 void http_put_error(FILE *out, const struct pyr_error *error);
 
 /* -- For the server -- */
+
+struct http_table {
+    const struct http_route *routes; /* NULL if the table is unused. */
+    void *ctx;
+    /* If set, it runs before each handler of the table. */
+    enum pyr_err (*prepare)(struct http_request *request, struct pyr_error *reterr);
+};
 
 /* The request headers that decide about access. Each is NULL if it is absent. */
 struct route_headers {

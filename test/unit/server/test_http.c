@@ -99,7 +99,7 @@ static void begin(struct http_case *c)
     struct http_options options = {.io = c->io,
                                    .address = "127.0.0.1:0",
                                    .hosts = "a",
-                                   .tables = {{pages_routes, c->pages}}};
+                                   .tables = {{pages_routes, c->pages, NULL}}};
     assert_int_equal(http_open(&options, &c->http, NULL), PYR_OK);
 }
 

@@ -1,0 +1,401 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "protocol/http/api.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/describe.h"
+#include "admin/json.h"
+#include "base/embedded.h"
+#include "client/api.h"
+#include "io/io.h"
+#include "protocol/http/body.h"
+#include "protocol/http/records.h"
+#include "transport/http_client.h"
+
+enum {
+    TIMEOUT_MS = 15000, /* For a call to the cluster. */
+    LAG_MS = 1000,      /* The list of groups has their lag only as far as this time allows. */
+};
+
+extern const struct embedded_file http_api_files[];
+
+/* -- The client -- */
+
+enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *reterr)
+{
+    struct http_api *api = request->ctx;
+    struct pyr_client_options options;
+    pyr_client_options_init(&options);
+    options.name = "http";
+    options.timeout_ms = TIMEOUT_MS;
+    (void)pthread_mutex_lock(&api->lock);
+    enum pyr_err err =
+        api->is_stopping ? err_set(reterr, PYR_ERR_CLOSED, "the node is stopping") : PYR_OK;
+    if (err == PYR_OK && !api->client) {
+        err = pyr_client_open(api->client_address, &options, &api->client, reterr);
+    }
+    request->client = api->client;
+    (void)pthread_mutex_unlock(&api->lock);
+    bool has_body = strcmp(request->method, "POST") == 0 || strcmp(request->method, "PATCH") == 0;
+    return err == PYR_OK && has_body ? body_parse(request, reterr) : err;
+}
+
+void http_api_stop(struct http_api *api)
+{
+    (void)pthread_mutex_lock(&api->lock);
+    api->is_stopping = true;
+    if (api->client) {
+        client_abort(api->client->client);
+    }
+    (void)pthread_mutex_unlock(&api->lock);
+}
+
+void http_api_close(struct http_api *api)
+{
+    pyr_client_close(api->client);
+}
+
+/* -- The cluster -- */
+
+static enum pyr_err get_openapi(struct http_request *request, struct pyr_error *reterr)
+{
+    (void)reterr;
+    (void)fputs((const char *)http_api_files[0].content.data, request->out);
+    return PYR_OK;
+}
+
+/* Take a snapshot of the topic in the path, or else of all, and write it with @put. */
+static enum pyr_err respond_view(struct http_request *request,
+                                 void (*put)(FILE *out, const struct view *view),
+                                 struct pyr_error *reterr)
+{
+    struct view *view = NULL;
+    int64_t internal = request->args[0] != NULL;
+    enum pyr_err err = http_query_int(request, "internal", 0, 1, &internal, reterr);
+    err = err ? err : view_open(request->client->client, request->args[0], &view, reterr);
+    if (err == PYR_OK) {
+        view->hides_internal = !internal;
+        put(request->out, view);
+    }
+    view_close(request->client->client, view);
+    return err;
+}
+
+static enum pyr_err get_cluster(struct http_request *request, struct pyr_error *reterr)
+{
+    const struct http_api *api = request->ctx;
+    enum pyr_err err = respond_view(request, view_put_cluster, reterr);
+    (void)fprintf(request->out, ",\"served_by\":%" PRId32 "}\n", api->node.value);
+    return err;
+}
+
+static enum pyr_err get_why(struct http_request *request, struct pyr_error *reterr)
+{
+    const char *topic = http_query(request, "topic");
+    struct diagnosis diagnosis = {.first = 0};
+    struct findings *findings = malloc(sizeof *findings);
+    if (!findings) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the findings");
+    }
+    enum pyr_err err = diagnosis_open(request->client->client, &diagnosis, reterr);
+    if (err == PYR_OK && topic) {
+        err = view_scope(diagnosis.now, topic, &diagnosis.first, &diagnosis.count, reterr);
+    }
+    if (err == PYR_OK) {
+        diagnose(&diagnosis, findings);
+        findings_put_json(request->out, findings, diagnosis_latency(&diagnosis));
+    }
+    diagnosis_close(request->client->client, &diagnosis);
+    free(findings);
+    return err;
+}
+
+static bool is_abandoned(void *ctx)
+{
+    return !http_sleep(ctx, 0);
+}
+
+/* Forward the request to the HTTP server of another node. */
+static enum pyr_err get_node_page(struct http_request *request, struct pyr_error *reterr)
+{
+    const struct http_api *api = request->ctx;
+    const char *page = strchr(request->target + strlen("/api/v1/nodes/"), '/');
+    char address[ADDRESS_BYTES_MAX + 1];
+    char url[2 * sizeof address];
+    int64_t id = 0;
+    int64_t seconds = strncmp(page, "/debug/", strlen("/debug/")) == 0 ? 30 : 0;
+    /* Without escapes and dots, no page can be a disguised path into the API, and so a loop. */
+    if (page[strspn(page, "abcdefghijklmnopqrstuvwxyz0123456789/?&=_-")] != '\0' ||
+        strstr(page, "/api/") || strlen(page) > ADDRESS_BYTES_MAX / 2) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%.64s' is not a page about one node", page);
+    }
+    enum pyr_err err =
+        parse_number(request->args[0], (struct parse_range){1, EPOCH_NODES - 1}, &id, reterr);
+    err = err ? err : http_query_int(request, "seconds", 0, 3600, &seconds, reterr);
+    err = err ? err
+              : view_find_http_address(request->client->client, (struct node_id){(int32_t)id},
+                                       address, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (id != api->node.value && strcmp(address, api->http_address) == 0) {
+        return err_set(reterr, PYR_ERR_IO,
+                       "node %" PRId64 " serves HTTP only at %s on its own machine; change its "
+                       "network.http_address",
+                       id, address);
+    }
+    (void)snprintf(url, sizeof url, "http://%s%s", address, page);
+    struct http_call call = {.url = url,
+                             .timeout_ms = (uint32_t)(TIMEOUT_MS + seconds * 1000),
+                             .out = request->out,
+                             .out_bytes_max = HTTP_PAGES_BYTES_MAX,
+                             .is_canceled = is_abandoned,
+                             .ctx = request};
+    err = http_call(&call, reterr);
+    if (err == PYR_OK) {
+        request->status = call.status;
+        request->content_type = request->state = strdup(call.response_type);
+        request->release = free;
+    }
+    return err;
+}
+
+/* -- Topics -- */
+
+#define SETTING(field) \
+#field, offsetof(struct wire_settings, field), sizeof((struct wire_settings){0}.field)
+
+/* The topic settings that a request may give. */
+static const struct setting {
+    const char *name;
+    size_t offset;
+    size_t bytes;
+    const char *const *choices; /* NULL for a number. */
+    size_t choice_count;
+    int64_t first_choice; /* The value of choices[0]. */
+} settings_table[] = {
+    {SETTING(replication_factor), NULL, 0, 0},
+    {SETTING(write_quorum), NULL, 0, 0},
+    {SETTING(read_quorum), NULL, 0, 0},
+    {SETTING(sync), topic_sync_names, TOPIC_SYNC_COUNT, PYR_SYNC_ALWAYS},
+    {SETTING(sync_interval_ms), NULL, 0, 0},
+    {SETTING(compression), topic_codec_names, TOPIC_CODEC_COUNT, 1},
+    {SETTING(segment_bytes), NULL, 0, 0},
+    {SETTING(retention_ms), NULL, 0, 0},
+    {SETTING(retention_bytes), NULL, 0, 0},
+    {SETTING(cleanup_policy), topic_cleanup_names, TOPIC_CLEANUP_COUNT, PYR_CLEANUP_DELETE},
+    {SETTING(min_compaction_lag_ms), NULL, 0, 0},
+    {SETTING(max_compaction_lag_ms), NULL, 0, 0},
+    {SETTING(tombstone_retention_ms), NULL, 0, 0},
+    {SETTING(dirty_percent), NULL, 0, 0},
+};
+
+/* Apply the rest of @body to @settings. Return the partition count, or 0 if it is not given. */
+static uint32_t settings_take(cJSON *body, struct wire_settings *settings, struct pyr_error *error)
+{
+    for (size_t index = 0; index < sizeof settings_table / sizeof *settings_table; index++) {
+        const struct setting *row = &settings_table[index];
+        struct parse_range range = {0,
+                                    row->bytes == sizeof(uint64_t) ? BODY_NATURAL.max : INT32_MAX};
+        int64_t value =
+            row->choices ? body_take_choice(body, row->name, row->choices, row->choice_count, error)
+                         : body_take_int(body, row->name, range, error);
+        uint8_t byte = (uint8_t)(value + row->first_choice);
+        uint32_t word = (uint32_t)value;
+        const void *from = row->choices                ? &byte
+                           : row->bytes == sizeof word ? (void *)&word
+                                                       : &value;
+        if (value >= 0) {
+            memcpy((char *)settings + row->offset, from, row->bytes);
+        }
+    }
+    int64_t count =
+        body_take_int(body, "partition_count", (struct parse_range){1, WIRE_PARTITIONS_MAX}, error);
+    return count > 0 ? (uint32_t)count : 0;
+}
+
+/* Send the change @message for the topic @name, and respond with the topic's new settings. */
+static enum pyr_err topic_change(struct http_request *request,
+                                 const char *name,
+                                 struct wire_message *message,
+                                 bool adds_partitions,
+                                 struct pyr_error *reterr)
+{
+    struct client *client = request->client->client;
+    struct client_call call = {.target = CLIENT_ANY};
+    enum pyr_err err = body_finish(request->state, reterr);
+    err = err ? err : api_check_topic(name, reterr);
+    err = err ? err : client_call_controller(client, message, reterr);
+    err = err || !adds_partitions ? err : client_topic_await_leaders(client, name, reterr);
+    err = err ? err : api_fetch_metadata(request->client, name, &call, reterr);
+    if (err == PYR_OK) {
+        topic_put_json(request->out, call.response.as.metadata_response.topics);
+        (void)fputs("}\n", request->out);
+    }
+    client_call_release(client, &call);
+    return err;
+}
+
+static enum pyr_err create_topic(struct http_request *request, struct pyr_error *reterr)
+{
+    const char *name = body_take_text(request->state, "topic", reterr);
+    struct wire_message message = {.kind = WIRE_TOPIC_CREATE};
+    struct wire_topic_create *create = &message.as.topic_create;
+    struct wire_settings *settings = &create->settings;
+    *create = (struct wire_topic_create){.request = client_request_id(request->client->client),
+                                         .name = bytes_of_text(name),
+                                         .settings = {.sync = PYR_SYNC_DEFAULT,
+                                                      .retention_ms = PYR_FOREVER,
+                                                      .retention_bytes = PYR_FOREVER},
+                                         .timeout_ms =
+                                             client_request_timeout_ms(request->client->client)};
+    uint32_t count = settings_take(request->state, settings, reterr);
+    create->partition_count = count > 0 ? count : 1;
+    /* In the API, a retention of 0 is always unlimited. In this message, it selects the default. */
+    uint64_t *limits[] = {&settings->retention_ms, &settings->retention_bytes};
+    for (size_t index = 0; index < 2; index++) {
+        *limits[index] = *limits[index] == PYR_FOREVER ? 0
+                         : *limits[index] == 0         ? PYR_FOREVER
+                                                       : *limits[index];
+    }
+    request->status = 201;
+    return topic_change(request, name, &message, true, reterr);
+}
+
+static enum pyr_err alter_topic(struct http_request *request, struct pyr_error *reterr)
+{
+    struct client *client = request->client->client;
+    struct client_call call;
+    enum pyr_err err =
+        view_get_metadata(client, CLIENT_CONTROLLER, 0, request->args[0], &call, reterr);
+    if (err == PYR_OK) {
+        const struct wire_topic *topic = call.response.as.metadata_response.topics;
+        struct wire_message message = {.kind = WIRE_TOPIC_ALTER};
+        struct wire_topic_alter *alter = &message.as.topic_alter;
+        *alter = (struct wire_topic_alter){.request = client_request_id(client),
+                                           .topic = topic->topic,
+                                           .version = topic->version,
+                                           .settings = topic->settings,
+                                           .timeout_ms = client_request_timeout_ms(client)};
+        if (cJSON_HasObjectItem(request->state, "replication_factor")) {
+            alter->settings.write_quorum = alter->settings.read_quorum = 0; /* Majorities. */
+        }
+        reterr->code = PYR_OK;
+        alter->partition_count = settings_take(request->state, &alter->settings, reterr);
+        bool is_larger = alter->partition_count > topic->partition_count;
+        err = topic_change(request, request->args[0], &message, is_larger, reterr);
+    }
+    client_call_release(client, &call);
+    return err;
+}
+
+static enum pyr_err get_topics(struct http_request *request, struct pyr_error *reterr)
+{
+    return respond_view(request, request->args[0] ? view_put_topic : view_put_topics, reterr);
+}
+
+static enum pyr_err delete_topic(struct http_request *request, struct pyr_error *reterr)
+{
+    json_open_object(request->out, "deleted", request->args[0]);
+    (void)fputs("}\n", request->out);
+    return pyr_topic_delete(request->client, request->args[0], reterr);
+}
+
+/* -- Groups -- */
+
+/* Return the total lag of the group @name, or -1 if the lag of a committed offset is unknown. */
+static int64_t group_lag(struct pyr_client *client, const char *name)
+{
+    struct pyr_group *group = NULL;
+    int64_t lag = pyr_group_read(client, name, &group, NULL) == PYR_OK ? 0 : -1;
+    for (size_t index = 0; lag >= 0 && index < group->partition_count; index++) {
+        const struct pyr_group_partition *row = &group->partitions[index];
+        lag = row->offset < 0 ? lag : row->lag < 0 ? -1 : lag + row->lag;
+    }
+    pyr_group_free(group);
+    return lag;
+}
+
+static enum pyr_err get_groups(struct http_request *request, struct pyr_error *reterr)
+{
+    struct client *client = request->client->client;
+    struct pyr_groups *groups = NULL;
+    enum pyr_err err = pyr_groups_read(request->client, &groups, reterr);
+    uint64_t deadline_ns = client_deadline_ns(client, LAG_MS);
+    (void)fputs("{\"groups\":[", request->out);
+    for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
+        bool has_time = io_now_mono_ns(client_io(client)) < deadline_ns;
+        int64_t lag = has_time ? group_lag(request->client, groups->groups[index].name) : -1;
+        group_put_entry(request->out, index > 0, &groups->groups[index], lag);
+    }
+    (void)fputs("]}\n", request->out);
+    pyr_groups_free(groups);
+    return err;
+}
+
+static enum pyr_err get_group(struct http_request *request, struct pyr_error *reterr)
+{
+    struct pyr_group *group = NULL;
+    enum pyr_err err = pyr_group_read(request->client, request->args[0], &group, reterr);
+    if (err == PYR_OK) {
+        group_put_json(request->out, request->args[0], group);
+    }
+    pyr_group_free(group);
+    return err;
+}
+
+static enum pyr_err reset_group(struct http_request *request, struct pyr_error *reterr)
+{
+    static const char *const ends[] = {"start", "end"};
+    cJSON *body = request->state;
+    const char *group = request->args[0];
+    const char *topic = body_take_text(body, "topic", reterr);
+    int32_t partition =
+        (int32_t)body_take_int(body, "partition", (struct parse_range){0, INT32_MAX}, reterr);
+    int64_t to = body_take_choice(body, "to", ends, 2, reterr);
+    int64_t offset = body_take_int(body, "offset", BODY_NATURAL, reterr);
+    int64_t time_ms = body_take_int(body, "time", BODY_NATURAL, reterr);
+    enum pyr_err err = body_finish(body, reterr);
+    if (err == PYR_OK && (to >= 0) + (offset >= 0) + (time_ms >= 0) != 1) {
+        err =
+            err_set(reterr, PYR_ERR_INVALID, "give exactly one of the fields to, offset and time");
+    } else if (err == PYR_OK && time_ms >= 0) {
+        err = pyr_group_reset_time(request->client, group, topic, partition, time_ms, reterr);
+    } else if (err == PYR_OK) {
+        offset = to < 0 ? offset : to == 0 ? PYR_READ_FIRST : PYR_READ_END;
+        err = pyr_group_reset(request->client, group, topic, partition, offset, reterr);
+    }
+    return err ? err : get_group(request, reterr);
+}
+
+static enum pyr_err delete_group(struct http_request *request, struct pyr_error *reterr)
+{
+    json_open_object(request->out, "deleted", request->args[0]);
+    (void)fputs("}\n", request->out);
+    return pyr_group_delete(request->client, request->args[0], reterr);
+}
+
+/* test/cluster/test_http_api.py checks that this table and openapi.json agree. */
+const struct http_route http_api_routes[] = {
+    {"GET", "/api/v1/openapi.json", HTTP_JSON, get_openapi, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/cluster", HTTP_JSON, get_cluster, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/why", HTTP_JSON, get_why, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/nodes/{node}/debug/{page...}", HTTP_JSON, get_node_page, HTTP_ROUTE_LONG},
+    {"GET", "/api/v1/nodes/{node}/{page}", HTTP_JSON, get_node_page, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/topics", HTTP_JSON, get_topics, HTTP_ROUTE_NORMAL},
+    {"POST", "/api/v1/topics", HTTP_JSON, create_topic, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/topics/{topic}", HTTP_JSON, get_topics, HTTP_ROUTE_NORMAL},
+    {"PATCH", "/api/v1/topics/{topic}", HTTP_JSON, alter_topic, HTTP_ROUTE_NORMAL},
+    {"DELETE", "/api/v1/topics/{topic}", HTTP_JSON, delete_topic, HTTP_ROUTE_NORMAL},
+    {"POST", "/api/v1/topics/{topic}/records", HTTP_JSON, records_produce, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/topics/{topic}/partitions/{partition}/records", HTTP_JSON, records_fetch,
+     HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/topics/{topic}/tail", "text/event-stream", records_tail, HTTP_ROUTE_LONG},
+    {"GET", "/api/v1/groups", HTTP_JSON, get_groups, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/groups/{group}", HTTP_JSON, get_group, HTTP_ROUTE_NORMAL},
+    {"DELETE", "/api/v1/groups/{group}", HTTP_JSON, delete_group, HTTP_ROUTE_NORMAL},
+    {"POST", "/api/v1/groups/{group}/offsets", HTTP_JSON, reset_group, HTTP_ROUTE_NORMAL},
+    {.pattern = NULL},
+};

@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The HTTP API under /api/v1, which openapi.json describes.
+ *
+ * The API serves the whole cluster from any node, so its handlers are clients of the cluster (see
+ * decision 0036). They share one client, which the first request opens.
+ */
+#ifndef HTTP_API_H
+#define HTTP_API_H
+
+#include <pthread.h>
+
+#include "base/node_id.h"
+#include "protocol/http/route.h"
+
+/* The context of http_api_routes. The caller sets all fields but the last two. */
+struct http_api {
+    struct node_id node;        /* This node. */
+    const char *client_address; /* Where this node accepts clients. */
+    const char *http_address;   /* Where this node serves HTTP. */
+    pthread_mutex_t lock;       /* Guards the fields below. */
+    struct pyr_client *client;
+    bool is_stopping;
+};
+
+extern const struct http_route http_api_routes[];
+
+/** Prepare @request for a handler: set its client, and parse its body into `state` (see body.h). */
+MUST_CHECK enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *reterr);
+
+/** Make the running and future handlers of @api fail soon. */
+void http_api_stop(struct http_api *api);
+
+/** Close the client of @api. No handler may be running. */
+void http_api_close(struct http_api *api);
+
+#endif /* HTTP_API_H */

@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "protocol/http/body.h"
+
+#include <string.h>
+
+/* Each value takes about 100 bytes in memory, however short its text is. */
+enum { VALUES_MAX = 20000 };
+
+static void body_release(void *state)
+{
+    cJSON_Delete(state);
+}
+
+enum pyr_err body_parse(struct http_request *request, struct pyr_error *reterr)
+{
+    const char *text = (const char *)request->body.data;
+    size_t bytes = request->body.count;
+    size_t values = 0;
+    bool is_in_string = false;
+    for (size_t at = 0; at < bytes; at++) {
+        /* cJSON would silently end the string there. */
+        if (text[at] == '\0' || (bytes - at >= 6 && memcmp(text + at, "\\u0000", 6) == 0)) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "the body contains a NUL character; encode such a value in base64");
+        }
+        is_in_string ^= text[at] == '"';
+        values += !is_in_string && strchr(",[{", text[at]) != NULL;
+        at += text[at] == '\\';
+    }
+    if (values > VALUES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "the body has too many JSON values (maximum %d)",
+                       VALUES_MAX);
+    }
+    const char *end = text;
+    request->state = cJSON_ParseWithLengthOpts(text, bytes, &end, false);
+    request->release = body_release;
+    while (request->state && end < text + bytes && strchr(" \t\r\n", *end)) {
+        end++;
+    }
+    if (!cJSON_IsObject(request->state) || end != text + bytes) {
+        return err_set(reterr, PYR_ERR_INVALID, "the body is not one valid JSON object");
+    }
+    return PYR_OK;
+}
+
+static void reject(struct pyr_error *error, const char *name, const char *problem)
+{
+    if (error->code == PYR_OK) {
+        (void)err_set(error, PYR_ERR_INVALID, "field '%.64s': %s", name, problem);
+    }
+}
+
+cJSON *body_take(cJSON *object, const char *name, int type, struct pyr_error *error)
+{
+    cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);
+    if (!field) {
+        return NULL;
+    }
+    field->string[0] = '\0'; /* An empty name marks a field as taken. */
+    if (!(field->type & (type | cJSON_NULL))) {
+        reject(error, name, "wrong type; see /api/v1/openapi.json");
+    }
+    return field->type & type ? field : NULL;
+}
+
+int64_t body_take_int(cJSON *object,
+                      const char *name,
+                      struct parse_range range,
+                      struct pyr_error *error)
+{
+    const cJSON *field = body_take(object, name, cJSON_Number, error);
+    char text[32];
+    int64_t value = -1;
+    struct pyr_error problem;
+    (void)snprintf(text, sizeof text, "%.17g", field ? field->valuedouble : 0);
+    if (field && parse_number(text, range, &value, &problem) != PYR_OK) {
+        reject(error, name, problem.message);
+    }
+    return value;
+}
+
+int64_t body_take_choice(cJSON *object,
+                         const char *name,
+                         const char *const *choices,
+                         size_t count,
+                         struct pyr_error *error)
+{
+    const cJSON *field = body_take(object, name, cJSON_String, error);
+    size_t index = count;
+    struct pyr_error problem;
+    if (field && parse_choice(field->valuestring, choices, count, &index, &problem) != PYR_OK) {
+        reject(error, name, problem.message);
+    }
+    return index < count ? (int64_t)index : -1;
+}
+
+const char *body_take_text(cJSON *object, const char *name, struct pyr_error *error)
+{
+    const cJSON *field = body_take(object, name, cJSON_String, error);
+    if (!field) {
+        reject(error, name, "a string is required");
+    }
+    return field ? field->valuestring : "";
+}
+
+struct bytes body_take_bytes(cJSON *object, const char *name, struct pyr_error *error)
+{
+    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    static const char *const encodings[] = {"utf8", "base64"};
+    char encoding[32];
+    (void)snprintf(encoding, sizeof encoding, "%s_encoding", name);
+    bool is_base64 = body_take_choice(object, encoding, encodings, 2, error) == 1;
+    char *text = cJSON_GetStringValue(body_take(object, name, cJSON_String, error));
+    if (!text || !is_base64) {
+        return (struct bytes){(const uint8_t *)text, text ? strlen(text) : 0};
+    }
+    size_t count = strspn(text, digits);
+    if (count % 4 == 1 || text[count + strspn(text + count, "=")] != '\0') {
+        reject(error, name, "invalid base64");
+    }
+    uint32_t group = 0;
+    size_t bytes = 0;
+    for (size_t at = 0; at < count; at++) {
+        group = (group & 0xff) << 6 | (uint32_t)(strchr(digits, text[at]) - digits);
+        if (at % 4 != 0) {
+            text[bytes++] = (char)(group >> (6 - 2 * (at % 4)));
+        }
+    }
+    return (struct bytes){(const uint8_t *)text, bytes};
+}
+
+enum pyr_err body_finish(const cJSON *object, struct pyr_error *error)
+{
+    if (!cJSON_IsObject(object)) {
+        reject(error, "records", "each record and each header must be an object");
+        return error->code;
+    }
+    for (const cJSON *field = object->child; field; field = field->next) {
+        if (field->string[0] != '\0') {
+            reject(error, field->string, "unknown or repeated; see /api/v1/openapi.json");
+        }
+    }
+    return error->code;
+}

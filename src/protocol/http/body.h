@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reads the JSON body of a request.
+ *
+ * The functions that read a field store the first problem in @error, whose code must initially be
+ * PYR_OK. So a handler reads all of its fields, and then checks for an error once.
+ */
+#ifndef HTTP_BODY_H
+#define HTTP_BODY_H
+
+#include <cjson/cJSON.h>
+
+#include "base/parse.h"
+#include "protocol/http/route.h"
+
+/* The integers that JSON can represent exactly and that are not negative. */
+#define BODY_NATURAL ((struct parse_range){0, INT64_C(1) << 53})
+
+/** Parse the body of @request, a JSON object, into its `state`, and set its `release`. */
+MUST_CHECK enum pyr_err body_parse(struct http_request *request, struct pyr_error *reterr);
+
+/** Remove the field @name from @object and return it, or NULL if it is absent or null. It stays
+ * valid as long as @object. @type is a cJSON type that the field must have. */
+cJSON *body_take(cJSON *object, const char *name, int type, struct pyr_error *error);
+
+/** Take the integer @name, which must be within @range. Return -1 if it is absent. */
+int64_t body_take_int(cJSON *object,
+                      const char *name,
+                      struct parse_range range,
+                      struct pyr_error *error);
+
+/** Take the string @name, which must be one of the @count @choices. Return its index, or -1 if it
+ * is absent. */
+int64_t body_take_choice(cJSON *object,
+                         const char *name,
+                         const char *const *choices,
+                         size_t count,
+                         struct pyr_error *error);
+
+/** Take the required string @name. */
+const char *body_take_text(cJSON *object, const char *name, struct pyr_error *error);
+
+/** Take the string @name, and decode it if the field "@name_encoding" is "base64". The result has
+ * no data if the field is absent. */
+struct bytes body_take_bytes(cJSON *object, const char *name, struct pyr_error *error);
+
+/** Check that @object is an object whose fields have all been taken. Return the code of @error. */
+enum pyr_err body_finish(const cJSON *object, struct pyr_error *error);
+
+#endif /* HTTP_BODY_H */

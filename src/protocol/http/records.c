@@ -1,0 +1,278 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "protocol/http/records.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "admin/json.h"
+#include "client/api.h"
+#include "client/consumer/fetcher.h"
+#include "io/io.h"
+#include "protocol/http/body.h"
+
+enum {
+    RECORDS_MAX = 1000,        /* In one request or response. */
+    HEADERS_MAX = 4000,        /* In one request. */
+    PAGE_BYTES = MIB,          /* A page ends after the record that exceeds this. */
+    SEARCH_MS = 2000,          /* A page ends after this time. */
+    POLL_MS = 250,             /* The interval at which a waiting handler checks its connection. */
+    TAIL_PARTITIONS_MAX = 128, /* Each partition occupies one of the client's calls. */
+    TAIL_FETCH_BYTES = 32 * KIB,
+};
+
+/* -- Producing -- */
+
+struct upload {
+    struct pyr_record records[RECORDS_MAX];
+    struct pyr_header headers[HEADERS_MAX];
+    size_t record_count;
+    size_t header_count;
+};
+
+static void upload_add(struct upload *upload, cJSON *object, struct pyr_error *error)
+{
+    cJSON *headers = body_take(object, "headers", cJSON_Array, error);
+    size_t header_count = (size_t)cJSON_GetArraySize(headers);
+    if (upload->record_count == RECORDS_MAX || upload->header_count + header_count > HEADERS_MAX) {
+        (void)err_set(error, PYR_ERR_TOO_LARGE, "a request may have %d records and %d headers",
+                      RECORDS_MAX, HEADERS_MAX);
+        return;
+    }
+    struct bytes key = body_take_bytes(object, "key", error);
+    struct bytes value = body_take_bytes(object, "value", error);
+    int64_t timestamp_ms = body_take_int(object, "timestamp_ms", BODY_NATURAL, error);
+    upload->records[upload->record_count++] =
+        (struct pyr_record){.timestamp_ms = timestamp_ms > 0 ? timestamp_ms : 0,
+                            .key = key.data,
+                            .key_bytes = key.count,
+                            .value = value.data,
+                            .value_bytes = value.count,
+                            .headers = upload->headers + upload->header_count,
+                            .header_count = header_count};
+    for (cJSON *header = headers ? headers->child : NULL; header; header = header->next) {
+        key = bytes_of_text(body_take_text(header, "key", error));
+        value = body_take_bytes(header, "value", error);
+        upload->headers[upload->header_count++] =
+            (struct pyr_header){(const char *)key.data, key.count, value.data, value.count};
+        (void)body_finish(header, error);
+    }
+    (void)body_finish(object, error);
+}
+
+enum pyr_err records_produce(struct http_request *request, struct pyr_error *reterr)
+{
+    cJSON *body = request->state;
+    struct upload *upload = calloc(1, sizeof *upload);
+    if (!upload) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the records");
+    }
+    struct pyr_append append = {.records = upload->records};
+    append.partition =
+        (int32_t)body_take_int(body, "partition", (struct parse_range){0, INT32_MAX}, reterr);
+    append.expected_end = body_take_int(body, "expected_end", BODY_NATURAL, reterr);
+    const cJSON *records = body_take(body, "records", cJSON_Array, reterr);
+    for (cJSON *record = records ? records->child : body; record; record = record->next) {
+        upload_add(upload, record, reterr);
+    }
+    append.record_count = upload->record_count;
+    /* A producer ID for each request would displace those of real producers from the partition. */
+    struct pyr_producer_options options;
+    pyr_producer_options_init(&options);
+    options.is_idempotent = false;
+    struct pyr_producer *producer = NULL;
+    struct pyr_receipt receipt = {.offset = 0};
+    enum pyr_err err = body_finish(body, reterr);
+    err = err ? err
+              : pyr_producer_open(request->client, request->args[0], &options, &producer, reterr);
+    err = err ? err : pyr_producer_append_if(producer, &append, &receipt, reterr);
+    pyr_producer_close(producer);
+    free(upload);
+    json_open_object(request->out, "topic", request->args[0]);
+    (void)fprintf(request->out,
+                  ",\"partition\":%" PRIu32 ",\"records\":%zu,\"offset\":%" PRId64
+                  ",\"offset_end\":%" PRId64 ",\"epoch\":\"%" PRId32 ".%" PRId32
+                  "\",\"replicas_in_memory\":%" PRIu32 ",\"replicas_durable\":%" PRIu32 "}\n",
+                  receipt.partition, append.record_count, receipt.offset, receipt.offset_end,
+                  receipt.epoch / EPOCH_NODES, receipt.epoch % EPOCH_NODES,
+                  receipt.replicas_in_memory, receipt.replicas_durable);
+    return err;
+}
+
+/* -- Fetching -- */
+
+/* Write @record of @batch as JSON. Return the size of its contents. */
+static size_t record_put(FILE *out, const struct pyr_batch *batch, const struct pyr_record *record)
+{
+    size_t bytes = record->key_bytes + record->value_bytes;
+    json_open_object(out, "topic", batch->topic);
+    (void)fprintf(out,
+                  ",\"partition\":%" PRIu32 ",\"offset\":%" PRId64 ",\"timestamp_ms\":%" PRId64,
+                  batch->partition, record->offset, record->timestamp_ms);
+    json_bytes_field(out, true, "key", (struct bytes){record->key, record->key_bytes});
+    json_bytes_field(out, true, "value", (struct bytes){record->value, record->value_bytes});
+    for (size_t index = 0; index < record->header_count; index++) {
+        const struct pyr_header *header = &record->headers[index];
+        (void)fputs(index == 0 ? ",\"headers\":[{" : "},{", out);
+        json_bytes_field(out, false, "key",
+                         (struct bytes){(const uint8_t *)header->key, header->key_bytes});
+        json_bytes_field(out, true, "value", (struct bytes){header->value, header->value_bytes});
+        bytes += sizeof *header + header->key_bytes + header->value_bytes;
+    }
+    (void)fputs(record->header_count > 0 ? "}]}" : "}", out);
+    return bytes;
+}
+
+static void consumer_release(void *state)
+{
+    pyr_consumer_close(state);
+}
+
+/* Assign partition @number of @topic at the position that the query gives, or else at @offset. */
+static enum pyr_err consumer_seek(struct http_request *request,
+                                  struct client_topic *topic,
+                                  int32_t number,
+                                  int64_t offset,
+                                  struct pyr_error *reterr)
+{
+    struct client *client = request->client->client;
+    int64_t time_ms = -1;
+    enum pyr_err err = http_query_int(request, "time", 0, INT64_MAX, &time_ms, reterr);
+    err = err ? err : http_query_int(request, "offset", -INT64_MAX, INT64_MAX, &offset, reterr);
+    if (err == PYR_OK && time_ms >= 0) {
+        return pyr_consumer_assign_time(request->state, request->args[0], number, time_ms, reterr);
+    }
+    if (err == PYR_OK && offset < 0 && http_query(request, "offset")) {
+        int64_t end = 0;
+        err = client_find_offset(client, client_topic_partition(client, topic, (uint32_t)number),
+                                 CLIENT_POSITION_END, 0, &end, reterr);
+        offset = end + offset > 0 ? end + offset : 0;
+    }
+    return err ? err
+               : pyr_consumer_assign(request->state, request->args[0], number, offset, reterr);
+}
+
+/* Make the state of @request a consumer of the @partition of its topic, or of all if it is NULL. */
+static enum pyr_err consumer_start(struct http_request *request,
+                                   const char *partition,
+                                   bool is_tail,
+                                   struct pyr_error *reterr)
+{
+    struct client *client = request->client->client;
+    struct client_topic *topic = NULL;
+    enum pyr_err err = api_topic_open(request->client, request->args[0], &topic, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct parse_range range = {0, (int64_t)client_topic_partitions(client, topic) - 1};
+    if (partition && parse_number(partition, range, &range.min, reterr) != PYR_OK) {
+        err_wrap(reterr, "no such partition");
+        err = err_recode(reterr, PYR_ERR_NOT_FOUND);
+    } else if (!partition && range.max >= TAIL_PARTITIONS_MAX) {
+        err = err_set(
+            reterr, PYR_ERR_INVALID,
+            "a tail can follow %d partitions; choose one with ?partition=", TAIL_PARTITIONS_MAX);
+    }
+    range.max = partition ? range.min : range.max;
+    struct pyr_consumer_options options;
+    pyr_consumer_options_init(&options);
+    options.fetch_bytes = is_tail ? TAIL_FETCH_BYTES : options.fetch_bytes;
+    struct pyr_consumer *consumer = NULL;
+    err = err ? err : pyr_consumer_open(request->client, &options, &consumer, reterr);
+    request->state = consumer;
+    request->release = consumer_release;
+    for (int64_t number = range.min; number <= range.max && err == PYR_OK; number++) {
+        err = consumer_seek(request, topic, (int32_t)number,
+                            is_tail ? PYR_READ_END : PYR_READ_FIRST, reterr);
+    }
+    client_topic_close(client, topic);
+    return err;
+}
+
+/* The progress of a fetch. */
+struct page {
+    const char *key; /* Only records with this key are listed; NULL for all. */
+    int64_t left;    /* How many more records may be listed. */
+    size_t bytes;
+    const char *comma;
+};
+
+/* Write the records of @batch that belong on @page. If it gets full, cut @batch short. */
+static void page_add(struct page *page, struct pyr_batch *batch, FILE *out)
+{
+    for (size_t index = 0; index < batch->record_count; index++) {
+        const struct pyr_record *record = &batch->records[index];
+        struct bytes key = {record->key, record->key_bytes};
+        if (page->left == 0) {
+            batch->offset_next = record->offset;
+            batch->is_end = false;
+            return;
+        }
+        if (!page->key || (key.data && bytes_equal(key, bytes_of_text(page->key)))) {
+            (void)fputs(page->comma, out);
+            page->comma = ",";
+            page->bytes += record_put(out, batch, record);
+            page->left = page->bytes < PAGE_BYTES ? page->left - 1 : 0;
+        }
+    }
+}
+
+enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reterr)
+{
+    struct page page = {.key = http_query(request, "key"), .left = 100, .comma = ""};
+    struct pyr_batch batch = {.topic = NULL};
+    struct client *client = request->client->client;
+    enum pyr_err err = http_query_int(request, "limit", 1, RECORDS_MAX, &page.left, reterr);
+    err = err ? err : consumer_start(request, request->args[1], false, reterr);
+    uint64_t search_ns = client_deadline_ns(client, SEARCH_MS);
+    uint64_t timeout_ns = client_deadline_ns(client, 0);
+    (void)fputs("{\"records\":[", request->out);
+    while (err == PYR_OK && !batch.is_end && page.left > 0 && http_sleep(request, 0) &&
+           io_now_mono_ns(client_io(client)) < (batch.topic ? search_ns : timeout_ns)) {
+        err = pyr_consumer_poll(request->state, POLL_MS, &batch, reterr);
+        if (err == PYR_OK) {
+            page_add(&page, &batch, request->out);
+        }
+        err = err == PYR_ERR_TIMEOUT ? PYR_OK : err;
+    }
+    (void)fprintf(request->out,
+                  "],\"offset_next\":%" PRId64 ",\"committed\":%" PRId64 ",\"is_end\":%s}\n",
+                  batch.offset_next, batch.offset_committed, batch.is_end ? "true" : "false");
+    /* Give the fetched batches back now: the client may take long to read the response. */
+    pyr_consumer_close(request->state);
+    request->state = NULL;
+    return err != PYR_OK || batch.topic
+               ? err
+               : err_set(reterr, PYR_ERR_TIMEOUT, "the partition's leader does not respond");
+}
+
+static bool tail_next(struct http_request *request)
+{
+    struct pyr_batch batch = {.record_count = 0};
+    struct pyr_error error;
+    enum pyr_err err = pyr_consumer_poll(request->state, 2 * (int64_t)POLL_MS, &batch, &error);
+    if (err == PYR_ERR_TIMEOUT) {
+        (void)fputs(":\n\n", request->out); /* A comment, which keeps the connection active. */
+    } else if (err != PYR_OK) {
+        (void)fputs("event: failure\ndata: ", request->out);
+        http_put_error(request->out, &error);
+        (void)fputs("\n", request->out);
+        return false;
+    } else if (batch.gap != PYR_GAP_NONE) {
+        (void)fprintf(request->out,
+                      "event: gap\ndata: {\"partition\":%" PRIu32 ",\"offset\":%" PRId64
+                      ",\"offset_next\":%" PRId64 "}\n\n",
+                      batch.partition, batch.gap_first, batch.offset_next);
+    }
+    for (size_t index = 0; index < batch.record_count; index++) {
+        (void)fputs("data: ", request->out);
+        (void)record_put(request->out, &batch, &batch.records[index]);
+        (void)fputs("\n\n", request->out);
+    }
+    return true;
+}
+
+enum pyr_err records_tail(struct http_request *request, struct pyr_error *reterr)
+{
+    request->next = tail_next;
+    return consumer_start(request, http_query(request, "partition"), true, reterr);
+}

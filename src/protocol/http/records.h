@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The handlers of the HTTP API that produce and fetch records.
+ */
+#ifndef HTTP_RECORDS_H
+#define HTTP_RECORDS_H
+
+#include "protocol/http/route.h"
+
+/** Append the records of the body as one batch, and respond with the receipt. */
+enum pyr_err records_produce(struct http_request *request, struct pyr_error *reterr);
+
+/** Respond with one page of a partition's records. */
+enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reterr);
+
+/** Stream a topic's records as server-sent events. */
+enum pyr_err records_tail(struct http_request *request, struct pyr_error *reterr);
+
+#endif /* HTTP_RECORDS_H */
