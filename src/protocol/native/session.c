@@ -243,6 +243,7 @@ static void request_admit(struct native_request *request)
         request_start(request);
         return;
     }
+    request->as.op.timer.stage = TRACE_QUEUE;
     *(session->waiting_first ? &session->waiting_last->next : &session->waiting_first) = request;
     session->waiting_last = request;
 }
