@@ -133,6 +133,10 @@ void config_validate_node(struct config_target *target, struct config_problems *
         check_kafka_advertised(target, problems);
     }
     check_listener(target, "network.http_address", config->node.http_address, problems);
+    if (config->node.otlp_url[0] && strncmp(config->node.otlp_url, "http://", 7) != 0) {
+        config_report_invalid(target, "tracing.otlp_url", "a URL that starts with http://",
+                              problems);
+    }
     if (config->node.heartbeat_ms * HEARTBEATS_PER_TIMEOUT > config->node.election_timeout_ms) {
         config_report_invalid(target, "replication.heartbeat_ms",
                               "at most a third of replication.election_timeout_ms", problems);

@@ -168,6 +168,9 @@ static void write_follower(struct writer *writer, const struct trace_replica *fo
     uint64_t at_ns = trace->appended_ns +
                      ((follower->ack_us - disk_us[0] - disk_us[1]) * (uint64_t)NS_PER_US / 2);
 
+    if (!follower->has_acked) {
+        return; /* Its spans follow once it has. */
+    }
     span_begin(writer, writer->source->node,
                (struct span){"replicate", KIND_CLIENT, id, trace->context.span_id,
                              trace->appended_ns, follower->ack_us * (uint64_t)NS_PER_US});
@@ -197,9 +200,7 @@ void trace_write_otlp(FILE *out,
             write_request(&writer);
         }
         for (uint32_t index = 0; index < writer.trace->follower_count; index++) {
-            if (writer.trace->followers[index].has_acked) {
-                write_follower(&writer, &writer.trace->followers[index]);
-            }
+            write_follower(&writer, &writer.trace->followers[index]);
         }
     }
     (void)fputs(writer.node > 0 ? "]}]}]}" : "]}", out);

@@ -110,9 +110,11 @@ def logs_clients(cluster):
     return lambda: "client_connected" in node.log.read_text()
 
 
-@key("tracing.slow_request_ms", 1, beside={"tracing.slow_request_ms": 0})
+@key("tracing.slow_request_ms", 1, beside={"tracing.slow_request_ms": 0, "storage.backend": "posix"})
 def logs_slow_requests(cluster):
-    begin(cluster, kib=2000)
+    preload.give(cluster.nodes[1], preload.DELAYED)
+    (cluster.nodes[1].directory / "delay").write_text("5")
+    begin(cluster)
     return lambda: typed(cluster, "slow")["latest"]
 
 

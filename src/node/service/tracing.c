@@ -201,10 +201,10 @@ static void report(struct broker_shard *broker, const struct op *op)
     } else if (op->kind == OP_PRODUCE) {
         trace.bytes = produce->batch.count;
         trace.appended_ns = produce->appended_ns;
-        for (uint32_t index = 0; index < produce->replica_count; index++) {
-            if (produce->replicas[index].node != broker->node->self.node.value) {
-                trace.followers[trace.follower_count++] = produce->replicas[index];
-            }
+    }
+    for (uint32_t index = 0; op->kind == OP_PRODUCE && index < produce->replica_count; index++) {
+        if (produce->replicas[index].node != broker->node->self.node.value) {
+            trace.followers[trace.follower_count++] = produce->replicas[index];
         }
     }
     broker->tracing.options.record(broker->tracing.options.ctx, &trace);

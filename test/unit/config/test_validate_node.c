@@ -97,6 +97,14 @@ TEST(config_validate_node, checks_the_kafka_listener)
                             "allowed: a host and a port, such as a.example:9092");
 }
 
+TEST(config_validate_node, requires_plain_http_for_traces)
+{
+    (void)parse_and_validate("{\"tracing\": {\"otlp_url\": \"https://a\"}}");
+    config_case_check(&one,
+                      "c.json:1:26: tracing.otlp_url: found \"https://a\"; allowed: a URL that "
+                      "starts with http://");
+}
+
 TEST(config_validate_node, rejects_conflicting_settings)
 {
     (void)parse_and_validate("{\"node\": {\"node_id\": 4, \"cluster_nodes\": [1, 2, 3]}}");
