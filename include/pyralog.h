@@ -13,12 +13,13 @@
  *   pyralog/producer.h  producing to a topic
  *   pyralog/consumer.h  consuming from topics
  *   pyralog/group.h     inspecting and managing consumer groups
+ *   pyralog/profile.h   profiling the application and the library
  *
  * The headers are C99 and can be included from C++. Handles are opaque. Every function that can
  * fail returns an enum pyr_err and, if the caller passes a struct pyr_error, fills it with a
  * message that says what failed. Initialize an options struct with its init function before setting
- * any field. The library installs no signal handlers, keeps no global state, never prints and never
- * exits the process.
+ * any field. The library never prints and never exits the process. Unless the application starts
+ * the CPU profiler, it installs no signal handlers and keeps no global state.
  */
 #ifndef PYRALOG_H
 #define PYRALOG_H
@@ -30,5 +31,6 @@
 #include <pyralog/kv.h>
 #include <pyralog/log.h>
 #include <pyralog/producer.h>
+#include <pyralog/profile.h>
 
 #endif /* PYRALOG_H */

@@ -28,6 +28,7 @@ import tap
 ROOT = Path(__file__).resolve().parent.parent
 SUITES = {"unit", "fuzz"}
 EXCLUDED = {
+    "profile": "the emulator has no process_vm_readv",
     "*_uring": "the emulator has no io_uring",
     "embed_guest_*": "it inspects its own process, which here is the emulator",
 }

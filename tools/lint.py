@@ -207,6 +207,7 @@ def mutable_symbols(object_path):
 # The exceptions to R39: {file: its variables}.
 STATE_ALLOWED = {
     "src/server/map_guard.c": {"this_thread"},  # A signal handler takes no context.
+    "src/profile/sampler.c": {"samplers"},  # The same, for SIGPROF.
 }
 
 

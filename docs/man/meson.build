@@ -128,6 +128,12 @@ calls_of_pages = {
     'pyr_groups_free',
     'pyr_groups_read',
   ],
+  'pyr_profile.3': [
+    'pyr_profile_options_init',
+    'pyr_profile_start',
+    'pyr_profile_stop',
+    'pyr_profile_write',
+  ],
 }
 foreach page, calls : calls_of_pages
   install_man(page)

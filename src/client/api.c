@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/api.h"
 
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -27,14 +26,11 @@ static void api_client_free(struct pyr_client *client)
     free(client);
 }
 
-/* Initialize @client. Signals are blocked meanwhile, so that its threads inherit a full mask. */
 static enum pyr_err api_client_init(struct pyr_client *client,
                                     const char *addresses,
                                     const struct pyr_client_options *options,
                                     struct pyr_error *reterr)
 {
-    sigset_t all;
-    sigset_t before;
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
     ASSERT(!client->io);
 
@@ -54,11 +50,7 @@ static enum pyr_err api_client_init(struct pyr_client *client,
                                          /* Avoid the nng backend: its threads outlive the client,
                                           * and it aborts a forked child that opens a client. */
                                          .backend = TRANSPORT_BACKEND_SOCKET};
-    (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    err = client_open(&inner, &client->client, reterr);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return err;
+    return client_open(&inner, &client->client, reterr);
 }
 
 enum pyr_err pyr_client_open(const char *addresses,

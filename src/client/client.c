@@ -9,13 +9,13 @@
 
 #include <errno.h>
 #include <semaphore.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 
 #include "base/time_units.h"
 #include "client/internal.h"
+#include "io/system.h"
 
 /* -- Housekeeper -- */
 
@@ -175,16 +175,10 @@ static enum pyr_err addresses_add(struct client *client, const char *text, struc
 /* Initialize the client's locks and start its background thread with all signals blocked. */
 static enum pyr_err housekeeper_start(struct client *client, struct pyr_error *reterr)
 {
-    sigset_t all;
-    sigset_t before;
-
     (void)pthread_mutex_init(&client->lock, NULL);
     client_cond_init(&client->wakeup);
     client_cond_init(&client->progress);
-    (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    int error = pthread_create(&client->housekeeper, NULL, housekeeper_run, client);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int error = kernel_thread_start(&client->housekeeper, "pyr-client", housekeeper_run, client);
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "start the client's thread");
 }
 

@@ -17,10 +17,10 @@
  * Lock order: the snapshot lock, the table lock, the store lock.
  */
 #include <inttypes.h>
-#include <signal.h>
 
 #include "base/assert.h"
 #include "embed/kv.h"
+#include "io/system.h"
 #include "kv/snapshot_format.h"
 
 /* A table's snapshot is written only if the free disk space is at least this many times the table's
@@ -270,20 +270,13 @@ void kv_snapshot_if_due(struct pyr_kv *kv)
         return;
     }
     join_snapshot_thread(kv); /* The previous thread has already finished. */
-    sigset_t all;
-    sigset_t before;
-    (void)sigfillset(&all);
-    int error = pthread_sigmask(SIG_SETMASK, &all, &before);
-    ASSERT(error == 0);
     atomic_store_explicit(&kv->is_snapshotting, true, memory_order_relaxed);
     kv->has_snapshot_thread =
-        pthread_create(&kv->snapshot_thread, NULL, snapshot_thread_main, kv) == 0;
+        kernel_thread_start(&kv->snapshot_thread, "pyr-snapshot", snapshot_thread_main, kv) == 0;
     if (!kv->has_snapshot_thread) {
         atomic_store_explicit(&kv->is_snapshotting, false, memory_order_relaxed);
         kv->bytes_since_snapshot = 0;
     }
-    error = pthread_sigmask(SIG_SETMASK, &before, NULL);
-    ASSERT(error == 0);
 }
 
 void kv_snapshot_on_close(struct pyr_kv *kv)

@@ -8,7 +8,6 @@
  */
 #include <errno.h>
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +16,7 @@
 #include "base/assert.h"
 #include "embed/log.h"
 #include "io/fork_guard.h"
+#include "io/system.h"
 
 /* -- Options -- */
 
@@ -191,14 +191,7 @@ static void *housekeeper_main(void *ctx)
 
 static enum pyr_err housekeeper_start(struct pyr_store *store, struct pyr_error *reterr)
 {
-    sigset_t all;
-    sigset_t before;
-    (void)sigfillset(&all);
-    int error = pthread_sigmask(SIG_SETMASK, &all, &before);
-    ASSERT(error == 0);
-    error = pthread_create(&store->housekeeper, NULL, housekeeper_main, store);
-    int mask_error = pthread_sigmask(SIG_SETMASK, &before, NULL);
-    ASSERT(mask_error == 0);
+    int error = kernel_thread_start(&store->housekeeper, "pyr-store", housekeeper_main, store);
     if (error != 0) {
         return err_set_errno(reterr, error, "cannot start the store's housekeeper thread");
     }

@@ -9,7 +9,7 @@
 
 /* Dequeue the oldest job that may start now, or return NULL. Bulk jobs are skipped while
  * bulk_count_max of them are running. */
-static struct io_job *pool_dequeue(struct pool *pool)
+static struct io_job *pool_dequeue(struct job_pool *pool)
 {
     struct io_job *before = NULL;
     struct io_job **link = &pool->first;
@@ -29,7 +29,7 @@ static struct io_job *pool_dequeue(struct pool *pool)
 
 /* Wait for a job, or return NULL when the pool stops. @was_bulk says whether this thread's previous
  * job had `is_bulk` set; such jobs may occupy at most half of the pool's threads. */
-static struct io_job *pool_take(struct pool *pool, bool was_bulk)
+static struct io_job *pool_take(struct job_pool *pool, bool was_bulk)
 {
     io_mutex_lock(&pool->lock);
     pool->bulk_count -= was_bulk;
@@ -44,7 +44,7 @@ static struct io_job *pool_take(struct pool *pool, bool was_bulk)
 
 static void *pool_run(void *ctx)
 {
-    struct pool *pool = ctx;
+    struct job_pool *pool = ctx;
 
     kernel_set_time_slice(false); /* Let request-handling threads preempt long jobs. */
     bool is_bulk = false;
@@ -57,11 +57,11 @@ static void *pool_run(void *ctx)
     return NULL;
 }
 
-int pool_start(struct pool *pool, struct io *io, uint32_t thread_count)
+int pool_start(struct job_pool *pool, struct io *io, uint32_t thread_count)
 {
     ASSERT(thread_count <= IO_JOB_THREADS_MAX);
 
-    *pool = (struct pool){.bulk_count_max = thread_count > 1 ? thread_count / 2 : 1};
+    *pool = (struct job_pool){.bulk_count_max = thread_count > 1 ? thread_count / 2 : 1};
     io_mutex_init(&pool->lock, io, USAGE_SITE_JOB_POOL);
     (void)pthread_cond_init(&pool->arrived, NULL);
     for (uint32_t index = 0; index < thread_count; index++) {
@@ -75,7 +75,7 @@ int pool_start(struct pool *pool, struct io *io, uint32_t thread_count)
     return 0;
 }
 
-void pool_stop(struct pool *pool)
+void pool_stop(struct job_pool *pool)
 {
     io_mutex_lock(&pool->lock);
     ASSERT(!pool->is_stopping);
@@ -91,7 +91,7 @@ void pool_stop(struct pool *pool)
     io_mutex_deinit(&pool->lock);
 }
 
-void pool_push(struct pool *pool, struct io_job *job)
+void pool_push(struct job_pool *pool, struct io_job *job)
 {
     ASSERT(pool->thread_count > 0);
     ASSERT(job->run);

@@ -17,7 +17,7 @@
 #include "io/io.h"
 #include "io/mutex.h"
 
-struct pool {
+struct job_pool {
     struct io_mutex lock; /* Guards all below. */
     pthread_cond_t arrived;
     struct io_job *first; /* Jobs that no thread has taken, oldest first. */
@@ -30,12 +30,12 @@ struct pool {
 };
 
 /** Start @pool with @thread_count threads. Return 0 or an errno value. Undone by pool_stop. */
-MUST_CHECK int pool_start(struct pool *pool, struct io *io, uint32_t thread_count);
+MUST_CHECK int pool_start(struct job_pool *pool, struct io *io, uint32_t thread_count);
 
 /** Stop @pool when its queue is empty, and join its threads. */
-void pool_stop(struct pool *pool);
+void pool_stop(struct job_pool *pool);
 
 /** Queue @job. It must stay valid until its done() callback runs. */
-void pool_push(struct pool *pool, struct io_job *job);
+void pool_push(struct job_pool *pool, struct io_job *job);
 
 #endif /* IO_JOB_POOL_H */

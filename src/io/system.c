@@ -71,11 +71,13 @@ void kernel_job_start(struct io_loop *loop, struct io_job *job)
 
 int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(void *ctx), void *ctx)
 {
-    /* A new thread inherits this mask, so it can never receive a signal. */
+    /* A new thread inherits this mask, so it can never receive a signal. SIGPROF stays as the
+     * caller has it, since a profiler sends it to the thread that it samples. */
     sigset_t all;
     sigset_t before;
     (void)sigfillset(&all);
-    int error = pthread_sigmask(SIG_SETMASK, &all, &before);
+    (void)sigdelset(&all, SIGPROF);
+    int error = pthread_sigmask(SIG_BLOCK, &all, &before);
     ASSERT(error == 0);
     error = pthread_create(ret_thread, NULL, run, ctx);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);

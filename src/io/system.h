@@ -15,7 +15,7 @@
 
 struct kernel {
     struct io base;
-    struct pool pool;
+    struct job_pool pool;
     bool without_direct;             /* Refuse direct I/O, as asked by the options. */
     atomic_bool without_dsync;       /* RWF_DSYNC is disabled by an option or unsupported. */
     _Atomic uint64_t file_bytes_max; /* RLIMIT_FSIZE when a file was last opened or grown. */
@@ -57,8 +57,8 @@ static inline struct kernel *kernel_of(struct io *io)
     return container_of(io, struct kernel, base);
 }
 
-/** Start a thread named @name that runs @run(@ctx). The thread blocks all signals, so that it never
- * receives one meant for the application. Return 0 or an errno value. */
+/** Start a thread named @name that runs @run(@ctx). The thread blocks all signals but SIGPROF, so
+ * that it never receives one meant for the application. Return 0 or an errno value. */
 MUST_CHECK int kernel_thread_start(pthread_t *ret_thread,
                                    const char *name,
                                    void *(*run)(void *ctx),

@@ -2,7 +2,7 @@
 # The installed library: the embedded engine and the cluster client, as a shared object and as a static archive. Both
 # export only pyr_* symbols.
 library_modules = [base_lib, record_lib, quorum_lib, io_lib, replication_lib, wal_lib, segment_lib, partition_lib,
-  kv_lib, embed_lib, wire_lib, transport_lib, transport_no_nng_lib, client_lib]
+  kv_lib, embed_lib, wire_lib, transport_lib, transport_no_nng_lib, client_lib, profile_lib]
 library_requires = [dep_uring, dep_lz4, dep_isal, dep_zlib]
 library_flags = ['-pthread']
 if dep_zstd.found()
@@ -30,7 +30,7 @@ pyralog_dep = declare_dependency(link_with: pyralog_shared,
 install_headers('../../include/pyralog.h')
 install_headers('../../include/pyralog/base.h', '../../include/pyralog/client.h',
   '../../include/pyralog/consumer.h', '../../include/pyralog/group.h', '../../include/pyralog/kv.h',
-  '../../include/pyralog/log.h', '../../include/pyralog/producer.h',
+  '../../include/pyralog/log.h', '../../include/pyralog/producer.h', '../../include/pyralog/profile.h',
   subdir: 'pyralog')
 import('pkgconfig').generate(name: 'pyralog', filebase: 'pyralog',
   description: 'An append-only log, embedded or replicated by a cluster', libraries: '-L${libdir} -lpyralog',

@@ -8,7 +8,6 @@
 #include "transport/transport.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <string.h>
 #include <time.h>
 
@@ -16,6 +15,7 @@
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "io/io.h"
+#include "io/system.h"
 #include "transport/internal.h"
 
 /* How often transport_stop rechecks connections that have not closed yet. */
@@ -281,8 +281,6 @@ static enum pyr_err limits_check(const struct transport_limits *limits, struct p
 static enum pyr_err transport_start(struct transport *transport, struct pyr_error *reterr)
 {
     pthread_condattr_t attributes;
-    sigset_t all;
-    sigset_t before;
 
     io_mutex_init(&transport->lock, transport->io, USAGE_SITE_TRANSPORT);
     (void)pthread_condattr_init(&attributes);
@@ -290,10 +288,8 @@ static enum pyr_err transport_start(struct transport *transport, struct pyr_erro
     (void)pthread_cond_init(&transport->wakeup, &attributes);
     (void)pthread_condattr_destroy(&attributes);
 
-    (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    int error = pthread_create(&transport->housekeeper, NULL, transport_housekeeper_run, transport);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int error = kernel_thread_start(&transport->housekeeper, "pyr-transport",
+                                    transport_housekeeper_run, transport);
     if (error != 0) {
         (void)pthread_cond_destroy(&transport->wakeup);
         io_mutex_deinit(&transport->lock);

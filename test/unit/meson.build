@@ -10,6 +10,7 @@ foreach module : [
   'io',
   'stats',
   'trace',
+  'profile',
   'wal',
   'segment',
   'transport',

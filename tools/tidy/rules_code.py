@@ -29,14 +29,17 @@ PROCESS = "exit _exit abort quick_exit atexit signal sigaction setrlimit getenv 
 TOOLING = {"admin", "protocol/http"}
 # In src/: what only some modules or files may call.
 BOUND = [
-    # trace writes only to the stream that its caller passes.
-    (PRINTS, TOOLING | {"trace", "server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
+    # trace and profile write only to the stream that their caller passes.
+    (PRINTS, TOOLING | {"trace", "profile", "server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
      "library code does not print: return an error or a log event"),
     # embed makes its handles before there is an io to ask; a thread in the resolver may outlast io.
-    (HEAP, TOOLING | {"io", "embed", "server", "cli", "load", "client", "src/transport/socket_dial.c"}, "R36",
+    # profile belongs to the process, not to an io, and must not count its own memory.
+    (HEAP, TOOLING | {"profile", "io", "embed", "server", "cli", "load", "client", "src/transport/socket_dial.c"}, "R36",
      "memory comes from io_alloc, so that its n-th failure can be tested"),
     (CLOCKS, {"io", "cli", "load"}, "R3", "only io/io.h reads a clock or sleeps"),
-    (PROCESS, {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R33",
+    # The sampler handles SIGPROF, but only after the application has asked for a profile.
+    (PROCESS, {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c",
+               "src/profile/sampler.c"}, "R33",
      "the library is a guest: it neither ends nor changes the process"),
 ]
 # R18: words that say nothing of bytes, records or slots; names that others gave are exempt.

@@ -6,7 +6,7 @@ from .source import Problem
 
 # R1. Each module and the modules it may include, as docs/architecture.md has them.
 _TO_3 = ["base", "record", "quorum", "wire", "config", "io", "stats", "trace", "wal", "segment",
-         "replication"]
+         "replication", "profile"]
 _TO_4 = _TO_3 + ["partition"]
 _TO_5 = _TO_4 + ["kv"]
 _TO_6 = _TO_5 + ["transport", "metadata", "group", "embed"]
@@ -20,6 +20,7 @@ MAY_INCLUDE = {
     "io": ["base"],
     "stats": ["base", "io"],
     "trace": ["base", "io"],
+    "profile": ["base", "io"],
     "wal": ["base", "io"],
     "segment": ["base", "record", "io"],
     "replication": ["base", "record", "quorum"],
@@ -66,7 +67,7 @@ HEADERS_OF_MODULE = {
 # The libraries and the modules that may know them. A key that ends in / stands for a directory.
 LIBRARY_MODULES = {
     "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
-    "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record"],
+    "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
     "cjson/": ["admin", "protocol/http", "cli", "load", "config"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
     "microhttpd.h": ["server"], "openssl/": ["protocol", "transport"],

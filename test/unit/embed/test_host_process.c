@@ -77,9 +77,9 @@ static uint64_t task_mask(const char *task, const char *key)
 /* A signal meant for the application must not be delivered to a library thread. */
 TEST(host_process, threads_block_every_signal)
 {
-    /* Except for the signals that cannot be blocked, and the two that glibc reserves. */
+    /* Except for the signals that cannot be blocked, two that glibc reserves, and SIGPROF. */
     const uint64_t kept = UINT64_C(1) << (SIGKILL - 1) | UINT64_C(1) << (SIGSTOP - 1) |
-                          UINT64_C(1) << 31 | UINT64_C(1) << 32;
+                          UINT64_C(1) << (SIGPROF - 1) | UINT64_C(1) << 31 | UINT64_C(1) << 32;
     struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     embed_append_numbered(log, 0, 20);
     char self[16];

@@ -209,7 +209,7 @@ TEST(pool, blocks_all_signals)
 
     CHECK_INT(sigismember(&job.blocked, SIGTERM), 1);
     CHECK_INT(sigismember(&job.blocked, SIGXFSZ), 1);
-    CHECK_INT(sigismember(&job.blocked, SIGPROF), 1);
+    CHECK_INT(sigismember(&job.blocked, SIGPROF), 0);
     fixture_destroy(&fixture);
 }
 

@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Profiling the application and the library from within the process, without privileges.
+ */
+#ifndef PYRALOG_PROFILE_H
+#define PYRALOG_PROFILE_H
+
+#include <pyralog/base.h>
+#include <stdio.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * -- CPU profiles --
+ *
+ * A profiler samples the call stacks of all threads of the process while they use the CPU. Build
+ * the application with -fno-omit-frame-pointer, and do not strip it.
+ *
+ *     struct pyr_profile *profile;
+ *     if (pyr_profile_start(NULL, &profile, &error) == PYR_OK) {
+ *         run_workload();
+ *         err = pyr_profile_write(profile, PYR_PROFILE_SVG, file, &error);
+ *         pyr_profile_stop(profile);
+ *     }
+ *
+ * While a profiler runs, the library handles SIGPROF, with SA_RESTART. Calls that Linux never
+ * restarts, such as poll() and nanosleep(), may then fail with EINTR. Threads that block SIGPROF
+ * are not sampled.
+ */
+
+enum pyr_profile_format {
+    PYR_PROFILE_PPROF,     /* For `go tool pprof`, which does not need the program to read it. */
+    PYR_PROFILE_SVG,       /* A flame graph. */
+    PYR_PROFILE_COLLAPSED, /* One line per stack, for flamegraph.pl and speedscope. */
+};
+
+struct pyr_profile_options {
+    uint32_t hz; /* Samples per second of CPU time, from 1 to 1000. The default is 99. */
+    /* Continuous mode: export a pprof profile and begin a new one at this interval, and export the
+     * last one when the profiler stops. At least 1000; the default of 0 exports nothing. */
+    uint64_t interval_ms;
+    /* If not NULL, profiles are saved here as NAME-TIME.pb.gz. Created if missing. Copied. */
+    const char *directory;
+    const char *name;      /* The default is "cpu". Copied. */
+    uint64_t retention_ms; /* Delete older files with this name. Default: 7 days. 0: never. */
+    /* If not NULL, called on the profiler's thread with each profile, for example to upload it.
+     * @error is NULL unless saving failed. @data is NULL if there was no memory for the profile. */
+    void (*on_export)(void *ctx, const void *data, size_t bytes, const struct pyr_error *error);
+    void *ctx;
+};
+
+struct pyr_profile;
+
+/** Set every field of @options to its default. */
+PYR_API void pyr_profile_options_init(struct pyr_profile_options *options);
+
+/**
+ * Start a profiler. @options may be NULL for the defaults. Stop it with pyr_profile_stop().
+ *
+ * Fails with PYR_ERR_EXISTS if the application has its own handler for SIGPROF, and with
+ * PYR_ERR_BUSY if eight profilers are running.
+ */
+PYR_API enum pyr_err pyr_profile_start(const struct pyr_profile_options *options,
+                                       struct pyr_profile **ret_profile,
+                                       struct pyr_error *reterr);
+
+/** Write the samples since the start, or since the last export, to @out. Sampling continues. Any
+ * thread may call this. */
+PYR_API enum pyr_err pyr_profile_write(struct pyr_profile *profile,
+                                       enum pyr_profile_format format,
+                                       FILE *out,
+                                       struct pyr_error *reterr);
+
+/** Stop and free @profile, which may be NULL. Stopping the last one removes the signal handler. */
+PYR_API void pyr_profile_stop(struct pyr_profile *profile);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif /* PYRALOG_PROFILE_H */

@@ -1,0 +1,13 @@
+# SPDX-License-Identifier: Apache-2.0
+profile_deps = [base_dep, io_dep, dep_zlib]
+profile_lib = static_library('profile',
+  'cpu.c',
+  'flame_graph.c',
+  'pprof.c',
+  'report.c',
+  'sampler.c',
+  'stacks.c',
+  'symbols.c',
+  include_directories: includes, implicit_include_directories: false, dependencies: profile_deps, pic: true,
+  gnu_symbol_visibility: 'hidden')
+profile_dep = declare_dependency(link_with: profile_lib, include_directories: includes, dependencies: profile_deps)

@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Samples the stacks of all threads, with a CPU-time timer per thread that sends it SIGPROF.
+ *
+ * A thread that waits uses no CPU time, and so gets no signals. Linux checks these timers once per
+ * scheduler tick; at higher rates, one signal counts as several samples. Each timer carries the
+ * number of its sampler, so samplers with different rates can run at the same time. The signal
+ * handler is installed only while a sampler is open.
+ *
+ * Threads: one thread at a time may use a sampler.
+ */
+#ifndef PROFILE_SAMPLER_H
+#define PROFILE_SAMPLER_H
+
+#include <time.h>
+
+#include "base/err.h"
+#include "profile/stacks.h"
+
+#define SAMPLER_THREADS_MAX 2048 /* Further threads are not sampled. */
+
+struct sampler {
+    int slot;
+    size_t thread_count;
+
+    struct sampler_thread {
+        int id;
+        bool is_alive;
+        timer_t timer;
+    } threads[SAMPLER_THREADS_MAX];
+};
+
+/** Start sampling into @table, whose first two values count samples and nanoseconds. @sampler must
+ * be zeroed. The caller must close it with sampler_close(). */
+MUST_CHECK enum pyr_err sampler_open(struct sampler *sampler,
+                                     int64_t period_ns,
+                                     struct profile_table *table,
+                                     struct pyr_error *reterr);
+
+/** Start timers for new threads and delete those of finished ones. Return 0 or an errno value. */
+int sampler_scan_threads(struct sampler *sampler);
+
+/** Count further samples in @table, or nowhere if it is NULL. On return, no signal handler uses the
+ * previous table. */
+void sampler_set_table(const struct sampler *sampler, struct profile_table *table);
+
+/** Stop sampling. The caller may then free the table. */
+void sampler_close(struct sampler *sampler);
+
+#endif /* PROFILE_SAMPLER_H */
