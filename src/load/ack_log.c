@@ -299,6 +299,7 @@ enum pyr_err acks_check(struct acks *acks,
     *ret_verdict = record->sequence > stream->seen_end ? ACKS_GAP : ACKS_OK;
     *ret_detail = (int64_t)(record->sequence - stream->seen_end);
     stream->seen_end = record->sequence + 1;
+    stream->seen_count++;
     while (stream->cursor < stream->range_count &&
            stream->ranges[stream->cursor].sequence_end <= record->sequence) {
         stream->cursor++;

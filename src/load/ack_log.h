@@ -54,7 +54,8 @@ struct ack_stream {
     uint32_t stream;
     uint64_t acked_end; /* Number of acknowledged records. */
     uint64_t seen_end;  /* The next sequence expected. */
-    bool is_seen;
+    uint64_t seen_count;
+    bool is_seen; /* If false, a gap is accepted where the beginning of the log was deleted. */
     struct ack_range *ranges;
     size_t range_count;
     size_t range_capacity;

@@ -160,7 +160,21 @@ static void print_verify(FILE *out, const struct verify_report *verify)
                   verify->others, verify->missing, verify->gaps, verify->repeated,
                   verify->misplaced, verify->damaged, verify->foreign, verify->duration_ns);
     print_field(out, "first_problem", verify->first_problem);
-    (void)fprintf(out, "}");
+    (void)fprintf(out, ",\"expired\":%" PRIu64 "}", verify->expired);
+}
+
+static void print_soak(FILE *out, const struct soak *soak)
+{
+    (void)fprintf(out, ",\"soak\":{\"verdict\":\"%s\",\"trends\":[", soak_verdict(soak));
+    for (size_t index = 0; index < soak->trend_count; index++) {
+        const struct soak_trend *trend = &soak->trends[index];
+        (void)fprintf(out,
+                      "%s{\"name\":\"%s\",\"unit\":\"%s\",\"early\":%" PRIu64 ",\"late\":%" PRIu64
+                      ",\"failed\":%s}",
+                      index > 0 ? "," : "", trend->name, trend->is_memory ? "bytes" : "ns",
+                      trend->early, trend->late, trend->has_failed ? "true" : "false");
+    }
+    (void)fprintf(out, "]}");
 }
 
 void report_json(const struct load_report *report, FILE *out)
@@ -187,6 +201,9 @@ void report_json(const struct load_report *report, FILE *out)
     }
     if (report->verify) {
         print_verify(out, report->verify);
+    }
+    if (report->soak) {
+        print_soak(out, report->soak);
     }
     (void)fprintf(out, "}\n");
 }

@@ -21,6 +21,8 @@ enum {
     SYNC_INTERVAL_MS = 5,
     WORSE_MAX = 1000, /* Percent. */
     TABLE_KEYS = 1000000,
+    SOAK_RETENTION_BYTES = 256 << 20,
+    RETENTION_SEGMENTS = 8,
 };
 
 /* 31 years. */
@@ -141,6 +143,14 @@ static const struct args_option load_table[] = {
     {"verify", NULL, NULL,
      "afterward, read all records and check that none is missing, duplicated, reordered or corrupt",
      ARGS_FLAG, FIELD(must_verify), .heading = "Verification:"},
+    {"soak-after", "TIME", "5m",
+     "with --verify, a --duration of at least this is a soak test: it verifies during the run, and "
+     "reports memory growth and latency drift",
+     ARGS_DURATION, FIELD(soak_after_ns), .range = {NS_PER_S, DURATION_MAX_NS}},
+    {"retention-size", "BYTES", NULL,
+     "delete the oldest records of a partition above this size (default: unlimited, or 256 MiB in "
+     "a soak test)",
+     ARGS_BYTES, FIELD(retention_bytes), .range = {1 << 20, INT64_C(8) << 30}},
     {"ack-file", "FILE", NULL, "append a line to FILE (or a pipe) for each acknowledged append",
      ARGS_TEXT, FIELD(ack_file)},
     {"verify-against", "FILE", NULL,
@@ -196,6 +206,7 @@ static const char *const load_statuses[] = {
     "2  invalid arguments",
     "3  corrupt data, or the verification failed",
     "4  performance regressed by more than the percentage given in --fail-over",
+    "5  the soak test found memory growth or latency drift",
     NULL,
 };
 
@@ -447,6 +458,14 @@ static void apply_defaults(struct load_options *options)
     if (options->duration_ns == 0 && options->count == 0 && !is_one_pass) {
         options->duration_ns = DURATION_NS;
     }
+    options->is_soak = options->must_verify && !options->is_demo && !options->verify_against &&
+                       options->duration_ns >= options->soak_after_ns;
+    if (options->is_soak && options->retention_bytes == 0) {
+        options->retention_bytes = SOAK_RETENTION_BYTES;
+    }
+    if (options->segment_bytes == 0) { /* Retention deletes whole segments. */
+        options->segment_bytes = options->retention_bytes / RETENTION_SEGMENTS;
+    }
     /* For a cluster, the partition count comes from the topic's metadata later. */
     if (options->partitions == 0 && !options->cluster) {
         options->partitions = 1;
@@ -517,6 +536,7 @@ struct pyr_log_options load_log_options(const struct load_options *options)
     log.sync = options->sync;
     log.sync_interval_ms = options->sync_interval_ms;
     log.write_through = options->write_through;
+    log.retention_bytes = (uint64_t)options->retention_bytes;
     log.use_mmap = options->use_mmap;
     log.compression = (enum pyr_compression)options->compression;
     if (options->segment_bytes > 0) {

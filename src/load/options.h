@@ -82,6 +82,8 @@ struct load_options {
     int64_t wal_files;
     int64_t shards; /* 0: keep the store's current number. */
     int64_t cache_bytes;
+    int64_t retention_bytes;
+    int64_t soak_after_ns;
     /* Derived from the options above. */
     struct load_sizes sizes;
     int64_t record_bytes; /* The largest value size. */
@@ -89,6 +91,7 @@ struct load_options {
     enum pyr_sync sync;
     uint32_t sync_interval_ms;
     bool write_through;
+    bool is_soak;
 };
 
 /** Return the command-line definition of pyralog-load. */

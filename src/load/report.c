@@ -178,6 +178,8 @@ void report_verify(const struct verify_report *verify, const char *indent)
     if (verify_has_passed(verify)) {
         (void)printf("%s%s acknowledged: none missing, repeated, out of order or changed\n", indent,
                      format_count(verify->acked).text);
+        verify_count(indent, verify->expired,
+                     "of them were NOT CHECKED: retention deleted them first");
         verify_count(indent, verify->beyond,
                      "more records are intact and in order, but the run ended before they were "
                      "acknowledged");
@@ -203,6 +205,30 @@ static void report_interrupted(const struct load_report *report)
     }
     (void)printf("%s\n",
                  report->options->must_verify && !report->verify ? "; nothing was verified" : "");
+}
+
+static void report_soak(const struct soak *soak, const struct load_options *options)
+{
+    (void)printf("soak: %s", soak_verdict(soak));
+    if (soak->trend_count == 0) {
+        (void)printf("; memory growth and latency drift need a run of at least %s\n",
+                     format_span((uint64_t)options->soak_after_ns / NS_PER_MS).text);
+        return;
+    }
+    (void)printf("; medians of the second and the last quarter of the run\n");
+    for (const struct soak_trend *trend = soak->trends; trend < soak->trends + soak->trend_count;
+         trend++) {
+        struct formatted (*show)(uint64_t) = trend->is_memory ? format_bytes : format_duration;
+        const char *problem = trend->is_memory ? "  GROWTH" : "  DRIFT";
+        if (trend->early == 0) {
+            (void)printf("  %-18s too few samples\n", trend->name);
+        } else {
+            (void)printf("  %-18s %9s -> %9s  %+.1f%%%s\n", trend->name, show(trend->early).text,
+                         show(trend->late).text,
+                         100 * ((double)trend->late / (double)trend->early - 1),
+                         trend->has_failed ? problem : "");
+        }
+    }
 }
 
 void report_text(const struct load_report *report)
@@ -233,5 +259,8 @@ void report_text(const struct load_report *report)
     if (report->verify) {
         (void)printf("verify:\n");
         report_verify(report->verify, "  ");
+    }
+    if (report->soak) {
+        report_soak(report->soak, options);
     }
 }

@@ -10,8 +10,7 @@
 
 #include <stdio.h>
 
-#include "load/stats.h"
-#include "load/verify.h"
+#include "load/soak.h"
 
 /* The contents of a report. NULL parts are omitted. */
 struct load_report {
@@ -20,6 +19,7 @@ struct load_report {
     const struct load_stats *stats;
     const struct pyr_recovery *recovery;
     const struct verify_report *verify;
+    const struct soak *soak;
 };
 
 /** Print @report as text. */

@@ -23,6 +23,7 @@ struct run {
     struct load_result *result;
     struct acks acks;
     struct verify_report verify;
+    struct soak *soak;
     bool has_verified;
     int signal_fd;
     int ack_fd;
@@ -65,6 +66,13 @@ static enum pyr_err run_workers(struct run *run, struct pyr_error *reterr)
         .shows_progress = !run->options.is_quiet && terminal_can_redraw(stderr),
     };
     workers_start(&run->workers);
+    struct pyr_error error;
+    bool is_soak = run->options.is_soak;
+    if (is_soak &&
+        soak_start(run->soak, &run->options, run->stats, run->workers.target, &error) != PYR_OK) {
+        load_stats_fail(run->stats, &error);
+        is_soak = false;
+    }
     int number = 0;
     enum watch_end end = watch_run(&watch, &number, NULL);
     if (end == WATCH_END_SIGNAL) {
@@ -77,6 +85,9 @@ static enum pyr_err run_workers(struct run *run, struct pyr_error *reterr)
     }
     workers_join(&run->workers);
     load_stats_finish(run->stats, run->result);
+    if (is_soak) {
+        soak_finish(run->soak, &run->result->tallies[LANE_ROLE_WRITER]);
+    }
     (void)close(ends[0]);
     return load_stats_failure(run->stats, reterr) ? reterr->code : PYR_OK;
 }
@@ -90,8 +101,22 @@ static enum pyr_err run_verify(struct run *run, struct pyr_error *reterr)
     for (int64_t index = 0; index < options->partitions && err == PYR_OK; index++) {
         err = target->ops->sync(target, (uint32_t)index, reterr);
     }
+    /* A soak test completes its pass, and then rereads what retention has kept. */
+    struct soak *soak = run->soak;
+    soak->scan.target = target;
+    soak->scan.is_running = false;
+    err =
+        err == PYR_OK && options->is_soak ? workers_acks(&run->workers, &soak->acks, reterr) : err;
+    for (int64_t index = 0; options->is_soak && index < options->partitions && err == PYR_OK;
+         index++) {
+        err = verify_log(&soak->scan, (uint32_t)index, reterr);
+    }
     if (err == PYR_OK) {
         err = verify_logs(options, target, &run->acks, run->signal_fd, &run->verify, reterr);
+    }
+    if (err == PYR_OK && options->is_soak && verify_has_passed(&run->verify)) {
+        run->verify = soak->verify;
+        run->verify.duration_ns = load_now_ns() - run->stats->start_ns;
     }
     run->has_verified = err == PYR_OK;
     return err;
@@ -102,7 +127,8 @@ static enum pyr_err run_all(struct run *run, struct pyr_error *reterr)
     struct load_options *options = &run->options;
     enum pyr_err err = load_stats_create(options, &run->stats, reterr);
     run->result = err == PYR_OK ? calloc(1, sizeof *run->result) : NULL;
-    if (err == PYR_OK && !run->result) {
+    run->soak = calloc(1, sizeof *run->soak);
+    if (err == PYR_OK && (!run->result || !run->soak)) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the measurements");
     }
     if (err == PYR_OK) {
@@ -144,6 +170,7 @@ static enum pyr_err run_report(const struct run *run,
         .stats = run->stats,
         .recovery = options->cluster ? NULL : &run->stats->recovery,
         .verify = run->has_verified ? &run->verify : NULL,
+        .soak = options->must_verify ? run->soak : NULL,
     };
     if (options->is_json) {
         report_json(&report, stdout);
@@ -155,6 +182,7 @@ static enum pyr_err run_report(const struct run *run,
     if (err == PYR_OK && options->baseline && is_complete && status == 0) {
         err = results_check_baseline(&report, &status, reterr);
     }
+    status = strcmp(soak_verdict(run->soak), "failed") == 0 ? SOAK_STATUS_FAILED : status;
     bool has_failed = report.verify && !verify_has_passed(report.verify);
     *ret_status = has_failed ? err_exit_status(PYR_ERR_CORRUPT) : status;
     return err;
@@ -184,6 +212,7 @@ int load_run(const struct load_options *options)
         (void)close(run.ack_fd);
     }
     acks_deinit(&run.acks);
+    soak_destroy(run.soak);
     free(run.result);
     load_stats_destroy(run.stats);
     return status;

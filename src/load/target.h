@@ -75,8 +75,8 @@ struct target_ops {
                            struct target_bounds *ret_bounds,
                            struct pyr_error *reterr);
 
-    /** Open a reader of @partition. If @place is PYR_READ_FIRST, the reader starts at the first
-     * record. If it is PYR_READ_END, the reader sees only new records. */
+    /** Open a reader of @partition at @place: an offset, PYR_READ_FIRST for the first record, or
+     * PYR_READ_END to see only new records. */
     enum pyr_err (*reader_open)(struct load_target *target,
                                 uint32_t partition,
                                 int64_t place,
@@ -99,6 +99,11 @@ struct target_ops {
 
     /** Close @reader (NULL does nothing). */
     void (*reader_close)(struct target_reader *reader);
+
+    /** Set @bytes[i] to the anonymous memory of node @nodes[i] outside its write cache, if it
+     * responds. Both have CONFIG_NODES_MAX entries. If @nodes is all zeros, it is first set to the
+     * cluster's nodes. An embedded store sets only @bytes[0], for this process. */
+    void (*memory)(struct load_target *target, int32_t *nodes, uint64_t *bytes);
 };
 
 struct load_target {

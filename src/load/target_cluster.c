@@ -5,6 +5,7 @@
  * writers. An append without a response is retried with the same sequence number, so the test's
  * check for lost or duplicate records still passes if nodes fail during the run.
  */
+#include <cjson/cJSON.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <semaphore.h>
@@ -296,7 +297,6 @@ static enum pyr_err cluster_reader_open(struct load_target *target,
                                         struct pyr_error *reterr)
 {
     struct target_reader *reader = calloc(1, sizeof *reader);
-    ASSERT(place < 0);
     if (!reader) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a reader");
     }
@@ -353,6 +353,47 @@ static void cluster_reader_close(struct target_reader *reader)
     if (reader) {
         client_reader_close(reader->reader);
         free(reader);
+    }
+}
+
+/* Return the anonymous memory of @node outside its write caches, or 0 if it does not respond. */
+static uint64_t node_memory(struct client *client, int32_t node)
+{
+    double bytes = 0;
+    double shards = 1;
+    for (uint32_t shard = 0; shard < shards; shard++) {
+        struct client_call call = {.target = CLIENT_NODE, .node = {node}, .is_idempotent = true};
+        struct wire_message message = {.kind = WIRE_NODE_STATUS, .shard = shard};
+        bool is_up = client_call_sync(client, &call, &message, NULL, NULL) == PYR_OK;
+        struct bytes json = is_up ? call.response.as.node_status_response.json : (struct bytes){0};
+        cJSON *status = cJSON_ParseWithLength((const char *)json.data, json.count);
+        /* A missing field gives NaN, which ends the loop and fails both comparisons below. */
+        shards = cJSON_GetNumberValue(cJSON_GetObjectItem(status, "shards"));
+        bytes +=
+            shard > 0 ? 0 : cJSON_GetNumberValue(cJSON_GetObjectItem(status, "anonymous_bytes"));
+        bytes -= cJSON_GetNumberValue(cJSON_GetObjectItem(status, "cache_bytes_held"));
+        cJSON_Delete(status);
+        client_call_release(client, &call);
+    }
+    return bytes > 0 ? (uint64_t)bytes : bytes <= 0;
+}
+
+static void cluster_memory(struct load_target *target, int32_t *nodes, uint64_t *bytes)
+{
+    struct cli_session *reach = &cluster_of(target)->reach;
+    if (nodes[0] == 0) {
+        struct client_call call;
+        const struct wire_metadata_response *list = &call.response.as.metadata_response;
+        bool is_ok =
+            connect_get_metadata(reach, cluster_of(target)->options->topic, &call, NULL) == PYR_OK;
+        for (uint32_t index = 0; is_ok && index < list->node_count && index < CONFIG_NODES_MAX;
+             index++) {
+            nodes[index] = list->nodes[index].node.value;
+        }
+        client_call_release(reach->client, &call);
+    }
+    for (uint32_t index = 0; index < CONFIG_NODES_MAX && nodes[index]; index++) {
+        bytes[index] = node_memory(reach->client, nodes[index]);
     }
 }
 
@@ -446,7 +487,9 @@ static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error 
                             .partition_count =
                                 options->partitions > 0 ? (uint32_t)options->partitions : 1,
                             .settings = {.sync = (uint8_t)options->sync,
-                                         .sync_interval_ms = options->sync_interval_ms},
+                                         .sync_interval_ms = options->sync_interval_ms,
+                                         .segment_bytes = (uint64_t)options->segment_bytes,
+                                         .retention_bytes = (uint64_t)options->retention_bytes},
                             .timeout_ms = cluster->reach.timeout_ms}};
     enum pyr_err err = client_call_controller(cluster->reach.client, &message, reterr);
     return err == PYR_OK || err == PYR_ERR_EXISTS
@@ -505,6 +548,13 @@ static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_er
                           "--sync: topic '%s' already has the policy %s; remove --sync or use "
                           "another --topic",
                           options->topic, topic_sync(topic));
+        } else if (options->retention_bytes > 0 && topic->settings.retention_bytes == 0 &&
+                   topic->settings.retention_ms == 0) {
+            err =
+                err_set(reterr, PYR_ERR_INVALID,
+                        "topic '%s' has no retention limit, so this run could fill the disks; use "
+                        "another --topic, or set one with pyralog topic alter",
+                        options->topic);
         }
     }
     client_call_release(cluster->reach.client, &call);
@@ -550,6 +600,7 @@ enum pyr_err target_cluster_open(struct load_options *options,
         .reader_seek = cluster_reader_seek,
         .reader_offset = cluster_reader_offset,
         .reader_close = cluster_reader_close,
+        .memory = cluster_memory,
     };
     struct cluster_target *cluster = calloc(1, sizeof *cluster);
     if (!cluster) {

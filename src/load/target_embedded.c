@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "load/target.h"
+#include "server/resources.h"
 
 #define NAP_NS INT64_C(20000) /* The polling interval for acknowledgements. */
 
@@ -103,7 +104,6 @@ static enum pyr_err store_reader_open(struct load_target *target,
                                       struct pyr_error *reterr)
 {
     struct target_reader *reader = calloc(1, sizeof *reader);
-    ASSERT(place < 0);
     if (!reader) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a reader");
     }
@@ -146,6 +146,18 @@ static void store_reader_close(struct target_reader *reader)
     if (reader) {
         pyr_reader_close(reader->reader);
         free(reader);
+    }
+}
+
+/* NOLINTNEXTLINE(readability-non-const-parameter): the signature of target_ops.memory. */
+static void store_memory(struct load_target *target, int32_t *nodes, uint64_t *bytes)
+{
+    (void)nodes;
+    *bytes = host_anonymous_bytes();
+    for (int64_t index = 0; index < store_of(target)->options->partitions; index++) {
+        struct pyr_log_stat stat;
+        pyr_log_stat(store_of(target)->logs[index], &stat);
+        *bytes = *bytes > stat.cache_bytes ? *bytes - stat.cache_bytes : 1;
     }
 }
 
@@ -213,6 +225,7 @@ enum pyr_err target_store_open(const struct load_options *options,
         .reader_seek = store_reader_seek,
         .reader_offset = store_reader_offset,
         .reader_close = store_reader_close,
+        .memory = store_memory,
     };
     struct pyr_store_options store_options = load_store_options(options);
     struct store_target *store = calloc(1, sizeof *store);

@@ -118,76 +118,82 @@ static void missing_count(const struct load_options *options,
         uint64_t more =
             stream->seen_end > stream->acked_end ? stream->seen_end - stream->acked_end : 0;
         report->beyond += stream->acked_end > 0 ? more : 0;
-        report->others += stream->acked_end > 0 ? 0 : more;
+        report->others += stream->acked_end > 0 ? 0 : stream->seen_count;
+        uint64_t known = stream->seen_count + missing - more;
+        report->expired += stream->acked_end > known ? stream->acked_end - known : 0;
     }
 }
 
-struct verify_scan {
-    const struct load_options *options;
-    struct load_target *target;
-    struct acks *acks;
-    int signal_fd;
-    struct verify_report *report;
-};
-
-/* Read and check all records of @partition, and set *@ret_next to the next offset. Return
- * PYR_ERR_TIMEOUT at the end of the log, or PYR_OK if a signal arrived. */
+/* Check the records of @partition from *@next on, and advance *@next. Return PYR_ERR_TIMEOUT at the
+ * end of the log, or PYR_OK if a signal arrived. */
 static enum pyr_err scan_partition(const struct verify_scan *scan,
                                    uint32_t partition,
-                                   int64_t offset_start,
-                                   int64_t *ret_next,
+                                   const struct target_bounds *bounds,
+                                   int64_t *next,
                                    struct pyr_error *reterr)
 {
     const struct target_ops *ops = scan->target->ops;
     struct verify_report *report = scan->report;
     struct target_reader *reader = NULL;
-    enum pyr_err err = ops->reader_open(scan->target, partition, PYR_READ_FIRST, &reader, reterr);
+    enum pyr_err err = ops->reader_open(scan->target, partition, *next, &reader, reterr);
     if (err != PYR_OK) {
         return err;
     }
     ASSERT(report->signal == 0);
     while (err == PYR_OK && report->signal == 0) {
         struct pyr_record record;
-        err = ops->reader_next(reader, 0, &record, reterr);
+        err = *next < bounds->committed ? ops->reader_next(reader, 0, &record, reterr)
+                                        : PYR_ERR_TIMEOUT;
         if (err != PYR_OK) {
             break;
         }
-        err = check_record(scan->options, partition, &record, offset_start, scan->acks, report);
+        *next = record.offset + 1;
+        err = check_record(scan->options, partition, &record, bounds->first, scan->acks, report);
         bool must_poll = report->records % SIGNAL_RECORDS == 0;
         report->signal = must_poll ? watch_signal_read(scan->signal_fd) : 0;
     }
-    int64_t next = ops->reader_offset(reader);
-    *ret_next = next > offset_start ? next : offset_start;
+    int64_t end = ops->reader_offset(reader);
+    *next = err == PYR_ERR_TIMEOUT && end > *next ? end : *next;
     ops->reader_close(reader);
     return err;
 }
 
-static enum pyr_err verify_log(const struct verify_scan *scan,
-                               uint32_t partition,
-                               struct pyr_error *reterr)
+enum pyr_err verify_log(const struct verify_scan *scan,
+                        uint32_t partition,
+                        struct pyr_error *reterr)
 {
     struct target_bounds bounds = {.first = 0};
-    int64_t next = 0;
-    enum pyr_err err = scan->target->ops->bounds(scan->target, partition, &bounds, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    ASSERT(bounds.first <= bounds.committed);
-    err = scan_partition(scan, partition, bounds.first, &next, reterr);
+    int64_t start = 0;
+    int64_t *next = scan->positions ? &scan->positions[partition] : &start;
+    enum pyr_err err = PYR_OK;
+    do { /* Retention can overtake the reader. */
+        enum pyr_err failed = scan->target->ops->bounds(scan->target, partition, &bounds, reterr);
+        if (failed != PYR_OK || (err != PYR_OK && *next >= bounds.first)) {
+            return failed != PYR_OK ? failed : err;
+        }
+        for (size_t index = 0; *next < bounds.first && index < scan->acks->row_count; index++) {
+            struct ack_stream *stream = &scan->acks->rows[index];
+            stream->is_seen &= stream->stream % (uint64_t)scan->options->partitions != partition;
+        }
+        *next = *next < bounds.first ? bounds.first : *next;
+        err = scan_partition(scan, partition, &bounds, next, reterr);
+    } while (err == PYR_ERR_OUT_OF_RANGE);
     if (err == PYR_ERR_NO_MEMORY) {
         return err_set(reterr, err, "out of memory tracking the records being verified");
     }
     if (err != PYR_ERR_TIMEOUT) {
         return err;
     }
-    if (next < bounds.committed) {
+    if (*next < bounds.committed) {
         /* LDV-1 */
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "reading log '%s-%u' stalled at offset %" PRId64
                        ", before its high watermark %" PRId64,
-                       scan->options->topic, partition, next, bounds.committed);
+                       scan->options->topic, partition, *next, bounds.committed);
     }
-    missing_count(scan->options, partition, &bounds, scan->acks, scan->report);
+    if (!scan->is_running) {
+        missing_count(scan->options, partition, &bounds, scan->acks, scan->report);
+    }
     return PYR_OK;
 }
 

@@ -27,10 +27,26 @@ struct verify_report {
     uint64_t misplaced; /* Records found at a different offset than was acknowledged. */
     uint64_t damaged;
     uint64_t foreign; /* Not written by pyralog-load. */
+    uint64_t expired; /* Acknowledged, but deleted by retention before they were read. */
     uint64_t duration_ns;
     int signal;              /* The signal that interrupted verification, or 0. */
     char first_problem[256]; /* Empty if there is none. */
 };
+
+struct verify_scan {
+    const struct load_options *options;
+    struct load_target *target;
+    struct acks *acks;
+    int signal_fd;
+    struct verify_report *report;
+    bool is_running;    /* The writers are still appending, so nothing counts as missing yet. */
+    int64_t *positions; /* Per partition, the offset to resume at; NULL: always read all. */
+};
+
+/** Read and check @partition up to its high watermark. Errors are those of verify_logs(). */
+MUST_CHECK enum pyr_err verify_log(const struct verify_scan *scan,
+                                   uint32_t partition,
+                                   struct pyr_error *reterr);
 
 /** Read and check all partitions of @target, and fill in @ret_report. Return PYR_ERR_CORRUPT if a
  * partition cannot be read. A signal on @signal_fd, which may be -1, stops the verification. */

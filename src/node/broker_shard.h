@@ -109,6 +109,7 @@ struct broker_node {
     uint64_t
         /* Downtime after which a node's replicas are reassigned; 0 means never. */
         replace_after_ns;
+    uint64_t (*anonymous_bytes)(void); /* Measures the process's memory; may be NULL. */
 
     /* Advertised to peers. */
     const char *cluster_name;

@@ -173,6 +173,17 @@ struct host host_detect(const char *root)
     return host;
 }
 
+uint64_t host_anonymous_bytes(void)
+{
+    char line[SMALL_FILE_BYTES];
+    struct strbuf text = strbuf_of(line, sizeof line);
+    uint64_t resident = 0;
+    uint64_t shared = 0;
+    bool is_known = file_read("/proc/self/statm", &text) && number_at(line, 1, &resident) &&
+                    number_at(line, 2, &shared);
+    return is_known ? (resident - shared) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+}
+
 uint64_t host_raise_files(void)
 {
     struct rlimit limit;

@@ -33,6 +33,9 @@ struct host host_detect(const char *root);
 /** Raise the soft limit on open files to the hard limit, and return the resulting limit. */
 uint64_t host_raise_files(void);
 
+/** Return this process's resident memory without mapped files, or 0 if it is unknown. */
+uint64_t host_anonymous_bytes(void);
+
 /** Return a description of @source for error messages. */
 const char *host_source_name(enum host_source source);
 

@@ -301,6 +301,7 @@ static void node_fill(struct server *server)
         .heartbeat_ns = (uint64_t)config->heartbeat_ms * NS_PER_MS,
         .delete_grace_ns = (uint64_t)config->delete_grace_ms * NS_PER_MS,
         .replace_after_ns = (uint64_t)config->replace_after_ms * NS_PER_MS,
+        .anonymous_bytes = host_anonymous_bytes,
         .cluster_name = config->cluster_name,
         .client_address = config->advertised_address[0] ? config->advertised_address
                                                         : server->client_port.address,

@@ -4,7 +4,7 @@
  *
  * Covers load/main.c, load/run.c, load/workers.c, load/writer.c, load/reader.c, load/progress.c,
  * load/verify.c, load/report.c, load/json.c, load/report_files.c, load/kv_workload.c, load/preset.c
- * and load/crash_demo.c.
+ * and load/crash_demo.c. cluster/test_soak.py covers load/soak.c.
  */
 #include <fcntl.h>
 #include <signal.h>

@@ -150,7 +150,8 @@ class NodeFailures(Load):
 
     def test_node_failures(self):
         """load_cluster: survives a leader failure; quorum loss gives a one-line error, or none after Ctrl-C"""
-        process = self.start(self.address, "--threads=4", "--count=2000", "--rate=500", "--verify", "--ack-file=acks")
+        process = self.start(self.address, "--threads=4", "--count=2000", "--rate=500", "--verify", "--ack-file=acks",
+                             "--retention-size=1GiB")
         self.wait_for_records(process)
         self.cluster.kill(1)
         self.assertIn("2,000 acknowledged: none missing, repeated, out of order or changed", self.end(process, 0))

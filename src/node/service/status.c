@@ -225,6 +225,10 @@ void node_status_start(struct broker_shard *broker, struct op *op)
         strbuf_format(&text, ",\"quarantine\":%" PRIu64,
                       dir->quarantined_before + dir->quarantined);
     }
+    if (broker->counters && broker->node->anonymous_bytes) {
+        strbuf_format(&text, ",\"anonymous_bytes\":%" PRIu64 ",\"cache_bytes_held\":%" PRIu64,
+                      broker->node->anonymous_bytes(), broker->counters->cache_bytes);
+    }
     if (broker->counters) {
         put_wal(broker, &text);
         put_requests(broker, &text);
