@@ -31,7 +31,7 @@ KIND_SLOWDOWN = {"asan": 3, "tsan": 10, "coverage": 3, "arm64": 10, "s390x": 10}
 # Added to every time limit, so that only a hang can reach one.
 HANG_SECONDS = 300
 # Tests in these meson suites depend on real timers. All others only compute.
-REAL_TIME_SUITES = {"cluster", "threads"}
+REAL_TIME_SUITES = {"cluster", "doctor", "threads"}
 FLAKY_MAX = 2
 SLOWEST_COUNT = 8
 # Tests that set PYRALOG_SCRATCH=memory do not test the disk. They use this tmpfs if it is big enough.

@@ -31,6 +31,7 @@ static const struct args_command *const commands[] = {
     &group_reset_command,
     &group_delete_command,
     &why_command,
+    &doctor_command,
     &top_command,
     &slow_command,
     &cluster_status_command,

@@ -25,6 +25,7 @@ extern const struct args_command group_describe_command;
 extern const struct args_command group_reset_command;
 extern const struct args_command group_delete_command;
 extern const struct args_command why_command;
+extern const struct args_command doctor_command;
 extern const struct args_command top_command;
 extern const struct args_command slow_command;
 extern const struct args_command cluster_status_command;

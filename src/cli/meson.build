@@ -6,7 +6,9 @@ cli_lib = static_library('cli',
   'config.c',
   'dev.c',
   'serve.c',
+  'cluster/bundle.c',
   'cluster/check.c',
+  'cluster/doctor.c',
   'cluster/force_elect.c',
   'cluster/reassignments.c',
   'cluster/rebalance.c',
@@ -39,7 +41,7 @@ cli_lib = static_library('cli',
   'log/cursor.c',
   'log/stat.c',
   'log/verify.c',
-  dependencies: cli_common_dep, gnu_symbol_visibility: 'hidden')
+  dependencies: [cli_common_dep, dep_zlib], gnu_symbol_visibility: 'hidden')
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_common_dep)
 
 # All three programs are linked here, so that one directory of the build holds them.

@@ -11,6 +11,7 @@ server_lib = static_library('server', files(
   'socket_server.c',
   'dev_cluster.c',
   'resources.c',
+  'host_facts.c',
   'http.c',
   'pages.c',
   'logger.c',

@@ -1,9 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/pages.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
+#include <sys/utsname.h>
+#include <unistd.h>
 
+#include "admin/json.h"
+#include "config/value.h"
 #include "server/dashboard.h"
+#include "server/host_facts.h"
+#include "server/memory_plan.h"
 
 /* Content Security Policy: the dashboard loads nothing external. */
 #define DASHBOARD_POLICY                                                                      \
@@ -75,11 +82,56 @@ static enum pyr_err get_ready(struct http_request *request, struct pyr_error *re
     return err;
 }
 
+/* Serve the effective configuration, with sizes and durations as plain numbers. */
+static enum pyr_err get_config(struct http_request *request, struct pyr_error *reterr)
+{
+    const struct pages *pages = request->ctx;
+    const struct config_table *table = config_table();
+    (void)reterr;
+    for (size_t index = 0; index < table->count; index++) {
+        char buffer[CONFIG_NODES_MAX * (CONFIG_TEXT_BYTES_MAX + 64)];
+        struct strbuf text = strbuf_of(buffer, sizeof buffer);
+        struct config_key key = table->keys[index];
+        bool has_unit = key.type == CONFIG_TYPE_BYTES || key.type == CONFIG_TYPE_MILLISECONDS;
+        key.type = has_unit ? CONFIG_TYPE_NUMBER : key.type;
+        config_put_value(&key, pages->config, &text);
+        /* The user and the query of a URL may hold credentials. */
+        bool is_hidden = text.is_truncated || (strstr(buffer, "://") && strpbrk(buffer, "@?"));
+        (void)fprintf(request->out, "%s\"%s\":%s", index > 0 ? ",\n" : "{", key.path,
+                      is_hidden ? "\"(hidden)\"" : buffer);
+    }
+    (void)fputs("}\n", request->out);
+    return PYR_OK;
+}
+
+static enum pyr_err get_host(struct http_request *request, struct pyr_error *reterr)
+{
+    const struct pages *pages = request->ctx;
+    uint32_t shards = (uint32_t)stats_slot_count(pages->stats);
+    struct utsname system = {.release = ""};
+    (void)reterr;
+    (void)uname(&system);
+    (void)fprintf(request->out,
+                  "{\"time_ns\":%" PRIu64 ",\"recovery_seconds\":%.3f,\"shards\":%" PRIu32
+                  ",\"cores\":%" PRIu32 ",\"machine_cores\":%ld,\"files_max\":%" PRIu64
+                  ",\"memory_limit_bytes\":%" PRIu64 ",\"memory_planned_bytes\":%" PRIu64,
+                  io_now_mono_ns(pages->io), (double)pages->recovery_ns / 1e9, shards,
+                  pages->host.cores, sysconf(_SC_NPROCESSORS_ONLN), pages->host.files_max,
+                  pages->host.memory_bytes, memory_plan(pages->config, shards).total);
+    json_field_to(request->out, true, "kernel", system.release);
+    json_field_to(request->out, true, "io_backend", io_describe(pages->io));
+    host_put_facts("", request->out);
+    (void)fputs("}\n", request->out);
+    return PYR_OK;
+}
+
 const struct http_route pages_routes[] = {
     {"GET", "/", "text/html; charset=utf-8", get_dashboard, HTTP_ROUTE_NORMAL},
     {"GET", "/status", HTTP_JSON, get_statistics, HTTP_ROUTE_NORMAL},
     {"GET", "/metrics", "text/plain; version=0.0.4", get_statistics, HTTP_ROUTE_PROBE},
     {"GET", "/health", HTTP_TEXT, get_health, HTTP_ROUTE_PROBE},
     {"GET", "/ready", HTTP_TEXT, get_ready, HTTP_ROUTE_PROBE},
+    {"GET", "/debug/config", HTTP_JSON, get_config, HTTP_ROUTE_NORMAL},
+    {"GET", "/debug/host", HTTP_JSON, get_host, HTTP_ROUTE_NORMAL},
     {.pattern = NULL},
 };

@@ -13,13 +13,16 @@
 #include "config/keys.h"
 #include "protocol/http/route.h"
 #include "server/endpoints.h"
+#include "server/resources.h"
 
 /* The parts of the node that the pages describe: the `ctx` of their requests. */
 struct pages {
     struct io *io;
     const struct config *config;
     struct stats *stats;
-    void *ctx; /* Passed to the callbacks. */
+    struct host host;
+    uint64_t recovery_ns; /* How long the node took to open its data directory and shards. */
+    void *ctx;            /* Passed to the callbacks. */
     /** Fill the zeroed @ret_info. */
     void (*get_info)(void *ctx, struct server_info *ret_info);
     /** Return NULL if the process is healthy, or else the reason. */

@@ -566,6 +566,8 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
     server->pages = (struct pages){.io = server->io,
                                    .config = server->options.config,
                                    .stats = server->stats,
+                                   .host = server->options.host,
+                                   .recovery_ns = io_now_mono_ns(server->io) - server->start_ns,
                                    .ctx = server,
                                    .get_info = get_info,
                                    .health = get_health,

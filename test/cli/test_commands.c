@@ -3,6 +3,9 @@
  * Runs the cluster commands against one real node. Their behavior
  * during node failures is tested in cluster/test_failover.py.
  *
+ * With cluster/test_doctor.py, covers admin/doctor.c, cli/cluster/doctor.c and
+ * cli/cluster/bundle.c.
+ *
  * Covers cli/common/connect.c, admin/snapshot.c, cli/cluster/status.c, cli/data/topic.c,
  * cli/data/topic_trim.c, cli/data/topic_list.c, cli/common/topic_print.c, cli/data/produce.c,
  * cli/data/produce_input.c, cli/data/produce_receipt.c, cli/common/interrupt.c, cli/data/consume.c,

@@ -559,6 +559,7 @@ TEST(help, matches_golden_files)
         "pyralog group describe",
         "pyralog group reset",
         "pyralog why",
+        "pyralog doctor",
         "pyralog slow",
         "pyralog top",
         "pyralog cluster",

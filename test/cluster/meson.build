@@ -12,3 +12,5 @@ foreach name : ['compaction', 'config_effects', 'connect', 'data_loss', 'diagnos
   test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
     env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 endforeach
+test('doctor', python, args: [python_runner, 'doctor', meson.project_build_root()], depends: programs,
+  env: in_memory, protocol: 'tap', suite: 'doctor', timeout: 300)

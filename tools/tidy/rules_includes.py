@@ -67,7 +67,7 @@ HEADERS_OF_MODULE = {
 # The libraries and the modules that may know them. A key that ends in / stands for a directory.
 LIBRARY_MODULES = {
     "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
-    "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile"],
+    "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
     "cjson/": ["admin", "protocol/http", "cli", "load", "config"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
     "microhttpd.h": ["server"], "openssl/": ["protocol", "transport"],

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "admin/describe.h"
+#include "admin/doctor.h"
 #include "admin/json.h"
 #include "base/embedded.h"
 #include "client/api.h"
@@ -109,6 +110,37 @@ static enum pyr_err get_why(struct http_request *request, struct pyr_error *rete
     }
     diagnosis_close(request->client->client, &diagnosis);
     free(findings);
+    return err;
+}
+
+static enum pyr_err get_doctor(struct http_request *request, struct pyr_error *reterr)
+{
+    int64_t seconds = 5;
+    struct doctor *doctor = calloc(1, sizeof *doctor);
+    if (!doctor) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the readings");
+    }
+    enum pyr_err err = http_query_int(request, "seconds", 1, DOCTOR_SECONDS_MAX, &seconds, reterr);
+    if (err == PYR_OK) {
+        err = doctor_add_cluster(doctor, request->client->client, reterr);
+    }
+    if (err == PYR_OK) {
+        doctor_read(doctor);
+        if (!http_sleep(request, (uint32_t)seconds * 1000)) {
+            err = err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
+        }
+    }
+    if (err == PYR_OK) {
+        doctor_read(doctor);
+        cJSON *report = doctor_report(doctor, seconds);
+        char *json = cJSON_PrintUnformatted(report);
+        err = json ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the findings");
+        (void)fprintf(request->out, "%s\n", json ? json : "");
+        free(json);
+        cJSON_Delete(report);
+    }
+    doctor_release(doctor);
+    free(doctor);
     return err;
 }
 
@@ -382,6 +414,7 @@ const struct http_route http_api_routes[] = {
     {"GET", "/api/v1/openapi.json", HTTP_JSON, get_openapi, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/cluster", HTTP_JSON, get_cluster, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/why", HTTP_JSON, get_why, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/doctor", HTTP_JSON, get_doctor, HTTP_ROUTE_LONG},
     {"GET", "/api/v1/nodes/{node}/debug/{page...}", HTTP_JSON, get_node_page, HTTP_ROUTE_LONG},
     {"GET", "/api/v1/nodes/{node}/{page}", HTTP_JSON, get_node_page, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/topics", HTTP_JSON, get_topics, HTTP_ROUTE_NORMAL},

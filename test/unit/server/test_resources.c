@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests server/resources.c against fake cgroup file systems.
+ * Tests server/resources.c and server/host_facts.c against fake /proc and /sys file systems.
  */
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 
 #include "lib/case.h"
+#include "server/host_facts.h"
 #include "server/resources.h"
 
 /* Write @text to the file @name below @root, creating its directories. */
@@ -91,4 +92,28 @@ TEST(host, falls_back_to_what_the_machine_has)
     CHECK(host.memory_bytes == bare.memory_bytes);
     CHECK_INT(host.cores, bare.cores);
     CHECK(host_raise_files() >= bare.files_max);
+}
+
+TEST(host, reports_the_counters_of_the_kernel)
+{
+    const char *root = case_dir();
+    char json[2048] = "";
+    put(root, "proc/stat", "cpu  1 2 3 400 500 6 7 800 0 0\ncpu0 1 1 1 1 1 1 1 1\nctxt 99\n");
+    put(root, "proc/self/cgroup", "4:memory:/other\n0::/a\n");
+    put(root, "proc/self/status", "RssAnon:\t  3 kB\nVmSwap:\t  2 kB\n");
+    put(root, "proc/net/route", "lan\t0000000A\t00000000\t1\nwan\t00000000\t0100000A\t3\n");
+    put(root, "proc/net/snmp", "Tcp: RtoAlgorithm\nTcp: 1 200 120000 -1 4 5 6 7 8 9 1000 30 0\n");
+    put(root, "sys/class/net/wan/speed", "1000\n");
+    put(root, "sys/fs/cgroup/a/cpu.stat", "nr_periods 10\nnr_throttled 4\n");
+    FILE *out = fmemopen(json, sizeof json, "w");
+    host_put_facts(root, out);
+    CHECK_INT(fclose(out), 0);
+
+    CHECK(
+        strstr(json, "idle_seconds\":4,\"machine_iowait_seconds\":5,\"machine_steal_seconds\":8,"));
+    CHECK(strstr(json, "\"machine_context_switches\":99,\"machine_memory_bytes\":null,"));
+    CHECK(strstr(json, "\"anonymous_bytes\":3072,\"swapped_bytes\":2048,"));
+    CHECK(strstr(json, "\"quota_periods\":10,\"quota_periods_throttled\":4,"));
+    CHECK(strstr(json, "\"link_bytes_per_s\":125000000,"));
+    CHECK(strstr(json, "\"tcp_segments_sent\":1000,\"tcp_segments_resent\":30"));
 }

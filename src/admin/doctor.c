@@ -1,0 +1,335 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "admin/doctor.h"
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/format.h"
+#include "base/time_units.h"
+#include "transport/http_client.h"
+
+enum { MEASURES_MAX = 5, TEXT_BYTES = 512, PAGE_BYTES_MAX = 32 << 20, PAGE_TIMEOUT_MS = 10000 };
+
+/*
+ * A number from the readings: the sum of the selected series, or with `is_top` the largest of them.
+ * `series` lists selectors, separated by spaces. A selector is a name, optionally followed by '{'
+ * and text that the labels must contain. A leading '-' subtracts the series.
+ */
+struct operand {
+    const char *series;
+    bool is_delta; /* The change between the readings, instead of the latest value. */
+    bool is_rate;  /* The change per second. */
+    bool is_top;
+};
+
+enum unit { UNIT_COUNT, UNIT_DECIMAL, UNIT_PERCENT, UNIT_BYTES, UNIT_TIME };
+
+struct measure {
+    double min;
+    double max;
+    enum unit unit;
+    struct operand operands[2]; /* The second one, if set, divides the first. */
+};
+
+struct rule {
+    const char *kind;
+    const char *source;
+    const char *texts[4]; /* See text_names. */
+    struct measure measures[MEASURES_MAX];
+};
+
+static const char *const text_names[] = {"title", "evidence", "change", "effect"};
+
+/* clang-format off */
+#define NOW(series)       {series, false, false, false}
+#define DELTA(series)     {series, true, false, false}
+#define RATE(series)      {series, true, true, false}
+#define TOP(series)       {series, false, false, true}
+#define TOP_RATE(series)  {series, true, true, true}
+#define MEAN(name)        DELTA(name "_sum"), DELTA(name "_count")
+#define SLOWER(name, le)  DELTA(name "_count -" name "_bucket{le=\"" le "\"")
+#define AT_LEAST(bound, unit, ...) {bound, INFINITY, UNIT_##unit, {__VA_ARGS__}}
+#define AT_MOST(bound, unit, ...)  {-INFINITY, bound, UNIT_##unit, {__VA_ARGS__}}
+#define SHOW(unit, ...)            {-INFINITY, INFINITY, UNIT_##unit, {__VA_ARGS__}}
+#define RULE(kind, source, title, evidence, change, effect, ...) \
+    {#kind, #source, {title, evidence, change, effect}, {__VA_ARGS__}},
+/* clang-format on */
+
+static const struct rule rules[] = {
+#include "admin/doctor_rules.def"
+};
+
+/* The values of one rule on one node. */
+struct outcome {
+    const struct doctor_node *node;
+    double values[MEASURES_MAX];
+    char top[TEXT_BYTES]; /* The name and labels of the series that a TOP operand selected. */
+};
+
+/* -- Readings -- */
+
+enum pyr_err doctor_add_cluster(struct doctor *doctor,
+                                struct client *client,
+                                struct pyr_error *reterr)
+{
+    struct view *view = NULL;
+    enum pyr_err err = view_open(client, NULL, &view, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        const struct view_node *seen = &view->nodes[index];
+        if (doctor->count == DOCTOR_NODES_MAX) {
+            break;
+        }
+        struct doctor_node *node = &doctor->nodes[doctor->count++];
+        node->id = seen->row->node.value;
+        memcpy(node->address, seen->http_address, sizeof node->address);
+        if (!seen->is_up) {
+            (void)err_set(&node->error, PYR_ERR_IO, "%s", seen->trouble);
+        }
+    }
+    view_close(client, view);
+    return PYR_OK;
+}
+
+enum pyr_err doctor_fetch(const struct doctor_node *node,
+                          const char *path,
+                          FILE *out,
+                          struct pyr_error *reterr)
+{
+    char url[ADDRESS_BYTES_MAX + TEXT_BYTES];
+    (void)snprintf(url, sizeof url, "http://%s%s", node->address, path);
+    struct http_call call = {.url = url,
+                             .timeout_ms = PAGE_TIMEOUT_MS,
+                             .out = out,
+                             .out_bytes_max = PAGE_BYTES_MAX};
+    enum pyr_err err = http_call(&call, reterr);
+    if (err == PYR_OK && call.status != 200) {
+        return err_set(reterr, PYR_ERR_FAILED, "%s responded with status %u", url, call.status);
+    }
+    return err;
+}
+
+/* Append the numbers and flags of the JSON page @path to @reading. */
+static enum pyr_err read_json(struct doctor_node *node, const char *path, FILE *reading)
+{
+    char *page = NULL;
+    size_t bytes = 0;
+    FILE *out = open_memstream(&page, &bytes);
+    if (!out) {
+        return err_set(&node->error, PYR_ERR_NO_MEMORY, "out of memory");
+    }
+    enum pyr_err err = doctor_fetch(node, path, out, &node->error);
+    cJSON *root = fclose(out) == 0 ? cJSON_Parse(page) : NULL;
+    if (err == PYR_OK && !cJSON_IsObject(root)) {
+        err = err_set(&node->error, PYR_ERR_INVALID, "%s is not a JSON object", path);
+    }
+    for (const cJSON *item = err == PYR_OK ? root->child : NULL; item; item = item->next) {
+        if (cJSON_IsNumber(item) || cJSON_IsBool(item)) {
+            (void)fprintf(reading, "%s %.17g\n", item->string,
+                          cJSON_IsTrue(item) ? 1 : item->valuedouble);
+        }
+        node->id = strcmp(item->string, "node.node_id") == 0 ? item->valueint : node->id;
+    }
+    cJSON_Delete(root);
+    free(page);
+    return err;
+}
+
+static void read_node(struct doctor_node *node)
+{
+    size_t bytes = 0;
+    free(node->before);
+    node->before = node->after;
+    node->after = NULL;
+    FILE *out = open_memstream(&node->after, &bytes);
+    if (out && fputc('\n', out) != EOF && read_json(node, "/debug/config", out) == PYR_OK &&
+        read_json(node, "/debug/host", out) == PYR_OK &&
+        doctor_fetch(node, "/metrics?partitions=0", out, &node->error) != PYR_OK) {
+        err_wrap(&node->error, "read the metrics");
+    }
+    if (!out || fclose(out) != 0 || !node->after) {
+        (void)err_set(&node->error, PYR_ERR_NO_MEMORY, "out of memory");
+    }
+}
+
+void doctor_read(struct doctor *doctor)
+{
+    for (uint32_t index = 0; index < doctor->count; index++) {
+        if (doctor->nodes[index].error.code == PYR_OK) {
+            read_node(&doctor->nodes[index]);
+        }
+    }
+}
+
+void doctor_release(struct doctor *doctor)
+{
+    for (uint32_t index = 0; index < doctor->count; index++) {
+        free(doctor->nodes[index].before);
+        free(doctor->nodes[index].after);
+    }
+}
+
+/* -- Rules -- */
+
+/* Return the value of @series, which is "\nname{labels} ", in @reading, or 0 if it is absent. */
+static double value_of(const char *reading, const char *series)
+{
+    const char *line = strstr(reading, series);
+    return line ? strtod(line + strlen(series), NULL) : 0;
+}
+
+/* Add the series that @selector, of @bytes, selects to *@total. Return whether there are any. */
+static bool add_series(struct outcome *outcome,
+                       const struct operand *operand,
+                       const char *selector,
+                       size_t bytes,
+                       double *total)
+{
+    char name[TEXT_BYTES];
+    char series[TEXT_BYTES];
+    bool is_found = false;
+    bool is_negative = selector[0] == '-';
+    (void)snprintf(name, sizeof name, "\n%.*s", (int)bytes - is_negative, selector + is_negative);
+    size_t name_bytes = strcspn(name, "{");
+    const char *labels = name + name_bytes + (name[name_bytes] == '{');
+    name[name_bytes] = '\0';
+    for (const char *at = strstr(outcome->node->after, name); at; at = strstr(at + 1, name)) {
+        (void)snprintf(series, sizeof series, "%.*s ", (int)strcspn(at, " "), at);
+        if ((series[name_bytes] != '{' && series[name_bytes] != ' ') || !strstr(series, labels)) {
+            continue;
+        }
+        double value = value_of(at, series);
+        value -= operand->is_delta ? value_of(outcome->node->before, series) : 0;
+        if (!operand->is_top) {
+            *total += is_negative ? -value : value;
+        } else if (value > *total) {
+            *total = value;
+            memcpy(outcome->top, series, sizeof series);
+        }
+        is_found = true;
+    }
+    return is_found;
+}
+
+/* Return the value of @operand, or NaN if one of its selectors matches nothing. */
+static double evaluate(struct outcome *outcome, const struct operand *operand)
+{
+    double total = 0;
+    for (const char *at = operand->series; *at != '\0'; at += strspn(at, " ")) {
+        size_t bytes = strcspn(at, " ");
+        if (!add_series(outcome, operand, at, bytes, &total)) {
+            return NAN;
+        }
+        at += bytes;
+    }
+    double elapsed_ns = value_of(outcome->node->after, "\ntime_ns ") -
+                        value_of(outcome->node->before, "\ntime_ns ");
+    return operand->is_rate ? total * NS_PER_S / elapsed_ns : total;
+}
+
+static bool rule_holds(const struct rule *rule, struct outcome *outcome)
+{
+    for (size_t index = 0; index < MEASURES_MAX && rule->measures[index].operands[0].series;
+         index++) {
+        const struct measure *measure = &rule->measures[index];
+        double value = evaluate(outcome, &measure->operands[0]);
+        value /= measure->operands[1].series ? evaluate(outcome, &measure->operands[1]) : 1;
+        bool is_condition = isfinite(measure->min) || isfinite(measure->max);
+        if (is_condition && (!isfinite(value) || value < measure->min || value > measure->max)) {
+            return false;
+        }
+        outcome->values[index] = value;
+    }
+    return true;
+}
+
+static void put_value(struct strbuf *text, enum unit unit, double value)
+{
+    double scaled = (unit == UNIT_TIME ? value * NS_PER_S : value) + 0.5;
+    if (!(scaled >= 0 && scaled < (double)INT64_MAX)) {
+        strbuf_put(text, "(unknown)");
+    } else if (unit == UNIT_PERCENT) {
+        strbuf_format(text, "%.0f%%", value * 100);
+    } else if (unit == UNIT_DECIMAL) {
+        strbuf_format(text, "%.1f", value);
+    } else if (unit == UNIT_TIME) {
+        uint64_t ns = (uint64_t)scaled;
+        strbuf_put(text, (value < 60 ? format_duration(ns) : format_span(ns / NS_PER_MS)).text);
+    } else {
+        strbuf_put(text, (unit == UNIT_BYTES ? format_bytes : format_count)((uint64_t)scaled).text);
+    }
+}
+
+/* Append @pattern to @text, with its {fields} replaced; see doctor_rules.def. */
+static void put_text(struct strbuf *text,
+                     const char *pattern,
+                     const struct rule *rule,
+                     const struct outcome *outcome)
+{
+    for (const char *open = strchr(pattern, '{'); open; open = strchr(pattern, '{')) {
+        char label[TEXT_BYTES];
+        int index = open[1] - '0';
+        strbuf_format(text, "%.*s", (int)(open - pattern), pattern);
+        pattern = open + strcspn(open, "}") + 1;
+        (void)snprintf(label, sizeof label, "%.*s=\"", (int)(pattern - open) - 2, open + 1);
+        const char *found = strstr(outcome->top, label);
+        if (index >= 0 && index < MEASURES_MAX) {
+            put_value(text, rule->measures[index].unit, outcome->values[index]);
+        } else if (found) {
+            found += strlen(label);
+            strbuf_format(text, "%.*s", (int)strcspn(found, "\""), found);
+        } else {
+            strbuf_format(text, "%" PRId32, outcome->node->id);
+        }
+    }
+    strbuf_put(text, pattern);
+}
+
+/* Add a finding to @findings if @rule holds for @node. Return false if out of memory. */
+static bool apply_rule(const struct rule *rule, const struct doctor_node *node, cJSON *findings)
+{
+    struct outcome outcome = {.node = node};
+    bool is_unreachable = node->error.code != PYR_OK;
+    if (is_unreachable != (rule == &rules[0]) || !rule_holds(rule, &outcome)) {
+        return true;
+    }
+    cJSON *finding = cJSON_CreateObject();
+    bool is_added = cJSON_AddItemToArray(findings, finding) &&
+                    cJSON_AddStringToObject(finding, "kind", rule->kind) &&
+                    cJSON_AddNumberToObject(finding, "node", node->id) &&
+                    cJSON_AddStringToObject(finding, "address", node->address) &&
+                    cJSON_AddStringToObject(finding, "source", rule->source);
+    for (size_t index = 0; index < sizeof text_names / sizeof *text_names && is_added; index++) {
+        char buffer[TEXT_BYTES];
+        struct strbuf text = strbuf_of(buffer, sizeof buffer);
+        if (rule->texts[index]) {
+            put_text(&text, rule->texts[index], rule, &outcome);
+        } else {
+            strbuf_put(&text, node->error.message);
+        }
+        is_added = cJSON_AddStringToObject(finding, text_names[index], buffer) != NULL;
+    }
+    return is_added;
+}
+
+cJSON *doctor_report(const struct doctor *doctor, int64_t seconds)
+{
+    cJSON *report = cJSON_CreateObject();
+    bool is_whole = cJSON_AddNumberToObject(report, "seconds", (double)seconds) &&
+                    cJSON_AddNumberToObject(report, "nodes", doctor->count);
+    cJSON *findings = cJSON_AddArrayToObject(report, "findings");
+    for (size_t index = 0; index < sizeof rules / sizeof *rules && findings; index++) {
+        for (uint32_t node = 0; node < doctor->count; node++) {
+            is_whole = is_whole && apply_rule(&rules[index], &doctor->nodes[node], findings);
+        }
+    }
+    if (!is_whole || !findings) {
+        cJSON_Delete(report);
+        return NULL;
+    }
+    return report;
+}

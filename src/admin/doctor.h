@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Recommends changes to the configuration, the hosts or the clients of a cluster.
+ *
+ * A reading of a node is its /metrics page, with the numbers of /debug/config and /debug/host
+ * appended in the same "name value" form. The caller takes two readings some seconds apart, and the
+ * rules in doctor_rules.def compare them. A rule whose numbers are missing finds nothing.
+ *
+ * Threads: no shared state; the calls block. Memory: heap.
+ */
+#ifndef ADMIN_DOCTOR_H
+#define ADMIN_DOCTOR_H
+
+#include <cjson/cJSON.h>
+#include <stdio.h>
+
+#include "admin/snapshot.h"
+
+enum { DOCTOR_NODES_MAX = 64, DOCTOR_SECONDS_MAX = 60 };
+
+struct doctor_node {
+    int32_t id;                          /* 0 if unknown. */
+    char address[ADDRESS_BYTES_MAX + 1]; /* The node's HTTP address. */
+    struct pyr_error error;              /* Why the node cannot be read; PYR_OK if it can. */
+    char *before;
+    char *after;
+};
+
+/* Starts zeroed. The caller must call doctor_release. */
+struct doctor {
+    struct doctor_node nodes[DOCTOR_NODES_MAX];
+    uint32_t count;
+};
+
+/** Add the nodes of the cluster, up to DOCTOR_NODES_MAX. Returns the errors of view_open. */
+MUST_CHECK enum pyr_err doctor_add_cluster(struct doctor *doctor,
+                                           struct client *client,
+                                           struct pyr_error *reterr);
+
+/** Take the next reading of every node, and record the error of a node that cannot be read. */
+void doctor_read(struct doctor *doctor);
+
+/** Apply the rules to the last two readings. Return the report, or NULL if out of memory. The
+ * caller must free it with cJSON_Delete. */
+cJSON *doctor_report(const struct doctor *doctor, int64_t seconds);
+
+/** Free the readings of @doctor. */
+void doctor_release(struct doctor *doctor);
+
+/** Append the page @path of @node to @out. A status other than 200 is PYR_ERR_FAILED. */
+MUST_CHECK enum pyr_err doctor_fetch(const struct doctor_node *node,
+                                     const char *path,
+                                     FILE *out,
+                                     struct pyr_error *reterr);
+
+#endif /* ADMIN_DOCTOR_H */

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The support archive of `pyralog doctor --bundle`. It takes no page that holds keys or values of
+ * records. A page that cannot be read is replaced with NAME.error, which has the reason.
+ */
+#ifndef CLUSTER_BUNDLE_H
+#define CLUSTER_BUNDLE_H
+
+#include "admin/doctor.h"
+
+/** Write @report and the pages of the nodes of @doctor to the new .tar.gz file @path. Fails only if
+ * that file cannot be written. */
+MUST_CHECK enum pyr_err bundle_write(const char *path,
+                                     const struct doctor *doctor,
+                                     const char *report,
+                                     struct pyr_error *reterr);
+
+#endif /* CLUSTER_BUNDLE_H */

@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The kernel's counters for /debug/host: what `pyralog doctor` needs to know about a node's machine
+ * and cannot learn from the node's own metrics.
+ */
+#ifndef SERVER_HOST_FACTS_H
+#define SERVER_HOST_FACTS_H
+
+#include <stdio.h>
+
+/** Print each fact as the JSON member ,"name":value. The value is null if the host does not offer
+ * it. @root is prepended to the /proc and /sys paths; pass "" for the real ones. Blocks briefly. */
+void host_put_facts(const char *root, FILE *out);
+
+#endif /* SERVER_HOST_FACTS_H */
