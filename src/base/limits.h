@@ -804,12 +804,12 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Threads per node for blocking disk jobs, such as reading, writing and creating segments. */
 #define SERVER_JOB_THREADS 4
 
-/* Concurrent HTTP connections, and the memory of each for request headers (requests have no
- * body). */
+/* Concurrent HTTP connections, and the memory of each for request headers. Bodies are counted
+ * separately. */
 #define HTTP_CONNECTIONS_MAX      128
 #define HTTP_CONNECTION_BYTES_MAX (32 * KIB)
 
-/* Initial buffer for an HTTP response, and the total for all responses in flight. Metrics for
+/* The size up to which an HTTP body is always allowed, and the total for larger ones. Metrics for
  * 10,000 partitions take 8 MiB. */
 #define HTTP_PAGE_BYTES_MIN  ((size_t)(32 * KIB))
 #define HTTP_PAGES_BYTES_MAX ((size_t)(32 * MIB))

@@ -157,8 +157,10 @@ static ssize_t body_write(void *ctx, const char *data, size_t bytes)
     if (!body->is_truncated && count >= body->capacity) {
         char *larger = realloc(body->data, 2 * count + 1);
         body->is_truncated = !larger;
-        body->data = larger ? larger : body->data;
-        body->capacity = larger ? 2 * count + 1 : body->capacity;
+        if (larger) {
+            body->data = larger;
+            body->capacity = 2 * count + 1;
+        }
     }
     if (body->is_truncated) {
         atomic_fetch_sub(&body->http->body_bytes, charge);

@@ -119,7 +119,8 @@ static int transfer_receive(struct transfer *transfer)
     int error = left > call->out_bytes_max ? NNG_EMSGSIZE : 0;
     while (left > 0 && error == 0) {
         size_t bytes = left < CHUNK_BYTES ? left : CHUNK_BYTES;
-        (void)nng_aio_set_iov(transfer->aio, 1, &(nng_iov){transfer->chunk, bytes});
+        const nng_iov part = {.iov_buf = transfer->chunk, .iov_len = bytes};
+        (void)nng_aio_set_iov(transfer->aio, 1, &part);
         nng_http_conn_read_all(transfer->connection, transfer->aio);
         error = transfer_wait(transfer);
         if (error == 0 && fwrite(transfer->chunk, 1, bytes, call->out) != bytes) {

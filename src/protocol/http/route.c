@@ -62,10 +62,12 @@ static bool path_matches(struct http_request *request, const char *pattern)
     size_t count = 0;
     memset(request->args, 0, sizeof request->args);
     while (*pattern) {
+        if (*pattern != '{' && *pattern != *path) {
+            return false;
+        }
         if (*pattern != '{') {
-            if (*pattern++ != *path++) {
-                return false;
-            }
+            pattern++;
+            path++;
             continue;
         }
         pattern = strchr(pattern, '}') + 1;
@@ -85,11 +87,12 @@ static bool path_matches(struct http_request *request, const char *pattern)
 const struct http_route *route_find(const struct http_route *routes, struct http_request *request)
 {
     for (const struct http_route *route = routes; route && route->pattern; route++) {
-        if (path_matches(request, route->pattern)) {
-            request->status = strcmp(route->method, request->method) == 0 ? 200 : 405;
-            if (request->status == 200) {
-                return route;
-            }
+        if (!path_matches(request, route->pattern)) {
+            continue;
+        }
+        request->status = strcmp(route->method, request->method) == 0 ? 200 : 405;
+        if (request->status == 200) {
+            return route;
         }
     }
     return NULL;
@@ -202,7 +205,7 @@ void http_put_error(FILE *out, const struct pyr_error *error)
 {
     (void)fputs("{\"error\":{\"code\":\"", out);
     for (const char *at = err_name(error->code) + strlen("PYR_ERR_"); *at; at++) {
-        (void)fputc(tolower((unsigned char)*at), out);
+        (void)fputc(*at == '_' ? '_' : *at - 'A' + 'a', out);
     }
     (void)fputc('"', out);
     json_field_to(out, true, "message", error->message);
