@@ -29,7 +29,7 @@ packages_run=(
 )
 packages_test=(
     g++ binutils clang-14 clang-format-14 clang-tidy-14 llvm-14 libclang-rt-14-dev
-    libcmocka-dev librdkafka-dev kcat mandoc cppcheck spin e2fsprogs mount util-linux procps
+    libcmocka-dev librdkafka-dev kcat mandoc cppcheck spin e2fsprogs mount util-linux procps prometheus
 )
 packages_peers=(librocksdb-dev liblmdb-dev mmdebstrap)
 packages_interop=(ca-certificates make patch dpkg-dev rapidjson-dev python3-venv openjdk-17-jdk-headless maven)

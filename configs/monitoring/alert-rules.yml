@@ -1,0 +1,156 @@
+# SPDX-License-Identifier: Apache-2.0
+# Each expression ends in a threshold; adjust it to your workload. See docs/guides/monitoring.md.
+groups:
+  - name: pyralog-alerts
+    rules:
+      - alert: PyralogNodeDown
+        expr: up{job=~"pyralog.*"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} does not respond"
+          description: "Prometheus cannot scrape the node. Check its process and its log, and run `pyralog cluster status`."
+
+      - alert: PyralogNodeNotReady
+        expr: pyralog_ready == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot serve clients"
+          description: "http://{{ $labels.instance }}/ready gives the reason. Usually the node cannot reach a majority of the cluster."
+
+      - alert: PyralogNoController
+        expr: max by (job) (pyralog_controller) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.job }} has no controller"
+          description: "Topics cannot be changed until a majority of the nodes is up and connected. Run `pyralog why`."
+
+      - alert: PyralogPartitionsOffline
+        expr: max by (job) (pyralog_offline_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of cluster {{ $labels.job }} have no leader"
+          description: "They accept no writes. `pyralog why` names the nodes that must come back."
+
+      - alert: PyralogPartitionsUnderReplicated
+        expr: sum by (job) (pyralog_under_replicated_partitions) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of cluster {{ $labels.job }} have a replica that is out of sync"
+          description: "Another failure could take them offline. Run `pyralog why`, and do not restart other nodes until this clears."
+
+      - alert: PyralogPeerUnreachable
+        expr: pyralog_peer_up == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot reach node {{ $labels.node }}"
+          description: "If that node is running, check the network and the firewall between the peer ports."
+
+      - alert: PyralogReplicationLag
+        expr: max by (job, instance) (pyralog_replication_lag_max_seconds) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A follower is {{ $value | humanizeDuration }} behind the leader on {{ $labels.instance }}"
+          description: "pyralog_replication_lag_seconds names the partition and the follower. Check the follower's disk and network."
+
+      - alert: PyralogReplicaFailed
+        expr: sum by (job, instance) (pyralog_failed_replicas) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} have stopped after an error"
+          description: "`pyralog why` shows the error. Fix its cause, and restart the node."
+
+      - alert: PyralogFrequentElections
+        expr: sum by (job, instance) (increase(pyralog_elections_won_total[15m])) / sum by (job, instance) (pyralog_replicas) > 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Leadership keeps changing on {{ $labels.instance }}"
+          description: "The node won more than two elections per replica in 15 minutes. Look for packet loss, or for overloaded nodes."
+
+      - alert: PyralogNodeRestarting
+        expr: resets(pyralog_uptime_seconds[30m]) > 2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
+          description: "Read the node's log, and check the kernel log for the OOM killer."
+
+      - alert: PyralogConsumerLag
+        expr: max by (job, group, topic) (pyralog_group_lag_records) > 100000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} is {{ $value | humanize }} records behind on topic {{ $labels.topic }}"
+          description: "Run `pyralog group describe {{ $labels.group }}`. Start or add consumers before retention deletes unread records."
+
+      - alert: PyralogDiskSpaceLow
+        expr: pyralog_disk_free_bytes / pyralog_disk_total_bytes < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free"
+          description: "pyralog_topic_bytes shows the largest topics. Lower their retention, or add space."
+
+      - alert: PyralogDiskFull
+        expr: max by (job, instance) (pyralog_disk_full_seconds) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has been full for {{ $value | humanizeDuration }}"
+          description: "The node cannot write. Free some space; it resumes without a restart."
+
+      - alert: PyralogWalStalled
+        expr: max by (job, instance) (pyralog_wal_waiting_seconds) > 5
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Appends on {{ $labels.instance }} have waited {{ $value | humanizeDuration }} for the WAL"
+          description: "The disk is full or does not respond. Check the kernel log."
+
+      - alert: PyralogSlowFsync
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(wal_fsync_duration_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: "The disk is overloaded or failing. Run `pyralog doctor`."
+
+      - alert: PyralogSlowWrites
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(pyralog_write_duration_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The p99 produce latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: "`pyralog slow` shows where the slowest requests spent their time."
+
+      - alert: PyralogWriteErrors
+        expr: sum by (job, instance) (rate(pyralog_write_errors_total[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} produce requests per second fail on {{ $labels.instance }}"
+          description: "The producers' errors give the reason. Run `pyralog why` to rule out the cluster."
+
+      - alert: PyralogDataCorruption
+        expr: sum by (job, instance) (increase(pyralog_scrub_corruptions_total[1h]) + increase(pyralog_repairs_total[1h])) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} found corrupt data in the last hour"
+          description: "The node's log names the files. The disk is probably failing; plan to replace it."
+
+      - alert: PyralogCompactionFailing
+        expr: sum by (job, instance) (increase(pyralog_compaction_errors_total[1h])) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Compaction failed on {{ $labels.instance }} in the last hour"
+          description: "Compacted topics grow until it succeeds. The node's log has the reason."
