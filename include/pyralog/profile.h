@@ -34,6 +34,11 @@ enum pyr_profile_format {
     PYR_PROFILE_PPROF,     /* For `go tool pprof`, which does not need the program to read it. */
     PYR_PROFILE_SVG,       /* A flame graph. */
     PYR_PROFILE_COLLAPSED, /* One line per stack, for flamegraph.pl and speedscope. */
+    /* The remaining formats are only for pyr_store_profile(). */
+    PYR_PROFILE_TEXT,
+    PYR_PROFILE_JSON,
+    PYR_PROFILE_DOT, /* A wait graph, for Graphviz. */
+    PYR_PROFILE_CSV, /* A trace of cache lookups. */
 };
 
 struct pyr_profile_options {
@@ -75,6 +80,33 @@ PYR_API enum pyr_err pyr_profile_write(struct pyr_profile *profile,
 
 /** Stop and free @profile, which may be NULL. Stopping the last one removes the signal handler. */
 PYR_API void pyr_profile_stop(struct pyr_profile *profile);
+
+/* -- Profiles of a store -- */
+
+struct pyr_store;
+
+/* Every kind can be written as text or JSON. The comments name its other formats. */
+enum pyr_profile_kind {
+    PYR_PROFILE_HEAP,  /* Memory and its growth, by subsystem. Stacks: pprof, SVG, collapsed. */
+    PYR_PROFILE_LOCKS, /* Waits. SVG is a heat map; also DOT. Stacks: pprof, collapsed. */
+    PYR_PROFILE_IO,    /* Counts, bytes and latency, by kind of file and operation. */
+    PYR_PROFILE_CACHE, /* Hits, evictions, and the reasons for misses. Also CSV. */
+};
+
+/**
+ * Wait for @duration_ms (at most an hour), and write a profile of that time to @out. A duration of
+ * 0 covers the time since @store was opened. Any thread may call this; it installs no signal
+ * handler.
+ *
+ * The first heap or lock profile starts sampling stacks, until the store is closed. The stack
+ * formats and the wait graph show everything that has been recorded, whatever the duration.
+ */
+PYR_API enum pyr_err pyr_store_profile(struct pyr_store *store,
+                                       enum pyr_profile_kind kind,
+                                       enum pyr_profile_format format,
+                                       uint32_t duration_ms,
+                                       FILE *out,
+                                       struct pyr_error *reterr);
 
 #ifdef __cplusplus
 }

@@ -2,10 +2,12 @@
 /*
  * Statistics of a store and of a log, each collected atomically under the store lock.
  */
+#include <poll.h>
 #include <string.h>
 
 #include "base/assert.h"
 #include "embed/log.h"
+#include "profile/resources.h"
 
 /* Add the statistics of @shard to @stat. scrub_passes is the minimum over all shards. */
 static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, bool is_first)
@@ -77,4 +79,24 @@ void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat)
         .compress_ns = log->compressor.adaptive.counters.duration_ns,
     };
     store_unlock(log->store);
+}
+
+static bool sleep_in_caller(void *ctx, uint32_t ms)
+{
+    (void)ctx;
+    (void)poll(NULL, 0, (int)ms); /* A signal may end the wait early, which does no harm. */
+    return true;
+}
+
+enum pyr_err pyr_store_profile(struct pyr_store *store,
+                               enum pyr_profile_kind kind,
+                               enum pyr_profile_format format,
+                               uint32_t duration_ms,
+                               FILE *out,
+                               struct pyr_error *reterr)
+{
+    const struct profile_request request = {
+        store->io, kind, format, .duration_ms = duration_ms, .sleep = sleep_in_caller, .out = out};
+    enum pyr_err err = store_check_fork(store, reterr);
+    return err == PYR_OK ? profile_resources(&request, reterr) : err;
 }

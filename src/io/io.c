@@ -6,7 +6,6 @@
 #include "io/io.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <sys/random.h>
 #include <time.h>
 
@@ -55,7 +54,10 @@ void io_deinit(struct io *io)
 {
     ASSERT(io_testing_allocations_live(io) == 0); /* IO-9 */
     (void)pthread_mutex_destroy(&io->usage.lock);
-    free(io->usage.stacks);
+    struct usage_sampler *sampler = io->usage.sampler;
+    if (sampler) {
+        sampler->destroy(sampler);
+    }
 }
 
 /* -- The environment -- */

@@ -27,8 +27,8 @@
 
 struct __attribute__((packed)) tag {
     uint64_t bytes;
-    uint16_t subsystem;
-    uint16_t stack; /* One more than the index of the sampled stack, or 0. */
+    _Atomic int64_t *stack; /* The totals of the sampled stack, or NULL. */
+    uint8_t subsystem;
 };
 
 /* A source file belongs to the first subsystem that lists a part of its path. */
@@ -60,7 +60,7 @@ const char *usage_subsystem_name(size_t subsystem)
 }
 
 /* Return the subsystem of the source @file. Results are cached by the address of the string. */
-static uint16_t subsystem_of(struct usage_state *state, const char *file)
+static uint8_t subsystem_of(struct usage_state *state, const char *file)
 {
     uint64_t key = (uint64_t)(uintptr_t)file << 8;
     _Atomic uint64_t *cached = &state->subsystem_of_file[(uintptr_t)file % USAGE_FILES_MAX];
@@ -81,12 +81,12 @@ static struct tag *tag_of(void *memory)
 }
 
 /* Return how many bytes a sampled allocation of @bytes stands for. */
-static uint64_t sample_weight(uint64_t bytes)
+static int64_t sample_weight(uint64_t bytes)
 {
-    return bytes > SAMPLE_BYTES ? bytes : SAMPLE_BYTES;
+    return bytes > SAMPLE_BYTES ? (int64_t)bytes : SAMPLE_BYTES;
 }
 
-static void count_allocation(struct io *io, struct tag *tag)
+static void count_allocation(struct io *io, struct tag *tag, void *frame)
 {
     struct usage_memory *memory = &io->usage.totals.memory[tag->subsystem];
     usage_add(&memory->allocations, 1);
@@ -95,12 +95,11 @@ static void count_allocation(struct io *io, struct tag *tag)
     if (before + tag->bytes > freed) {
         usage_raise(&memory->peak_bytes, before + tag->bytes - freed);
     }
-    bool is_sampled = before % SAMPLE_BYTES + tag->bytes >= SAMPLE_BYTES;
-    struct usage_stack *stack = is_sampled ? usage_find_stack(io, tag->subsystem) : NULL;
-    if (stack) {
-        tag->stack = (uint16_t)(stack - io->usage.stacks + 1);
-        usage_add(&stack->values[0], sample_weight(tag->bytes));
-        usage_add(&stack->values[1], sample_weight(tag->bytes));
+    struct usage_sampler *sampler = io->usage.sampler;
+    if (sampler && before % SAMPLE_BYTES + tag->bytes >= SAMPLE_BYTES) {
+        tag->stack = sampler->find(sampler, false, subsystems[tag->subsystem].name, frame);
+        tag->stack[0] += sample_weight(tag->bytes);
+        tag->stack[1] += sample_weight(tag->bytes);
     }
 }
 
@@ -130,7 +129,7 @@ void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed
     if (memory) {
         struct tag *tag = tag_of(memory);
         *tag = (struct tag){.bytes = count, .subsystem = subsystem_of(&io->usage, file)};
-        count_allocation(io, tag);
+        count_allocation(io, tag, __builtin_frame_address(0));
         ASAN_POISON_MEMORY_REGION(tag, sizeof *tag);
     }
     return memory;
@@ -143,11 +142,11 @@ void io_free(struct io *io, void *memory)
     }
     struct tag *tag = tag_of(memory);
     ASAN_UNPOISON_MEMORY_REGION(tag, sizeof *tag);
-    ASSERT(tag->subsystem < USAGE_SUBSYSTEM_COUNT && tag->stack <= USAGE_STACKS_MAX);
+    ASSERT(tag->subsystem < USAGE_SUBSYSTEM_COUNT);
     usage_add(&io->usage.totals.memory[tag->subsystem].frees, 1);
     usage_add(&io->usage.totals.memory[tag->subsystem].freed_bytes, tag->bytes);
-    if (tag->stack != 0) {
-        usage_add(&io->usage.stacks[tag->stack - 1].values[1], -sample_weight(tag->bytes));
+    if (tag->stack) {
+        tag->stack[1] -= sample_weight(tag->bytes);
     }
     free(memory);
 }

@@ -66,8 +66,13 @@ void io_mutex_lock_contended(struct io_mutex *mutex, const char *caller)
     struct usage_waits *site = &usage_of(mutex->io)->totals.sites[mutex->site];
     struct usage_edge *edge = find_edge(mutex, caller);
     uint64_t number = usage_add(&site->started, 1);
-    uint64_t weight = number < SAMPLE_INTERVAL ? 1 : SAMPLE_INTERVAL;
-    struct usage_stack *stack = number % weight == 0 ? usage_find_stack(mutex->io, -1) : NULL;
+    int64_t weight = number < SAMPLE_INTERVAL ? 1 : SAMPLE_INTERVAL;
+    struct usage_sampler *sampler = usage_of(mutex->io)->sampler;
+    _Atomic int64_t *stack = NULL;
+    if (sampler && number % (uint64_t)weight == 0) {
+        stack =
+            sampler->find(sampler, true, usage_site_name(mutex->site), __builtin_frame_address(0));
+    }
 
     uint64_t start_ns = io_now_mono_ns(mutex->io);
     int error = pthread_mutex_lock(&mutex->mutex);
@@ -80,8 +85,8 @@ void io_mutex_lock_contended(struct io_mutex *mutex, const char *caller)
         usage_add(&edge->total_ns, wait_ns);
     }
     if (stack) {
-        usage_add(&stack->values[0], weight);
-        usage_add(&stack->values[1], weight * wait_ns);
+        stack[0] += weight;
+        stack[1] += weight * (int64_t)wait_ns;
     }
 }
 

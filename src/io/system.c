@@ -143,6 +143,7 @@ enum pyr_err kernel_create(const struct io_options *options,
                        "cannot create the I/O environment: out of memory");
     }
     io_init(&kernel->base, ops, options->seed);
+    kernel->base.usage.start_ns = kernel_now_mono_ns(&kernel->base);
     memcpy(kernel->base.description, description, sizeof description);
     kernel->without_direct = options->without_direct;
     kernel->block_bytes = options->block_bytes;

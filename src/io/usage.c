@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "io/usage.h"
 
-#include <execinfo.h>
 #include <fnmatch.h>
-#include <stdio.h>
-#include <stdlib.h>
+#include <inttypes.h>
 
 #include "base/time_units.h"
 #include "io/ops.h"
+
+#define WATCH_PERIOD_NS  (300 * NS_PER_S)
+#define GROWTH_BYTES_MIN 16384 /* A smaller rise from one period to the next is not growth. */
 
 struct usage_state *usage_of(struct io *io)
 {
@@ -26,6 +27,11 @@ void usage_read(struct io *io, struct usage *ret_usage)
     }
     for (struct usage_source *source = state->sources; source; source = source->next) {
         source->add(source, ret_usage);
+    }
+    state->watch.period_ns = WATCH_PERIOD_NS;
+    usage_watch_feed(&state->watch, io);
+    for (size_t index = USAGE_SUBSYSTEM_WRITE_CACHE + 1; index < USAGE_SUBSYSTEM_COUNT; index++) {
+        ret_usage->memory[index].growth_bytes_per_second = usage_watch_growth(&state->watch, index);
     }
     (void)pthread_mutex_unlock(&state->lock);
 }
@@ -61,6 +67,40 @@ void usage_unregister(struct io *io, struct usage_source *source)
         source->next->link = source->link;
     }
     (void)pthread_mutex_unlock(&io->usage.lock);
+}
+
+/* -- The growth watch -- */
+
+void usage_watch_feed(struct usage_watch *watch, struct io *io)
+{
+    struct usage_period *period = &watch->periods[USAGE_PERIODS];
+    uint64_t now_ns = io_now_mono_ns(io);
+    bool is_new = period->start_ns == 0 || now_ns - period->start_ns >= watch->period_ns;
+    if (is_new) {
+        memmove(watch->periods, watch->periods + 1, USAGE_PERIODS * sizeof *period);
+        period->start_ns = now_ns;
+    }
+    for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
+        uint64_t freed = io->usage.totals.memory[index].freed_bytes;
+        uint64_t bytes = io->usage.totals.memory[index].allocated_bytes - freed;
+        if (is_new || bytes < period->lowest_bytes[index]) {
+            period->lowest_bytes[index] = bytes;
+        }
+    }
+}
+
+uint64_t usage_watch_growth(const struct usage_watch *watch, size_t subsystem)
+{
+    const struct usage_period *first = watch->periods;
+    const struct usage_period *last = first + USAGE_PERIODS - 1;
+    for (const struct usage_period *period = first; period < last; period++) {
+        if (period->start_ns == 0 || period[1].lowest_bytes[subsystem] <
+                                         period->lowest_bytes[subsystem] + GROWTH_BYTES_MIN) {
+            return 0;
+        }
+    }
+    double bytes = (double)(last->lowest_bytes[subsystem] - first->lowest_bytes[subsystem]);
+    return (uint64_t)(bytes * NS_PER_S / (double)(last->start_ns - first->start_ns));
 }
 
 /* -- Waits and file I/O -- */
@@ -141,105 +181,33 @@ void usage_lookup(struct io *io,
                   uint64_t key,
                   uint64_t bytes)
 {
-    usage_add(&io->usage.totals.caches[cache].lookups[outcome], 1);
-    usage_trace(io, cache, outcome, name, key, bytes);
-}
-
-void usage_trace(struct io *io,
-                 enum usage_cache cache,
-                 enum usage_outcome outcome,
-                 const char *name,
-                 uint64_t key,
-                 uint64_t bytes)
-{
     struct usage_state *state = &io->usage;
+    if (cache != USAGE_CACHE_TABLE) {
+        usage_add(&state->totals.caches[cache].lookups[outcome], 1);
+    }
     if (!atomic_load_explicit(&state->is_tracing, memory_order_relaxed)) {
         return;
     }
     (void)pthread_mutex_lock(&state->lock);
-    if (state->accesses && state->access_count < USAGE_ACCESSES_MAX) {
-        struct usage_access *access = &state->accesses[state->access_count++];
-        *access = (struct usage_access){io_now_mono_ns(io), cache, outcome, key, bytes, ""};
-        (void)snprintf(access->name, sizeof access->name, "%s", name);
+    if (state->is_tracing) {
+        strbuf_format(state->trace, "%" PRIu64 ",%s,%s,%" PRIu64 ",%" PRIu64 ",%s\n",
+                      io_now_mono_ns(io) - state->start_ns, usage_cache_name(cache), name, key,
+                      bytes, usage_outcome_name(outcome));
+        state->is_tracing = !state->trace->is_truncated;
     }
-    state->is_tracing = state->accesses && state->access_count < USAGE_ACCESSES_MAX;
     (void)pthread_mutex_unlock(&state->lock);
 }
 
-bool usage_trace_start(struct io *io, struct usage_access *accesses)
+bool usage_set_trace(struct io *io, struct strbuf *trace)
 {
     (void)pthread_mutex_lock(&io->usage.lock);
-    bool is_free = !io->usage.accesses;
+    bool is_free = !trace || !io->usage.trace;
     if (is_free) {
-        io->usage.accesses = accesses;
-        io->usage.access_count = 0;
-        io->usage.is_tracing = true;
+        io->usage.trace = trace;
+        io->usage.is_tracing = trace != NULL;
     }
     (void)pthread_mutex_unlock(&io->usage.lock);
     return is_free;
-}
-
-size_t usage_trace_stop(struct io *io)
-{
-    (void)pthread_mutex_lock(&io->usage.lock);
-    size_t count = io->usage.access_count;
-    io->usage.accesses = NULL;
-    io->usage.is_tracing = false;
-    (void)pthread_mutex_unlock(&io->usage.lock);
-    return count;
-}
-
-/* -- Stacks -- */
-
-bool usage_sample_stacks(struct io *io)
-{
-    /* The first backtrace() loads the unwinder, which a shard must not wait for. */
-    void *frame = NULL;
-    (void)backtrace(&frame, 1);
-
-    (void)pthread_mutex_lock(&io->usage.lock);
-    if (!io->usage.stacks) {
-        io->usage.stacks = calloc(USAGE_STACKS_MAX, sizeof(struct usage_stack));
-    }
-    (void)pthread_mutex_unlock(&io->usage.lock);
-    return io->usage.stacks;
-}
-
-/* Return the index of @wanted, or stack_count if it is new. */
-static uint32_t search_stacks(const struct usage_state *state, const struct usage_stack *wanted)
-{
-    const struct usage_stack *stacks = state->stacks;
-    uint32_t index = 0;
-    while (index < state->stack_count &&
-           memcmp(&stacks[index], wanted, offsetof(struct usage_stack, values)) != 0) {
-        index++;
-    }
-    return index;
-}
-
-struct usage_stack *usage_find_stack(struct io *io, int subsystem)
-{
-    struct usage_state *state = &io->usage;
-    struct usage_stack *stacks = state->stacks;
-    if (!stacks) {
-        return NULL;
-    }
-    struct usage_stack wanted = {.subsystem = subsystem};
-    wanted.depth = backtrace(wanted.frames, USAGE_FRAMES_MAX);
-
-    (void)pthread_mutex_lock(&state->lock);
-    uint32_t index = search_stacks(state, &wanted);
-    /* The last entries are kept for a stack without frames for each subsystem and for locks. */
-    if (index == state->stack_count && index >= USAGE_STACKS_MAX - USAGE_SUBSYSTEM_COUNT - 1) {
-        wanted = (struct usage_stack){.subsystem = subsystem};
-        index = search_stacks(state, &wanted);
-    }
-    if (index == state->stack_count) {
-        stacks[index] = wanted;
-        state->stack_count++;
-    }
-    (void)pthread_mutex_unlock(&state->lock);
-    return &stacks[index];
 }
 
 /* -- Names -- */

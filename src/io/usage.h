@@ -16,14 +16,13 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/strbuf.h"
 #include "io/io.h"
 
-#define USAGE_BUCKETS      24
-#define USAGE_FILES_MAX    509
-#define USAGE_EDGES_MAX    128
-#define USAGE_STACKS_MAX   1024
-#define USAGE_FRAMES_MAX   32
-#define USAGE_ACCESSES_MAX 100000
+#define USAGE_BUCKETS   24
+#define USAGE_FILES_MAX 509
+#define USAGE_PERIODS   4
+#define USAGE_EDGES_MAX 128
 
 /* The owner of an allocation, which follows from the source file that calls io_alloc(). */
 enum usage_subsystem {
@@ -94,7 +93,8 @@ struct usage_memory {
     _Atomic uint64_t allocated_bytes;
     _Atomic uint64_t allocations;
     _Atomic uint64_t peak_bytes;
-    _Atomic uint64_t padding[3]; /* Limits false sharing between subsystems. */
+    _Atomic uint64_t growth_bytes_per_second; /* Set by usage_read(); see struct usage_watch. */
+    _Atomic uint64_t padding[2];              /* Limits false sharing between subsystems. */
 };
 
 struct usage_timing {
@@ -149,37 +149,40 @@ struct usage_edge {
     _Atomic uint64_t total_ns;
 };
 
-/* A call stack that allocated memory or waited for a lock. The values are estimated totals. */
-struct usage_stack {
-    int subsystem; /* Negative if the stack waited for a lock. */
-    int depth;
-    void *frames[USAGE_FRAMES_MAX]; /* Return addresses, innermost first. */
-    _Atomic uint64_t values[2]; /* Bytes allocated and bytes in use, or waits and nanoseconds. */
+/* Keeps two estimated totals per call stack: bytes allocated and bytes in use, or waits for locks
+ * and their nanoseconds. `find` returns the totals for the callers of a stack frame. */
+struct usage_sampler {
+    _Atomic int64_t *(*find)(struct usage_sampler *sampler,
+                             bool is_wait,
+                             const char *label,
+                             void *frame);
+    void (*destroy)(struct usage_sampler *sampler);
 };
 
-/* One cache lookup in a trace. */
-struct usage_access {
-    uint64_t time_ns;
-    enum usage_cache cache;
-    enum usage_outcome outcome;
-    uint64_t key;   /* A log offset, a file position or the hash of a table's key. */
-    uint64_t bytes; /* Bytes found. */
-    char name[64];  /* The log or table, truncated if necessary. */
+/* The growth watch. Buffers come and go, so it looks at the lowest memory use of each period. A
+ * subsystem is growing if that rose from each of the last USAGE_PERIODS periods to the next. */
+struct usage_watch {
+    uint64_t period_ns;
+
+    struct usage_period {
+        uint64_t start_ns;
+        uint64_t lowest_bytes[USAGE_SUBSYSTEM_COUNT];
+    } periods[USAGE_PERIODS + 1]; /* Oldest first. The last one is still running. */
 };
 
 struct usage_state {
-    _Atomic(struct usage_stack *) stacks; /* NULL while stacks are not sampled. */
-    _Atomic uint32_t stack_count;         /* Stacks are only ever appended. */
+    uint64_t start_ns;
+    _Atomic(struct usage_sampler *) sampler; /* Set at most once, and destroyed with the io. */
     atomic_bool is_tracing;
     /* Maps a source file's name to its subsystem; see io/memory.c. */
     _Atomic uint64_t subsystem_of_file[USAGE_FILES_MAX];
     struct usage totals;
     struct usage_edge edges[USAGE_EDGES_MAX];
 
-    pthread_mutex_t lock; /* Guards the fields below, and the appending of stacks. */
+    pthread_mutex_t lock; /* Guards the fields below. */
     struct usage_source *sources;
-    struct usage_access *accesses;
-    size_t access_count;
+    struct strbuf *trace;
+    struct usage_watch watch;
 };
 
 /** Add @amount to @counter, and return the value that it had before. */
@@ -191,8 +194,15 @@ static inline uint64_t usage_add(_Atomic uint64_t *counter, uint64_t amount)
 /** Return the counters of @io. */
 struct usage_state *usage_of(struct io *io);
 
-/** Copy the counters of @io, including those of its sources. */
+/** Copy the counters of @io, including those of its sources. This also feeds a growth watch with
+ * periods of five minutes, which ignores the write cache. */
 void usage_read(struct io *io, struct usage *ret_usage);
+
+/** Show the current memory use of @io to @watch. Initially, only its period_ns is set. */
+void usage_watch_feed(struct usage_watch *watch, struct io *io);
+
+/** Return by how many bytes per second @subsystem is growing, or 0 if it is not. */
+uint64_t usage_watch_growth(const struct usage_watch *watch, size_t subsystem);
 
 /** Raise @counter to at least @value. */
 void usage_raise(_Atomic uint64_t *counter, uint64_t value);
@@ -223,7 +233,8 @@ int usage_count_op(struct io *io,
 /** Record that an item left the queue @site, which it entered at @since_ns (0 if unknown). */
 void usage_dequeue(struct io *io, enum usage_site site, uint64_t since_ns);
 
-/** Count a cache lookup and, if a trace is running, record it. */
+/** Count a lookup of @key in the log or table @name that found @bytes, and add it to the trace.
+ * Lookups in tables are only traced, because each table is a struct usage_source. */
 void usage_lookup(struct io *io,
                   enum usage_cache cache,
                   enum usage_outcome outcome,
@@ -231,27 +242,9 @@ void usage_lookup(struct io *io,
                   uint64_t key,
                   uint64_t bytes);
 
-/** Like usage_lookup(), for a caller that counts the lookup itself. */
-void usage_trace(struct io *io,
-                 enum usage_cache cache,
-                 enum usage_outcome outcome,
-                 const char *name,
-                 uint64_t key,
-                 uint64_t bytes);
-
-/** Record cache lookups in @accesses, which has USAGE_ACCESSES_MAX elements. Return false if a
- * trace is already running. */
-MUST_CHECK bool usage_trace_start(struct io *io, struct usage_access *accesses);
-
-/** Stop the trace. Return the number of lookups that it recorded. */
-size_t usage_trace_stop(struct io *io);
-
-/** Sample call stacks from now on. Return false if out of memory. */
-MUST_CHECK bool usage_sample_stacks(struct io *io);
-
-/** Return the entry for the caller's stack, or NULL if stacks are not sampled. When the table is
- * full, new stacks share an entry without frames. */
-struct usage_stack *usage_find_stack(struct io *io, int subsystem);
+/** Append a CSV line to @trace for each cache lookup, until it is full. Return false if a trace is
+ * already running. A @trace of NULL stops the running one. */
+bool usage_set_trace(struct io *io, struct strbuf *trace);
 
 /** Return the name of @subsystem, such as "wal". */
 const char *usage_subsystem_name(size_t subsystem);

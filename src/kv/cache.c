@@ -95,8 +95,8 @@ void kv_table_count_use(const struct kv_table *table,
                         const struct kv_entry *entry)
 {
     enum usage_outcome outcome = entry ? USAGE_OUTCOME_HIT : explain_miss(table, hash, newest);
-    usage_trace(table->io, USAGE_CACHE_TABLE, outcome, table->name, hash,
-                entry ? entry->value_bytes : 0);
+    usage_lookup(table->io, USAGE_CACHE_TABLE, outcome, table->name, hash,
+                 entry ? entry->value_bytes : 0);
     /* Only this reader writes the counter. */
     _Atomic uint64_t *count = &slot->lookups[outcome];
     uint64_t before = atomic_load_explicit(count, memory_order_relaxed);

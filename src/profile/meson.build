@@ -5,9 +5,11 @@ profile_lib = static_library('profile',
   'flame_graph.c',
   'pprof.c',
   'report.c',
+  'resources.c',
   'sampler.c',
   'stacks.c',
   'symbols.c',
+  'wait_charts.c',
   include_directories: includes, implicit_include_directories: false, dependencies: profile_deps, pic: true,
   gnu_symbol_visibility: 'hidden')
 profile_dep = declare_dependency(link_with: profile_lib, include_directories: includes, dependencies: profile_deps)
