@@ -43,7 +43,7 @@ static void print_welcome(const struct dev_options *options, const struct dev_cl
 {
     const char *first = dev_cluster_client_address(dev_cluster, 0);
     (void)printf("%s in this process, data and logs in %s/\n\n"
-                 "  node  clients           Kafka clients     dashboard\n",
+                 "  node  clients           Kafka clients     console\n",
                  plural((uint64_t)options->nodes, "node").text, options->dir);
     for (int64_t index = 0; index < options->nodes; index++) {
         (void)printf("  %-4" PRId64 "  %-16s  %-16s  http://%s/\n", index + 1,

@@ -1,9 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# Embed the dashboard in the binary.
-server_dashboard = custom_target('dashboard', input: ['dashboard.py', 'dashboard.html'], output: 'dashboard.c',
-  command: [python, '@INPUT@', '@OUTPUT@'])
 server_deps = [base_dep, io_dep, stats_dep, config_dep, wire_dep, transport_dep, partition_dep, node_dep, native_dep, kafka_dep,
-  http_dep, dep_threads, dep_microhttpd]
+  http_dep, console_dep, dep_threads, dep_microhttpd]
 server_lib = static_library('server', files(
   'channel.c',
   'channel_stream.c',
@@ -26,7 +23,7 @@ server_lib = static_library('server', files(
   'signals.c',
   'status.c',
   'tracer.c',
-  'shard_thread.c'), server_dashboard,
+  'shard_thread.c'),
   include_directories: includes, implicit_include_directories: false,
   dependencies: server_deps, gnu_symbol_visibility: 'hidden')
 server_dep = declare_dependency(link_with: server_lib, include_directories: includes,

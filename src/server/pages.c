@@ -8,22 +8,9 @@
 
 #include "admin/json.h"
 #include "config/value.h"
-#include "server/dashboard.h"
+#include "console/assets.h"
 #include "server/host_facts.h"
 #include "server/memory_plan.h"
-
-/* Content Security Policy: the dashboard loads nothing external. */
-#define DASHBOARD_POLICY                                                                      \
-    "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src " \
-    "'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'"
-
-static enum pyr_err get_dashboard(struct http_request *request, struct pyr_error *reterr)
-{
-    (void)reterr;
-    request->policy = DASHBOARD_POLICY;
-    (void)fwrite(dashboard_page, 1, dashboard_bytes, request->out);
-    return PYR_OK;
-}
 
 /* Lock @pages, and read the node's current state. */
 static void pages_lock(struct pages *pages, struct server_info *ret_info)
@@ -126,7 +113,8 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
 }
 
 const struct http_route pages_routes[] = {
-    {"GET", "/", "text/html; charset=utf-8", get_dashboard, HTTP_ROUTE_NORMAL},
+    {"GET", "/", HTTP_TEXT, console_serve, HTTP_ROUTE_NORMAL},
+    {"GET", "/console/{file}", HTTP_TEXT, console_serve, HTTP_ROUTE_NORMAL},
     {"GET", "/status", HTTP_JSON, get_statistics, HTTP_ROUTE_NORMAL},
     {"GET", "/metrics", "text/plain; version=0.0.4", get_statistics, HTTP_ROUTE_PROBE},
     {"GET", "/health", HTTP_TEXT, get_health, HTTP_ROUTE_PROBE},

@@ -35,7 +35,8 @@ MAY_INCLUDE = {
     "admin": _TO_6 + ["client"],
     "protocol": _TO_7,
     "protocol/http": ["base", "record", "wire", "io", "transport", "client", "admin", "protocol"],
-    "server": _TO_7 + ["client", "admin", "protocol"],
+    "console": ["base", "protocol"],
+    "server": _TO_7 + ["client", "admin", "console", "protocol"],
     # The load tool shares cli/common: argument parsing and formatting.
     "load": _TO_7 + ["client", "admin", "server", "cli"],
     "cli": _TO_7 + ["client", "admin", "protocol", "server", "load", "sim"],

@@ -2,7 +2,7 @@
 /*
  * Tests the HTTP endpoints: server/http.c, server/pages.c, protocol/http/route.c,
  * transport/http_client.c, server/endpoints.h, server/metrics.c, server/status.c and
- * server/dashboard.h.
+ * console/assets.c.
  */
 #include <arpa/inet.h>
 #include <cjson/cJSON.h>
@@ -160,7 +160,7 @@ static const char *string_at(const cJSON *object, const char *name)
     return cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(object, name));
 }
 
-/* The dashboard and user scripts depend on these fields. */
+/* The console and user scripts depend on these fields. */
 TEST(http, serves_status_as_json)
 {
     struct http_case c;
@@ -266,8 +266,8 @@ TEST(http, serves_probes)
     end(&c);
 }
 
-/* The dashboard must work without internet access. */
-TEST(http, shows_the_dashboard)
+/* The console must work without internet access. */
+TEST(http, serves_the_console)
 {
     struct http_case c;
     begin(&c);
@@ -276,9 +276,12 @@ TEST(http, shows_the_dashboard)
 
     CHECK(strncmp(page, "<!DOCTYPE html>", 15) == 0);
     CHECK(strstr(c.response, "Content-Security-Policy: default-src 'none'") != NULL);
-    CHECK(strstr(page, "src=") == NULL);
+    CHECK(strstr(c.response, "unsafe-inline") == NULL);
     CHECK(strstr(page, "https:") == NULL);
     CHECK_TEXT(page + strlen(page) - 8, "</html>\n");
+    CHECK(strstr(http_request(&c, "GET", "/console/api.js", 200), "export") != NULL);
+    CHECK(strstr(c.response, "Content-Type: text/javascript") != NULL);
+    CHECK(strstr(http_request(&c, "GET", "/console/assets.c", 404), "has no file") != NULL);
     end(&c);
 }
 

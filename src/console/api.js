@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+// Calls the HTTP API of the node that served the console.
+
+/** Return a successful response, or throw the API's error. Empty parameters are left out. */
+async function request(route, parameters, options) {
+  const given = Object.entries(parameters).filter(([, value]) => value != null && value !== "");
+  const query = given.length > 0 ? `?${new URLSearchParams(given)}` : "";
+  const response = await fetch(`api/v1/${route}${query}`, options).catch((error) => {
+    throw error instanceof TypeError ? new Error(`Cannot reach ${location.host}.`) : error;
+  });
+  if (response.ok) return response;
+  const body = await response.json().catch(() => ({}));
+  throw new Error(body.error?.message ?? `HTTP status ${response.status}`);
+}
+
+/** Return the response's JSON, or its text if it has another type. */
+export async function get(route, parameters = {}, signal = null) {
+  const response = await request(route, parameters, { signal });
+  return response.headers.get("Content-Type").includes("json") ? response.json() : response.text();
+}
+
+export async function send(method, route, body = {}) {
+  const headers = { "Content-Type": "application/json" };
+  return (await request(route, {}, { method, headers, body: JSON.stringify(body) })).json();
+}
+
+/** Get a page of one node. Return null if the node does not respond promptly. */
+export const tryNode = (node, route, parameters) =>
+  get(`nodes/${node}/${route}`, parameters, AbortSignal.timeout(5000)).catch(() => null);
+
+/**
+ * Yield the data of server-sent events, in lists, until the connection ends. EventSource would
+ * hide the API's error message, and would skip records unnoticed when it reconnects.
+ */
+export async function* events(route, parameters, signal) {
+  const { body } = await request(route, parameters, { signal });
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let pending = "";
+  for (let chunk; (chunk = (await reader.read().catch(() => ({}))).value);) {
+    const lines = (pending + chunk).split("\n");
+    pending = lines.pop();
+    yield lines.filter((line) => line.startsWith("data:")).map((line) => JSON.parse(line.slice(5)));
+  }
+  signal.throwIfAborted();
+}

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+// The list of consumer groups, and each group's members, offsets and lag.
+import { send } from "./api.js";
+import { badge, button, h, link, meter, patch, path, stat, toast } from "./dom.js";
+import { ask, confirmDeletion, field, input, select, showChosen } from "./form.js";
+import { integer, label, max, sum } from "./format.js";
+import { go } from "./page.js";
+import { partitionInput } from "./records.js";
+import { column, numeric, Table } from "./table.js";
+
+const toneOf = (state) => ({ stable: "good", empty: "plain" })[state] ?? "warn";
+const known = (number) => (number >= 0 ? number : null);
+
+export const groups = (page, name) => (name ? showGroup(page, name) : list(page));
+
+/** Add to each row its lag as a share of the largest lag. */
+function withLagShares(rows) {
+  const most = max(rows, (row) => row.lag);
+  return rows.map((row) => ({ ...row, share: (known(row.lag) ?? 0) / most }));
+}
+
+const lagColumn = column("Lag in records", (row) => known(row.lag), (lag, row) => meter(row.share, integer(lag)));
+
+function list(page) {
+  const table = new Table([
+    column("Group", (row) => row.group, (name) => link(name, "groups", name)),
+    column("State", (row) => row.state, (state) => badge(label(state), toneOf(state))),
+    numeric("Members", (row) => row.members),
+    lagColumn,
+  ], {
+    filter: "Filter groups", open: (row) => go("groups", row.group),
+    none: ["No consumer groups yet", "A group appears when a consumer joins it or commits an offset."],
+  });
+  const stats = h(".stats");
+  page.show({ title: "Consumer groups" }, stats, table.element);
+  page.poll(async () => {
+    const rows = (await page.get("groups")).groups;
+    patch(stats, stat("Groups", integer(rows.length)),
+      stat("Members", integer(sum(rows, (row) => row.members))),
+      stat("Total lag", integer(sum(rows, (row) => known(row.lag)))));
+    table.update(withLagShares(rows));
+  });
+}
+
+function showGroup(page, name) {
+  const route = path("groups", name);
+  const offsets = new Table([
+    column("Topic", (row) => row.topic, (topic) => link(topic, "topics", topic)),
+    numeric("Partition", (row) => row.partition),
+    numeric("Committed offset", (row) => known(row.offset)),
+    numeric("End offset", (row) => known(row.end)),
+    lagColumn,
+    column("Member", (row) => row.member, (id) => (id ? h("code", id) : "–")),
+  ], { title: "Offsets", filter: "Filter partitions", none: ["The group has committed no offsets"] });
+  const members = new Table([
+    column("Member", (row) => row.member, (id) => h("code", id)),
+    column("Client", (row) => row.client),
+    column("Instance", (row) => row.instance, (id) => id || "–"),
+  ], { title: "Members", none: ["No consumer is running"] });
+  const stats = h(".stats");
+  let firstTopic = "";
+  const remove = async () => {
+    await send("DELETE", route);
+    toast(`Deleted group ${name}.`);
+    go("groups");
+  };
+  const actions = [
+    button("Delete", () => confirmDeletion("group", name, "Its committed offsets will be deleted.", remove), "danger"),
+    button("Reset offsets", () => resetOffsets(page, name, firstTopic), "primary"),
+  ];
+  page.show({ title: name, parent: ["Consumer groups", "groups"], actions }, stats, offsets.element, members.element);
+  page.poll(async () => {
+    const group = await page.get(route);
+    firstTopic = group.partitions[0]?.topic ?? "";
+    patch(stats, stat("State", label(group.state), null, toneOf(group.state)),
+      stat("Members", integer(group.members.length)),
+      stat("Partitions", integer(group.partitions.length)),
+      stat("Total lag", integer(sum(group.partitions, (row) => known(row.lag)))));
+    offsets.update(withLagShares(group.partitions));
+    members.update(group.members);
+  });
+}
+
+function resetOffsets(page, name, firstTopic) {
+  async function submit({ topic, partition, to, offset, time }) {
+    const target = to === "offset" ? { offset: +offset } : to === "time" ? { time: +new Date(time) } : { to };
+    await send("POST", path("groups", name, "offsets"),
+      { topic, partition: partition ? +partition : undefined, ...target });
+    toast(`Reset the offsets of ${name} for ${topic}.`);
+    page.refresh();
+  }
+  const targets = [["start", "The oldest record"], ["end", "The end"], ["offset", "An offset"], ["time", "A time"]];
+  const form = ask({ title: `Reset the offsets of ${name}`, action: "Reset", submit },
+    h("p.muted", "Stop the group's consumers first. They will resume at the new offsets."),
+    field("Topic", input("topic", { value: firstTopic, required: true })),
+    field("Partition", partitionInput("All")),
+    field("Reset to", select("to", targets)),
+    field("Offset", input("offset", { type: "number", min: 0, required: true })),
+    field("Local time", input("time", { type: "datetime-local", step: 1, required: true })));
+  showChosen(form, "to", ["offset", "time"]);
+}

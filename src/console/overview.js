@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+// The first page: the cluster's state, and its last 15 minutes.
+import { badge, h, link, patch, stat } from "./dom.js";
+import { bytes, count, integer, max, nanoseconds, perSecond, plural } from "./format.js";
+import { HistoryCharts } from "./history.js";
+import { healthOf } from "./topics.js";
+
+export function overview(page) {
+  const state = h("span");
+  const stats = h(".stats.with-notes");
+  const charts = new HistoryCharts(page.signal);
+  let cluster = null;
+  page.show({ title: "Overview", actions: state }, stats, charts.element);
+
+  function showStats() {
+    const down = cluster.nodes.filter((node) => !node.is_up).length;
+    const [text, tone] = healthOf(cluster);
+    const verdict = down > 0 && tone !== "bad" ? [`${plural(down, "node")} down`, "warn"] : [text, tone];
+    patch(state, h("small", `Cluster ${cluster.cluster.slice(0, 8)} · last 15 minutes\u2003`),
+      link(badge(...verdict), "health"));
+    patch(stats,
+      stat("Nodes up", `${cluster.nodes.length - down} of ${cluster.nodes.length}`,
+        cluster.controller ? `Controller: node ${cluster.controller}` : "No controller",
+        down > 0 ? "bad" : ""),
+      stat("Partitions", integer(cluster.partition_count), tone === "good" ? "All online" : text,
+        tone === "good" ? "" : tone),
+      stat("Produced", perSecond(count)(charts.latest("written_records_per_s")), "Records"),
+      stat("Produce p99", nanoseconds(charts.latest("write_p99_ns", max)), "On the slowest node"),
+      stat("Consumer lag", count(charts.latest("group_lag_records")), "Records, all groups"),
+      stat("Stored", bytes(cluster.bytes), `${count(cluster.records)} records`));
+  }
+
+  // The charts are polled separately, because listing a large cluster takes much longer.
+  page.poll(async () => {
+    const isFirst = !cluster;
+    cluster = await page.get("cluster");
+    showStats();
+    if (isFirst) page.poll(() => charts.update(cluster.nodes).then(showStats), 2000);
+  }, 5000);
+}

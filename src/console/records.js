@@ -1,0 +1,183 @@
+// SPDX-License-Identifier: Apache-2.0
+// The record browser, and the form that produces a record.
+import { events, get, send } from "./api.js";
+import { badge, button, card, fill, h, patch, path, toast } from "./dom.js";
+import { ask, field, input, select, showChosen, valuesOf } from "./form.js";
+import { integer, plural, time } from "./format.js";
+import { preview, showRecord } from "./payload.js";
+import { column, numeric, Table } from "./table.js";
+
+const BATCH_RECORDS = 50;
+const KEPT_RECORDS_MAX = 1000;
+const PARTITIONS_MAX = 64; // Searched at once.
+const MODES = [["newest", "Newest records"], ["oldest", "Oldest records"], ["offset", "From an offset"],
+  ["time", "From a time"], ["key", "With a key"]];
+
+export const partitionInput = (placeholder, value = "") =>
+  input("partition", { type: "number", min: 0, placeholder, value });
+
+/** Yield the records of one partition, oldest first. `from` has the offset or the time. */
+async function* readForward(read, from, key) {
+  for (let isEnd = false; !isEnd;) {
+    const found = await read({ ...from, key, limit: BATCH_RECORDS });
+    yield* found.records;
+    from = { offset: found.offset_next };
+    isEnd = found.is_end;
+  }
+}
+
+/** Yield the records of one partition, newest first. */
+async function* readBackward(read, { start, committed }) {
+  for (let end = committed, span = BATCH_RECORDS; end > start;) {
+    const first = Math.max(start, end - span);
+    const found = [];
+    for await (const record of readForward(read, { offset: first })) {
+      if (record.offset < end) found.push(record);
+      if (record.offset >= end - 1) break;
+    }
+    yield* found.reverse();
+    span = found.length > 0 ? BATCH_RECORDS : 2 * span; // Skip the gaps that compaction leaves.
+    end = first;
+  }
+}
+
+/** Merge `readers` by timestamp, in ascending order if `sign` is 1 and descending if it is -1. */
+async function* merge(readers, sign) {
+  const heads = await Promise.all(readers.map(async (reader) => (await reader.next()).value));
+  while (heads.some(Boolean)) {
+    const next = heads.filter(Boolean)
+      .reduce((a, b) => (sign * (b.timestamp_ms - a.timestamp_ms) < 0 ? b : a));
+    yield next;
+    const index = heads.indexOf(next);
+    heads[index] = (await readers[index].next()).value;
+  }
+}
+
+/** Start the search that the form's `values` describe. Return its records, and a caveat. */
+async function search(name, values, signal) {
+  const all = (await get(path("topics", name), {}, signal)).partitions;
+  const chosen = values.partition ? all.filter((row) => row.partition === +values.partition) : all;
+  if (chosen.length === 0) throw new Error(`Topic ${name} has no partition ${values.partition}.`);
+  const filled = chosen.filter((row) => row.committed > Math.max(row.start, values.offset ?? 0));
+  const readers = filled.slice(0, PARTITIONS_MAX).map((row) => {
+    const read = (query) => get(path("topics", name, "partitions", row.partition, "records"), query, signal);
+    const from = values.time ? { time: +new Date(values.time) } : { offset: Math.max(row.start, values.offset ?? 0) };
+    return values.mode === "newest" ? readBackward(read, row) : readForward(read, from, values.key);
+  });
+  const offline = chosen.filter((row) => row.committed == null).length;
+  const caveat = (offline > 0 ? ` · skipped ${plural(offline, "offline partition")}` : "") +
+    (filled.length > PARTITIONS_MAX ? ` · searched ${PARTITIONS_MAX} of ${integer(filled.length)} partitions; choose one` : "");
+  return { results: merge(readers, values.mode === "newest" ? -1 : 1), caveat };
+}
+
+/** Fill `content` with the browser for topic `name`. */
+export function records(page, content, name) {
+  const status = h("span.muted", { role: "status" });
+  const more = button("Load more");
+  const table = new Table([
+    column("Timestamp", (row) => row.timestamp_ms, time),
+    numeric("Partition", (row) => row.partition),
+    numeric("Offset", (row) => row.offset),
+    column("Key", (row) => row.key, (text, row) => preview(row, "key")),
+    { ...column("Value", (row) => row.value, (text, row) => preview(row, "value")), kind: "wide" },
+  ], { filter: "Filter the loaded records", tools: [status, more], open: showRecord, none: ["No records"] });
+  const live = button("Live tail", () => (live.ariaPressed === "true" ? stop("Stopped") : tail()));
+  const form = h("form.toolbar",
+    field("Show", select("mode", MODES)),
+    field("Offset", input("offset", { type: "number", min: 0, required: true })),
+    field("Local time", input("time", { type: "datetime-local", step: 1, required: true })),
+    field("Key", input("key", { required: true })),
+    field("Partition", partitionInput("All", page.query.get("partition") ?? "")),
+    h("button", "Search"), live);
+  showChosen(form, "mode", ["offset", "time", "key"]);
+  content.append(card(null, form), table.element);
+
+  let current = new AbortController();
+  page.signal.addEventListener("abort", () => current.abort());
+
+  /** End the current search or tail, and return the signal for the next one. */
+  function stop(message) {
+    current.abort();
+    current = new AbortController();
+    fill(status, message);
+    fill(live, "Live tail").ariaPressed = "false";
+    more.hidden = true;
+    return current.signal;
+  }
+
+  /** Like page.attempt, but a failure also ends the search. */
+  const attempt = (signal, task) => page.attempt(() => task().catch((error) => {
+    if (!signal.aborted) stop("Failed");
+    throw error;
+  }));
+
+  function find() {
+    const signal = stop("Searching…");
+    const rows = [];
+    let found = null;
+    const load = () => attempt(signal, async () => {
+      more.onclick = null;
+      found ??= await search(name, valuesOf(form), signal);
+      const wanted = rows.length + BATCH_RECORDS;
+      for (let next; rows.length < wanted && !(next = await found.results.next()).done;) {
+        rows.push(next.value);
+      }
+      signal.throwIfAborted();
+      table.update(rows, Infinity);
+      fill(status, plural(rows.length, "record"), found.caveat);
+      Object.assign(more, { hidden: rows.length < wanted, onclick: load });
+    });
+    load();
+  }
+
+  function tail() {
+    const signal = stop("Connecting…");
+    const rows = [];
+    const timer = setInterval(() => table.update(rows.toReversed()), 250);
+    signal.onabort = () => clearInterval(timer);
+    fill(live, "Stop tail").ariaPressed = "true";
+    attempt(signal, async () => {
+      const { partition } = valuesOf(form);
+      for await (const list of events(path("topics", name, "tail"), { partition }, signal)) {
+        patch(status, badge("Live", "good"));
+        for (const data of list) {
+          if (data.error) throw new Error(data.error.message);
+          if ("value" in data) rows.push(data); // The other events report deleted records.
+        }
+        rows.splice(0, rows.length - KEPT_RECORDS_MAX);
+      }
+      throw new Error("The live tail was disconnected. Start it again.");
+    });
+  }
+
+  form.onsubmit = (event) => [event.preventDefault(), find()];
+  content.addEventListener("produced", () => live.ariaPressed === "true" || find());
+  find();
+  return () => {};
+}
+
+/** Show the form that produces a record to `topic`, and then call `done`. */
+export function produce(topic, done) {
+  async function submit({ key, partition, value, encoding, headers }) {
+    if (encoding === "json") JSON.parse(value);
+    const record = {
+      key: key || null, value: encoding === "null" ? null : value,
+      value_encoding: encoding === "base64" ? encoding : undefined,
+      headers: headers.split(/\r?\n/).filter(Boolean).map((line) => {
+        const [name, ...rest] = line.split("=");
+        return { key: name, value: rest.join("=") };
+      }),
+    };
+    const receipt = await send("POST", path("topics", topic, "records"),
+      { partition: partition ? +partition : undefined, records: [record] });
+    toast(`Produced to partition ${receipt.partition} at offset ${receipt.offset}. ` +
+      `It is on the disks of ${plural(receipt.replicas_durable, "replica")}.`);
+    done();
+  }
+  const encodings = [["text", "Text"], ["json", "JSON"], ["base64", "Binary, in Base64"], ["null", "Null (tombstone)"]];
+  ask({ title: `Produce to ${topic}`, action: "Produce", submit },
+    field("Key", input("key", { placeholder: "None" })), field("Partition", partitionInput("Automatic")),
+    field("Value", h("textarea", { name: "value", rows: 7, spellcheck: false })),
+    field("Value format", select("encoding", encodings)),
+    field("Headers", h("textarea", { name: "headers", rows: 2 }), "One name=value per line."));
+}

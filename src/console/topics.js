@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+// The list of topics, and each topic's partitions, replicas and settings.
+import { badge, button, card, facts, h, link, patch, path, stat, tabs, toast } from "./dom.js";
+import { send } from "./api.js";
+import { confirmDeletion, input } from "./form.js";
+import { bytes, integer, sum } from "./format.js";
+import { go } from "./page.js";
+import { produce, records } from "./records.js";
+import { describeSettings, editSettings } from "./settings.js";
+import { column, numeric, Table } from "./table.js";
+
+const VIEWS = { records: "Records", partitions: "Partitions", settings: "Settings" };
+
+export const topics = (page, name, view = "records") => (name ? showTopic(page, name, view) : list(page));
+
+/** Return the text and tone that sum up the partitions of a topic or a cluster. */
+export function healthOf({ partition_count, online, under_replicated }) {
+  if (online < partition_count) return [`${integer(partition_count - online)} offline`, "bad"];
+  if (under_replicated > 0) return [`${integer(under_replicated)} under-replicated`, "warn"];
+  return ["Healthy", "good"];
+}
+
+function list(page) {
+  const internal = input("internal", { type: "checkbox", onchange: () => page.refresh() });
+  const table = new Table([
+    column("Topic", (row) => row.topic, (name) => link(name, "topics", name)),
+    column("Health", (row) => healthOf(row)[0], (text, row) => badge(...healthOf(row))),
+    numeric("Partitions", (row) => row.partition_count),
+    numeric("Replicas", (row) => row.replication_factor),
+    numeric("Write quorum", (row) => row.write_quorum),
+    column("Cleanup", (row) => row.cleanup_policy, (text) => badge(text)),
+    numeric("Records", (row) => row.records),
+    numeric("Size", (row) => row.bytes, bytes),
+  ], {
+    filter: "Filter topics", tools: h("label.muted", internal, "Show internal topics"),
+    open: (row) => go("topics", row.topic), none: ["No topics yet", "Create one to get started."],
+  });
+  const stats = h(".stats");
+  const create = button("Create topic", () => editSettings(null, (name) => go("topics", name)), "primary");
+  page.show({ title: "Topics", actions: create }, stats, table.element);
+  page.poll(async () => {
+    const rows = (await page.get("topics", { internal: internal.checked ? 1 : null })).topics;
+    patch(stats, stat("Topics", integer(rows.length)),
+      stat("Partitions", integer(sum(rows, (row) => row.partition_count))),
+      stat("Records", integer(sum(rows, (row) => row.records))),
+      stat("Size", bytes(sum(rows, (row) => row.bytes))));
+    table.update(rows);
+  });
+}
+
+function showTopic(page, name, view) {
+  const route = path("topics", name);
+  const stats = h(".stats");
+  const content = h(".stack");
+  let topic = null;
+  const remove = async () => {
+    await send("DELETE", route);
+    toast(`Deleted topic ${name}.`);
+    go("topics");
+  };
+  const produced = () => {
+    content.dispatchEvent(new Event("produced"));
+    page.refresh();
+  };
+  const actions = [
+    button("Delete", () => confirmDeletion("topic", name, "All its records will be deleted.", remove), "danger"),
+    button("Edit settings", () => editSettings(topic, () => page.refresh())),
+    button("Produce record", () => produce(name, produced), "primary"),
+  ];
+  actions.forEach((action) => (action.disabled = true));
+  page.show({ title: name, parent: ["Topics", "topics"], actions },
+    stats, tabs(VIEWS, view, "topics", name), content);
+  const update = ({ partitions, settings }[view] ?? records)(page, content, name);
+  page.poll(async () => {
+    topic = await page.get(route);
+    actions.forEach((action) => (action.disabled = false));
+    const [health, tone] = healthOf(topic);
+    patch(stats, stat("Health", health, null, tone),
+      stat("Partitions", integer(topic.partition_count)),
+      stat("Write quorum", `${topic.write_quorum} of ${topic.replication_factor}`),
+      stat("Records", integer(topic.records)), stat("Size", bytes(topic.bytes)));
+    update(topic);
+  });
+}
+
+/** Return the text and tone that describe whether `partition` can reach its write quorum. */
+function quorumOf(partition, writeQuorum) {
+  const voters = partition.replicas.filter((replica) => replica.is_up && !replica.is_joining).length;
+  const share = `${voters} of ${partition.replicas.length} up`;
+  if (!partition.leader) return [`Offline: ${share}`, "bad"];
+  if (voters < writeQuorum) return [`No write quorum: ${share}`, "bad"];
+  if (voters === partition.replicas.length) return [`Healthy: ${share}`, "good"];
+  return [`${voters === writeQuorum ? "At minimum" : "Under-replicated"}: ${share}`, "warn"];
+}
+
+function replicaBadge({ node, is_up, is_joining, lag }, leader) {
+  const [role, tone] = !is_up ? ["down", "bad"] : is_joining ? ["catching up", "warn"]
+    : node === leader ? ["leader", "good.leader"] : ["follower", "plain"];
+  const title = `Node ${node}: ${role}${lag > 0 ? `, ${integer(lag)} records behind` : ""}`;
+  return Object.assign(badge(is_up && !is_joining ? node : `${node} ${role}`, tone), { title });
+}
+
+// Each view fills `content`, and returns the function that updates it from the topic.
+
+function partitions(page, content, name) {
+  const table = new Table([
+    column("Partition", (row) => row.partition),
+    column("Quorum", (row) => row.quorum[0], (text, row) =>
+      [badge(...row.quorum), row.is_moving && badge("Moving")]),
+    column("Leader", (row) => row.leader, (id) => (id ? link(`Node ${id}`, "nodes", id) : "–")),
+    column("Replicas", (row) => row.replicas.map(({ node }) => node).join(" "),
+      (text, row) => row.replicas.map((replica) => replicaBadge(replica, row.leader))),
+    numeric("Epoch", (row) => row.epoch, String),
+    numeric("Start offset", (row) => row.start),
+    numeric("Commit offset", (row) => row.committed),
+    numeric("Replica lag", (row) => (row.leader ? Math.max(...row.replicas.map(({ lag }) => lag ?? 0)) : null)),
+    numeric("Size", (row) => row.bytes, bytes),
+  ], {
+    filter: "Filter partitions",
+    open: (row) => (location.hash = `#/${path("topics", name)}/records?partition=${row.partition}`),
+  });
+  content.append(table.element);
+  return (topic) => table.update(topic.partitions.map((partition) =>
+    ({ ...partition, quorum: quorumOf(partition, topic.write_quorum) })));
+}
+
+function settings(page, content) {
+  return (topic) => patch(content, describeSettings(topic).map(([title, pairs]) => card(title, facts(pairs))));
+}

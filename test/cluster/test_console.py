@@ -1,0 +1,319 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The web console, in headless Chromium against real nodes.
+
+If PYRALOG_SCREENSHOTS names a directory, the tests save screenshots there, in the light and the dark theme.
+"""
+import base64
+import contextlib
+import json
+import os
+import subprocess
+import unittest
+import urllib.parse
+import urllib.request
+from pathlib import Path
+
+import harness
+from browser import CONTROL, Browser, BrowserError
+
+HOSTILE = '"><img src=x onerror="window.hacked=1"><script>window.hacked=1</script>'
+HOUR_MS = 3600_000
+START_MS = 1_700_000_000_000  # 2023-11-14 22:13:20 UTC
+
+
+def api(node, route, body=None):
+    request = urllib.request.Request(f"http://{node.http}/api/v1/{route}", body and json.dumps(body).encode(),
+                                     {"Content-Type": "application/json"})
+    with urllib.request.urlopen(request, timeout=harness.READY_SECONDS_MAX) as response:
+        return json.load(response)
+
+
+class Console(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(harness.Cluster(3, {"tracing.slow_request_ms": 1}, with_proxy=False))
+        cls.cluster.launch()
+        cls.browser = cls.enterClassContext(contextlib.closing(Browser()))
+        cls.cluster.wait_ready()
+        cls.node = cls.cluster.nodes[1]
+        # Record n is in partition n % 2, at offset n // 2, and is an hour later than record n - 1.
+        api(cls.node, "topics", {"topic": "orders", "partition_count": 2, "replication_factor": 3})
+        for partition in range(2):
+            api(cls.node, "topics/orders/records", {"partition": partition, "records": [
+                {"key": f"order-{n}", "value": json.dumps({"order": n, "status": "paid"}), "timestamp_ms": START_MS + n * HOUR_MS}
+                for n in range(partition, 240, 2)]})
+
+    def setUp(self):
+        self.browser.problems.clear()
+
+    def tearDown(self):
+        self.assertEqual(self.browser.problems, [])
+        foreign = [url for url in self.browser.requests if not url.startswith((f"http://{harness.HOST}:", "data:"))]
+        self.assertEqual(foreign, [])
+
+    def open(self, page, node=None):
+        self.browser.open(f"http://{(node or self.node).http}/#/{page}")
+        return self.browser
+
+    def column(self, number):
+        return self.browser.texts(f"main td:nth-child({number})")
+
+    def wait_column(self, number, expected):
+        self.browser.wait(f"column {number} to be {expected}", lambda: self.column(number) == expected)
+
+    def submit(self, **values):
+        self.browser.fill("dialog", **values)
+        self.browser.click("dialog footer button:last-child")
+
+    def capture(self, name):
+        for scheme in ("dark", "light") if "PYRALOG_SCREENSHOTS" in os.environ else ():
+            self.browser.prefer(scheme)
+            Path(os.environ["PYRALOG_SCREENSHOTS"], f"{name}-{scheme}.png").write_bytes(self.browser.screenshot())
+
+    @contextlib.contextmanager
+    def load(self):
+        words = [harness.program().with_name("pyralog-load"), f"--cluster={self.node.client}", "--rate=500", "--duration=10m"]
+        with subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+            try:
+                yield
+            finally:
+                process.kill()
+
+    def test_overview(self):
+        """the overview draws the history from before it was opened, and then follows the load"""
+        harness.wait_for("three samples", lambda: len(api(self.node, "nodes/1/history")["samples"]) >= 3)
+        first_ms = min(api(self.node, f"nodes/{id}/history")["samples"][0]["time_ms"] for id in self.cluster.nodes)
+        browser = self.open("")
+        browser.evaluate("""window.firstTimes = []; { const draw = Dygraph.prototype.drawGraph_;
+            Dygraph.prototype.drawGraph_ = function () { firstTimes.push(this.getValue(0, 0)); draw.call(this); } }""")
+        browser.wait_text(".stat", "3 of 3")
+        self.assertEqual(browser.wait("a chart", lambda: browser.evaluate("firstTimes[0]")), first_ms)
+        with self.load():
+            browser.wait("throughput", lambda: browser.texts(".legend b")[0] not in ("0 B/s", "–"))
+            browser.wait_text(".chart:nth-child(2) .legend b", "s")
+        self.capture("overview")
+
+    def test_nodes(self):
+        """the node pages show another node's peers and configuration"""
+        browser = self.open("nodes")
+        self.wait_column(1, ["Node 1", "Node 2", "Node 3"])
+        browser.wait_text("td", "free")
+        self.capture("nodes")
+        browser.click("td a", "Node 2")
+        browser.wait_text(".legend b", "MiB")
+        self.capture("node")
+        browser.click(".tabs a", "Shards and peers")
+        browser.wait("the peers", lambda: browser.texts("td a") == ["Node 1", "Node 3"])
+        self.capture("node-internals")
+        browser.click(".tabs a", "Configuration")
+        browser.wait_text("td", str(self.cluster.nodes[2].data))
+        self.capture("node-configuration")
+
+    def test_topic_changes(self):
+        """a topic is created, altered, produced to and deleted, and errors stay in the form"""
+        browser = self.open("topics")
+        browser.wait_text("td", "orders")
+        self.capture("topics")
+        browser.click("button", "Create topic")
+        self.submit(topic="orders")
+        browser.wait_text("dialog .problem", "exists")
+        self.capture("topic-create")
+        self.submit(topic="audit", partition_count="2", replication_factor="3", retention_ms="7 d")
+        browser.wait_text("h1", "audit")
+        browser.click("button", "Edit settings")
+        self.submit(retention_bytes="much")
+        browser.wait_text("dialog .problem", "Retention size")
+        self.submit(retention_bytes="1.5 GiB", partition_count="3")
+        browser.wait_text(".toast", "Saved")
+        browser.click(".tabs a", "Settings")
+        browser.wait_text("dd", "1536 MiB")
+        self.capture("topic-settings")
+        topic = api(self.node, "topics/audit")
+        self.assertEqual((topic["partition_count"], topic["retention_ms"], topic["retention_bytes"]), (3, 7 * 24 * HOUR_MS, 3 << 29))
+
+        browser.click("button", "Produce record")
+        self.capture("produce")
+        self.submit(key="k", partition="1", value="héllo", headers="source=a=b")
+        browser.wait_text(".toast", "partition 1 at offset 0")
+        record, = api(self.node, "topics/audit/partitions/1/records?offset=0")["records"]
+        self.assertEqual((record["key"], record["value"], record["headers"]), ("k", "héllo", [{"key": "source", "value": "a=b"}]))
+
+        browser.click("button", "Delete")
+        self.submit(typed="orders")
+        browser.wait_text("dialog .problem", "does not match")
+        self.submit(typed="audit")
+        browser.wait("the list without the topic", lambda: "orders" in self.column(1) and "audit" not in self.column(1))
+
+    def test_record_search(self):
+        """records are found by age, offset, time and key, and partitions are merged by timestamp"""
+        def expect(numbers):
+            self.wait_column(4, [f"order-{n}" for n in numbers])
+
+        def search(**values):
+            browser.fill("main form", **values)
+            browser.click("button", "Search")
+
+        browser = self.open("topics/orders")
+        expect(range(239, 189, -1))
+        self.capture("records")
+        for newest in (189, 139):
+            browser.click("button", "Load more")
+            expect(range(newest, newest - 50, -1))
+        search(mode="oldest")
+        expect(range(50))
+        search(mode="time", time="2023-11-24T18:00")
+        expect(range(236, 240))
+        search(mode="key", key="order-201")
+        expect([201])
+        search(mode="offset", offset="117", partition="1")
+        expect([235, 237, 239])
+
+    def test_tail_and_hostile_records(self):
+        """the live tail shows hostile records as text, and the viewer keeps JSON and binary exact"""
+        api(self.node, "topics", {"topic": "hostile", "partition_count": 1})
+        browser = self.open("topics/hostile")
+        browser.click("button", "Live tail")
+        browser.wait_text(".badge", "Live")
+        values = [HOSTILE, '{"<b>":12345678901234567891}', "a\u202eb\x1b", "[" * 20_000 + "]" * 20_000, "x" * 500_000, None]
+        api(self.node, "topics/hostile/records", {"records": [
+            *({"key": HOSTILE, "value": value, "headers": [{"key": HOSTILE, "value": HOSTILE}]} for value in values),
+            {"value": base64.b64encode(b"\xff\x00<i>").decode(), "value_encoding": "base64"}]})
+        self.wait_column(3, list("6543210"))
+        self.capture("tail")
+        for offset, expected in enumerate([HOSTILE, '{\n  "<b>": 12345678901234567891\n}', "a\\u202eb\\u001b", "[\n  [",
+                                           "xxx", "null", "00000000  ff 00 3c 69 3e"]):
+            browser.click(f"tbody tr:nth-child({7 - offset}) td")
+            browser.wait_text("dialog h2", f"Record {offset}")
+            self.assertEqual(browser.texts("dialog pre")[-1][:len(expected)], expected)
+            self.assertEqual(browser.texts("dialog dd").count(HOSTILE), offset < 6)
+            self.assertEqual(browser.texts("main img, dialog img, body script, pre b, pre i"), [])
+            if offset == 1:
+                self.capture("record")
+                browser.click("dialog header:last-of-type button", "Hex")
+                browser.wait_text("dialog pre", "7b 22 3c 62 3e")
+            browser.press("Escape")
+        self.assertIsNone(browser.evaluate("window.hacked"))
+        self.assertTrue(browser.evaluate("document.documentElement.scrollWidth <= innerWidth"))
+        with self.assertRaisesRegex(BrowserError, "TrustedHTML"):
+            browser.evaluate("document.body.innerHTML = '<b>'")
+        browser.evaluate("0")
+        browser.problems[:] = [text for text in browser.problems if "TrustedHTML" not in text]
+
+    def test_groups(self):
+        """a group with a hostile name shows its lag, and is reset and deleted"""
+        name = "<img src=x>/a?b#c%"
+        api(self.node, f"groups/{urllib.parse.quote(name, safe='')}/offsets", {"topic": "orders", "offset": 100})
+        browser = self.open("groups")
+        self.wait_column(4, ["40"])
+        self.capture("groups")
+        browser.click("td a", name)
+        self.wait_column(5, ["20", "20"])
+        self.capture("group")
+        for values, lags in (({"to": "start", "partition": "1"}, ["20", "120"]), ({"to": "offset", "offset": "7"}, ["113", "113"]),
+                             ({"to": "time", "time": "2023-11-24T18:00"}, ["2", "2"])):
+            browser.click("button", "Reset offsets")
+            self.submit(**values)
+            self.wait_column(5, lags)
+        browser.click("button", "Delete")
+        self.submit(typed=name)
+        browser.wait_text(".empty", "No consumer groups")
+
+    def test_keyboard(self):
+        """pages, rows, dialogs and the theme are reachable without a mouse"""
+        browser = self.open("nodes")
+        browser.press("g", "t")
+        browser.wait_text("td", "orders")
+        browser.press("/", *"orde")
+        self.wait_column(1, ["orders"])
+        browser.press("Escape", "j", "Enter")
+        browser.wait_text("td", "order-239")
+        browser.press("j", "ArrowDown", "ArrowDown", "ArrowUp", "Enter")
+        browser.wait_text("dialog pre", '"order": 238')
+        browser.press("Escape")
+        browser.wait_text("tr:focus", "order-238")
+        browser.press("?")
+        browser.wait_text("dialog", "Filter the table")
+        self.capture("shortcuts")
+        browser.press("Escape", "g", "s")
+        browser.wait_text("h1", "Slow log")
+        browser.press("k", modifiers=CONTROL)
+        browser.press(*"orde")
+        browser.wait_text("dialog a", "orders")
+        self.capture("search")
+        browser.press("Enter")
+        browser.wait_text("h1", "orders")
+
+        background = "getComputedStyle(document.body).backgroundColor"
+        light = browser.evaluate(background)
+        browser.wait("the focus on the theme button", lambda: browser.press("Tab") or browser.texts("#theme:focus"))
+        browser.press("Enter")
+        self.addCleanup(browser.evaluate, "localStorage.clear()")
+        self.assertNotEqual(self.open("").evaluate(background), light)
+
+    def test_profiler(self):
+        """a CPU profile becomes a flame graph that zooms and highlights"""
+        browser = self.open("profiler?node=2")
+        with self.load():
+            browser.fill("main form", seconds="1", hz="249")
+            browser.wait("a profile with samples", lambda: browser.texts(".flame button") or browser.click("button", "Take profile"))
+        self.capture("profiler")
+        browser.press("ArrowDown", "ArrowDown", "Enter")
+        self.assertEqual(browser.evaluate("[document.activeElement.style.top, document.activeElement.style.width]"), ["44px", "100%"])
+        browser.press("/", *"no such function")
+        browser.wait_text("header", "0% match")
+        browser.fill("main form", kind="heap")
+        browser.click("button", "Take profile")
+        browser.wait_text("td", "iB")
+
+    def test_slow_log(self):
+        """the slow log breaks a slow produce down into its stages"""
+        api(self.node, "topics", {"topic": "large", "partition_count": 1, "replication_factor": 3})
+
+        def produce_slowly():
+            api(self.node, "topics/large/records", {"value": "x" * 2_000_000})
+            return any((entry["operation"], entry["partition"]) == ("produce", "large-0")
+                       for id in self.cluster.nodes for entry in api(self.node, f"nodes/{id}/debug/slow")["latest"])
+
+        harness.wait_for("a slow produce", produce_slowly)
+        browser = self.open("slow")
+        browser.wait_text("td", "large-0")
+        self.capture("slow")
+        browser.click("tr", "producelarge-0")
+        browser.wait_text("dialog td", "Checksum")
+        browser.wait_text("dialog td", "Node ")
+        self.capture("slow-entry")
+        self.open("slow/top").wait_text("th", "Total time")
+        browser.wait_text("td", "produce")
+
+    def test_node_failure(self):
+        """a dead node shows in the quorums, the overview and the findings; a dead server shows an error"""
+        browser = self.open("topics/orders/partitions", self.cluster.nodes[3])
+        self.wait_column(2, ["Healthy: 3 of 3 up"] * 2)
+        self.cluster.kill(3)
+        self.addCleanup(lambda: (self.cluster.launch(3), self.cluster.wait_ready()))
+        browser.wait_text(".problem", "Cannot reach")
+        self.open("topics/orders/partitions")
+        self.wait_column(2, ["At minimum: 2 of 3 up"] * 2)
+        self.capture("partitions")
+        self.open("").wait_text("header .badge", "1 node down")
+        browser.click("header .badge")
+        browser.wait_text(".finding", "What to do")
+        browser.wait_text(".finding", "Recommended change")
+        self.capture("health")
+
+    def test_ten_thousand_partitions(self):
+        """10,000 partitions are listed, sorted and filtered with one page of rows in the document"""
+        with harness.Cluster(1) as cluster:
+            cluster.start()
+            api(cluster.nodes[1], "topics", {"topic": "wide", "partition_count": 10_000, "replication_factor": 1})
+            browser = self.open("topics/wide/partitions", cluster.nodes[1])
+            browser.wait_text("footer", "1–50 of 10,000")
+            self.assertLess(browser.evaluate("document.querySelectorAll('*').length"), 1500)
+            self.capture("wide")
+            browser.press("j", "ArrowRight")
+            self.assertEqual(self.column(1)[0], "50")
+            for _ in range(2):
+                browser.click("th button", "Partition")
+            self.assertEqual(self.column(1)[0], "9999")
+            browser.press("/", *"7654")
+            self.assertEqual(self.column(1), ["7654"])
