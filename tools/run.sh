@@ -8,6 +8,9 @@
 # The demonstration starts a three-node cluster in a temporary directory and writes to it for ten
 # seconds. Midway, all nodes are killed with SIGKILL and restarted. The script then reads the topic
 # back, and exits with status 0 only if every acknowledged record is there exactly once and in order.
+# On a terminal, it then prints the address of the web console, and keeps the cluster running under
+# a light load until Ctrl-C.
+#
 # It uses free ports on localhost and removes its data, also on Ctrl-C. tools/link.sh describes the
 # links that it creates.
 set -euo pipefail
@@ -31,9 +34,10 @@ next_steps=$(bash "$root/tools/link.sh")
 data=$(mktemp -d "$root/build/demo-XXXXXX")
 nodes=
 load=
+consumer=
 stop() {
     trap - INT TERM HUP
-    for child in $load $nodes; do
+    for child in $consumer $load $nodes; do
         kill -KILL "$child" 2>/dev/null || true
         wait "$child" 2>/dev/null || true
     done
@@ -79,10 +83,27 @@ load=
 
 "$build/src/cli/pyralog-load" --cluster="$addresses" --verify-against="$data/acks" </dev/null || stop 1
 "$build/src/cli/pyralog" cluster status --server="$addresses" </dev/null || stop 1
-kill -INT "$nodes"
-wait "$nodes" || stop 1
-nodes=
 echo
 echo "No acknowledged record was lost."
 echo
 echo "$next_steps"
+
+if [ -t 0 ] && [ -t 1 ]; then
+    trap 'stop 0' INT
+    # The retention limit keeps the disk from filling up.
+    "$build/src/cli/pyralog" topic create demo --partitions=6 --segment-size=4MiB --retention-size=16MiB \
+        --server="$addresses" </dev/null >/dev/null || stop 1
+    "$build/src/cli/pyralog-load" --cluster="$addresses" --topic=demo --rate=200 --keys=1000 --duration=24h \
+        </dev/null >/dev/null 2>&1 &
+    load=$!
+    "$build/src/cli/pyralog" consume demo --group=demo-readers --follow --server="$addresses" \
+        </dev/null >/dev/null 2>&1 &
+    consumer=$!
+    echo
+    echo "The cluster keeps running under a light load. Ctrl-C stops it and removes its data."
+    echo "Web console: $(grep -o -m 1 'http://.*' "$data/output")"
+    wait "$nodes" || stop 1
+    stop 0
+fi
+kill -INT "$nodes"
+wait "$nodes" || stop 1
