@@ -71,6 +71,8 @@ export const card = (title, ...children) => h("section.card", title && h("h2", t
 
 export const empty = (title, advice) => h(".empty", h("strong", title), advice);
 
+export const notice = (title, advice) => card(null, empty(title, advice));
+
 /** A headline figure. */
 export const stat = (label, value, note, tone = "") =>
   h(".stat", h("span", label), h("strong", { className: tone }, value), h("small", note));

@@ -83,16 +83,19 @@ export class FlameGraph {
     this.#buttons.clear();
     callers.forEach((frame, depth) => this.#addFrame(frame, depth, 0, 1));
     place(target, callers.length, 0);
-    fill(this.canvas, [...this.#buttons.values()]).style.height = `${(depthMax + 1) * ROW_PIXELS}px`;
+    fill(this.canvas, [...this.#buttons.values()]).style.height =
+      `${(depthMax + 1) * ROW_PIXELS}px`;
     fill(this.detail, "Click a frame to zoom in. The arrow keys move between frames.");
     this.highlight(this.search.value);
     Object.assign(this.#buttons.get(target), { tabIndex: 0 }).focus({ preventScroll: true });
   }
 
   #addFrame(frame, depth, left, width) {
-    const title = `${frame.name}: ${this.format(frame.total)}, ${percent(frame.total / this.root.total)}`;
+    const title =
+      `${frame.name}: ${this.format(frame.total)}, ${percent(frame.total / this.root.total)}`;
     const describe = () => fill(this.detail, title);
-    const style = { top: `${depth * ROW_PIXELS}px`, left: `${100 * left}%`, width: `${100 * width}%`,
+    const style =
+      { top: `${depth * ROW_PIXELS}px`, left: `${100 * left}%`, width: `${100 * width}%`,
       background: colorOf(frame.name) };
     this.#buttons.set(frame, h("button", {
       style, title, tabIndex: -1, onfocus: describe, onmouseenter: describe,
@@ -101,11 +104,13 @@ export class FlameGraph {
   }
 
   #onKey(event, frame) {
-    const childrenOf = (parent) => [...this.#buttons.keys()].filter((other) => other.parent === parent);
+    const childrenOf = (parent) =>
+      [...this.#buttons.keys()].filter((other) => other.parent === parent);
     const siblings = childrenOf(frame.parent);
     const moves = {
       ArrowUp: frame.parent, ArrowDown: childrenOf(frame)[0],
-      ArrowLeft: siblings[siblings.indexOf(frame) - 1], ArrowRight: siblings[siblings.indexOf(frame) + 1],
+      ArrowLeft: siblings[siblings.indexOf(frame) - 1],
+        ArrowRight: siblings[siblings.indexOf(frame) + 1],
     };
     if (!(event.key in moves) || event.altKey) return;
     event.preventDefault();

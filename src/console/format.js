@@ -14,7 +14,7 @@ const grouping = new Intl.NumberFormat("en-US");
 export const integer = orDash(grouping.format);
 export const count = scaled([[1, ""], [1e3, "k"], [1e6, "M"], [1e9, "G"]]);
 export const bytes = scaled(["B", "KiB", "MiB", "GiB", "TiB"].map((u, n) => [1024 ** n, ` ${u}`]));
-export const percent = orDash((share) => `${digits(100 * share)}%`);
+export const percent = orDash((share) => `${digits(Math.round(1000 * share) / 10)}%`);
 export const nanoseconds = scaled([[1, " ns"], [1e3, " µs"], [1e6, " ms"], [1e9, " s"],
   [60e9, " min"], [3600e9, " h"], [86400e9, " d"]]);
 export const milliseconds = orDash((value) => nanoseconds(value * 1e6));

@@ -19,7 +19,8 @@ function withLagShares(rows) {
   return rows.map((row) => ({ ...row, share: (known(row.lag) ?? 0) / most }));
 }
 
-const lagColumn = column("Lag in records", (row) => known(row.lag), (lag, row) => meter(row.share, integer(lag)));
+const lagColumn =
+  column("Lag in records", (row) => known(row.lag), (lag, row) => meter(row.share, integer(lag)));
 
 function list(page) {
   const table = new Table([
@@ -29,7 +30,8 @@ function list(page) {
     lagColumn,
   ], {
     filter: "Filter groups", open: (row) => go("groups", row.group),
-    none: ["No consumer groups yet", "A group appears when a consumer joins it or commits an offset."],
+    none: ["No consumer groups yet",
+      "A group appears when a consumer joins it or commits an offset."],
   });
   const stats = h(".stats");
   page.show({ title: "Consumer groups" }, stats, table.element);
@@ -51,7 +53,8 @@ function showGroup(page, name) {
     numeric("End offset", (row) => known(row.end)),
     lagColumn,
     column("Member", (row) => row.member, (id) => (id ? h("code", id) : "–")),
-  ], { title: "Offsets", filter: "Filter partitions", none: ["The group has committed no offsets"] });
+  ], { title: "Offsets", filter: "Filter partitions",
+    none: ["The group has committed no offsets"] });
   const members = new Table([
     column("Member", (row) => row.member, (id) => h("code", id)),
     column("Client", (row) => row.client),
@@ -65,10 +68,12 @@ function showGroup(page, name) {
     go("groups");
   };
   const actions = [
-    button("Delete", () => confirmDeletion("group", name, "Its committed offsets will be deleted.", remove), "danger"),
+    button("Delete", () =>
+      confirmDeletion("group", name, "Its committed offsets will be deleted.", remove), "danger"),
     button("Reset offsets", () => resetOffsets(page, name, firstTopic), "primary"),
   ];
-  page.show({ title: name, parent: ["Consumer groups", "groups"], actions }, stats, offsets.element, members.element);
+  page.show({ title: name, parent: ["Consumer groups", "groups"], actions }, stats, offsets.element,
+    members.element);
   page.poll(async () => {
     const group = await page.get(route);
     firstTopic = group.partitions[0]?.topic ?? "";
@@ -83,13 +88,15 @@ function showGroup(page, name) {
 
 function resetOffsets(page, name, firstTopic) {
   async function submit({ topic, partition, to, offset, time }) {
-    const target = to === "offset" ? { offset: +offset } : to === "time" ? { time: +new Date(time) } : { to };
+    const target = to === "offset" ? { offset: +offset } : to === "time"
+      ? { time: +new Date(time) } : { to };
     await send("POST", path("groups", name, "offsets"),
       { topic, partition: partition ? +partition : undefined, ...target });
     toast(`Reset the offsets of ${name} for ${topic}.`);
     page.refresh();
   }
-  const targets = [["start", "The oldest record"], ["end", "The end"], ["offset", "An offset"], ["time", "A time"]];
+  const targets = [["start", "The oldest record"], ["end", "The end"], ["offset", "An offset"],
+    ["time", "A time"]];
   const form = ask({ title: `Reset the offsets of ${name}`, action: "Reset", submit },
     h("p.muted", "Stop the group's consumers first. They will resume at the new offsets."),
     field("Topic", input("topic", { value: firstTopic, required: true })),

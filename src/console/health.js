@@ -1,22 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 // The findings of `pyralog why` and `pyralog doctor`.
-import { badge, button, card, empty, facts, fill, h } from "./dom.js";
+import { badge, button, facts, fill, h, notice } from "./dom.js";
 import { plural } from "./format.js";
 
 const DOCTOR_SECONDS = 5;
 
 const finding = (title, tags, details) =>
-  h("section.card.finding", h("header", h("h2", title), tags), facts(details.filter(([, text]) => text)));
+  h("section.card.finding", h("header", h("h2", title), tags),
+    facts(details.filter(([, text]) => text)));
 
 function problems({ findings, omitted }) {
-  if (findings.length === 0) return card(null, empty([badge("Healthy", "good")], "No node or partition has a problem."));
+  if (findings.length === 0) return notice(badge("Healthy", "good"), "Nothing is broken.");
   return [findings.map(({ kind, what, why, next }) =>
     finding(what, badge(kind, "bad"), [["Cause and effect", why], ["What to do", next]])),
   omitted > 0 && h("p.muted", `${plural(omitted, "more finding")} did not fit.`)];
 }
 
 function recommendations({ findings }) {
-  if (findings.length === 0) return card(null, empty("Nothing to recommend", "The metrics, configuration and hosts look fine."));
+  if (findings.length === 0) return notice("Nothing to recommend", "No bottleneck was found.");
   return findings.map(({ kind, node, title, evidence, change, effect }) =>
     finding(title, h("span", node > 0 && badge(`Node ${node}`), badge(kind, "warn")),
       [["Evidence", evidence], ["Recommended change", change], ["Expected effect", effect]]));
@@ -31,7 +32,7 @@ export function health(page) {
     heading("Recommendations", "pyralog doctor"), doctor);
 
   function examine(element, route, seconds, render) {
-    fill(element, card(null, empty(null, `Observing the cluster for ${plural(seconds ?? 1, "second")}…`)));
+    fill(element, notice(null, `Observing the cluster for ${plural(seconds ?? 1, "second")}…`));
     return page.attempt(() => page.get(route, { seconds })
       .finally(() => fill(element)).then((report) => fill(element, render(report))), route);
   }

@@ -99,7 +99,8 @@ document.addEventListener("keydown", (event) => {
   const isTyping = event.target.matches("input:not([type=checkbox]), select, textarea");
   const section = previousKey === "g" && SECTIONS.find(({ key }) => key === event.key);
   const shortcuts = isPlain
-    ? { "/": () => find(".filter")?.focus(), j: () => find("tbody tr")?.focus(), "?": showShortcuts }
+    ? { "/": () => find(".filter")?.focus(), j: () => find("tbody tr")?.focus(),
+      "?": showShortcuts }
     : { k: search };
   const action = section && isPlain ? () => go(section.name) : shortcuts[event.key];
   previousKey = section || isTyping ? "" : event.key;

@@ -14,18 +14,22 @@ const diskShare = (status) => status && 1 - status.disk_free_bytes / status.disk
 export const nodes = (page, id, view = "charts") => (id ? showNode(page, id, view) : list(page));
 
 function list(page) {
-  const state = ({ is_up, status }) => (!is_up ? "Down" : status?.is_ready === false ? "Not ready" : "Up");
+  const state = ({ is_up, status }) =>
+    (!is_up ? "Down" : status?.is_ready === false ? "Not ready" : "Up");
   const tones = { Down: "bad", "Not ready": "warn", Up: "good" };
   const table = new Table([
     column("Node", (row) => row.node, (id) => link(`Node ${id}`, "nodes", id)),
-    column("State", state, (text, row) => [badge(text, tones[text]), row.isController && badge("Controller")]),
-    column("Address", (row) => row.address, (text, row) => [h("code", text), " ", row.rack && badge(row.rack)]),
+    column("State", state,
+      (text, row) => [badge(text, tones[text]), row.isController && badge("Controller")]),
+    column("Address", (row) => row.address,
+      (text, row) => [h("code", text), " ", row.rack && badge(row.rack)]),
     numeric("Leaders", (row) => row.leads),
     numeric("Replicas", (row) => row.replicas),
     numeric("Clients", (row) => row.status?.clients),
     numeric("Memory", (row) => row.status?.memory_bytes, bytes),
     column("Disk", (row) => diskShare(row.status), (share, { status }) => (status
-      ? meter(share, `${bytes(status.disk_free_bytes)} free`, share > 0.9 ? "bad" : "plain") : "–")),
+      ? meter(share, `${bytes(status.disk_free_bytes)} free`,
+        share > 0.9 ? "bad" : "plain") : "–")),
     numeric("Uptime", (row) => row.status?.uptime_ms, milliseconds),
   ], { filter: "Filter nodes", open: (row) => go("nodes", row.node) });
   const stats = h(".stats");
@@ -49,14 +53,16 @@ function showNode(page, id, view) {
   const stats = h(".stats.with-notes");
   const content = h(".stack");
   const get = (route, parameters) => page.get(`${path("nodes", id)}/${route}`, parameters);
-  const profile = h("a", { href: `#/profiler?node=${encodeURIComponent(id)}` }, "Profile this node");
+  const profile =
+    h("a", { href: `#/profiler?node=${encodeURIComponent(id)}` }, "Profile this node");
   page.show({ title: `Node ${id}`, parent: ["Nodes", "nodes"], actions: profile },
     stats, tabs(VIEWS, view, "nodes", id), content);
   const update = ({ internals, configuration }[view] ?? charts)(page, content, get);
   page.poll(async () => {
     const status = await get("status", { partitions: 0 });
     patch(stats,
-      stat("State", status.is_ready ? "Ready" : "Not ready", status.unready || status.client_address,
+      stat("State", status.is_ready ? "Ready" : "Not ready",
+        status.unready || status.client_address,
         status.is_ready ? "good" : "warn"),
       stat("Uptime", milliseconds(status.uptime_ms), `Version ${status.version}`),
       stat("Replicas", integer(sum(status.shards, (shard) => shard.partitions)),
@@ -72,7 +78,8 @@ function showNode(page, id, view) {
 function charts(page, content) {
   const history = new HistoryCharts(page.signal);
   content.append(history.element);
-  return ({ node, client_address }) => history.update([{ node, address: client_address, is_up: true }]);
+  return ({ node, client_address }) =>
+    history.update([{ node, address: client_address, is_up: true }]);
 }
 
 function internals(page, content) {

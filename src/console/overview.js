@@ -15,7 +15,8 @@ export function overview(page) {
   function showStats() {
     const down = cluster.nodes.filter((node) => !node.is_up).length;
     const [text, tone] = healthOf(cluster);
-    const verdict = down > 0 && tone !== "bad" ? [`${plural(down, "node")} down`, "warn"] : [text, tone];
+    const verdict = down > 0 && tone !== "bad"
+      ? [`${plural(down, "node")} down`, "warn"] : [text, tone];
     patch(state, h("small", `Cluster ${cluster.cluster.slice(0, 8)} · last 15 minutes\u2003`),
       link(badge(...verdict), "health"));
     patch(stats,

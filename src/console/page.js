@@ -18,7 +18,8 @@ export class Page {
   /** `parent` is the label and path of the page above. `actions` go next to the title. */
   show({ title, parent, actions }, ...content) {
     document.title = `${title} · Pyralog`;
-    fill(this.main, h("header", h("h1", parent && h("span", link(...parent), " / "), title), actions),
+    fill(this.main,
+      h("header", h("h1", parent && h("span", link(...parent), " / "), title), actions),
       this.#banner, content);
   }
 

@@ -28,7 +28,8 @@ function hexDump(data) {
   for (let at = 0; at < data.length; at += 16) {
     const row = [...data.subarray(at, at + 16)];
     const text = row.map((byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : "."));
-    lines.push(`${at.toString(16).padStart(8, "0")}  ${row.map(hex).join(" ").padEnd(49)}${text.join("")}\n`);
+    const address = at.toString(16).padStart(8, "0");
+    lines.push(`${address}  ${row.map(hex).join(" ").padEnd(49)}${text.join("")}\n`);
   }
   return lines.join("");
 }
@@ -57,10 +58,12 @@ function isJson(text) {
 
 function viewer(title, record, part) {
   if (record[part] == null) return [h("h2", title), h("pre.muted", "null")];
-  const data = isBinary(record, part) ? fromBase64(record[part]) : new TextEncoder().encode(record[part]);
+  const data = isBinary(record, part)
+    ? fromBase64(record[part]) : new TextEncoder().encode(record[part]);
   const shown = data.subarray(0, SHOWN_BYTES_MAX);
   const text = new TextDecoder().decode(shown);
-  const formats = { JSON: () => prettyJson(text), Text: () => printable(text), Hex: () => hexDump(shown) };
+  const formats =
+    { JSON: () => prettyJson(text), Text: () => printable(text), Hex: () => hexDump(shown) };
   if (!isJson(text)) delete formats.JSON;
 
   const output = h("pre");
@@ -71,18 +74,22 @@ function viewer(title, record, part) {
   const choices = Object.keys(formats).map((format) => button(format, () => choose(format)));
   const download = button("Download", () => {
     const href = URL.createObjectURL(new Blob([data], { type: "application/octet-stream" }));
-    h("a", { href, download: `${record.topic}-${record.partition}-${record.offset}.${part}` }).click();
+    h("a", { href,
+      download: `${record.topic}-${record.partition}-${record.offset}.${part}` }).click();
     URL.revokeObjectURL(href);
   });
   choose(isBinary(record, part) ? "Hex" : Object.keys(formats)[0]);
-  const size = shown.length < data.length ? `first ${bytes(shown.length)} of ${bytes(data.length)}` : bytes(data.length);
-  return [h("header", h("h2", title, " ", h("small", size)), h(".segments", choices, download)), output];
+  const size = shown.length < data.length
+    ? `first ${bytes(shown.length)} of ${bytes(data.length)}` : bytes(data.length);
+  return [h("header", h("h2", title, " ", h("small", size)), h(".segments", choices, download)),
+    output];
 }
 
 export function showRecord(record) {
   dialog("drawer", `Record ${integer(record.offset)} of ${record.topic}-${record.partition}`,
-    facts([["Partition", record.partition], ["Offset", integer(record.offset)], ["Timestamp", time(record.timestamp_ms)]]),
+    facts([["Partition", record.partition], ["Offset", integer(record.offset)],
+      ["Timestamp", time(record.timestamp_ms)]]),
     viewer("Key", record, "key"), viewer("Value", record, "value"),
-    record.headers?.length > 0 && [h("h2", "Headers"),
-      facts(record.headers.map((header) => [preview(header, "key"), preview(header, "value")]))]);
+    record.headers?.length > 0 && [h("h2", "Headers"), h(".pairs",
+      facts(record.headers.map((header) => [preview(header, "key"), preview(header, "value")])))]);
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Takes a profile of one node, and shows it as a flame graph and a table of functions.
-import { card, empty, fill, h, meter, path } from "./dom.js";
+import { card, fill, h, meter, notice, path } from "./dom.js";
 import { FlameGraph, parseStacks } from "./flame.js";
 import { field, select, valuesOf } from "./form.js";
 import { bytes, nanoseconds, percent, plural } from "./format.js";
@@ -19,10 +19,12 @@ export async function profiler(page) {
   const start = h("button.primary", "Take profile");
   const form = h("form.toolbar",
     field("Node", select("node", live, page.query.get("node") ?? cluster.served_by)),
-    field("Profile", select("kind", Object.entries(KINDS).map(([kind, { title }]) => [kind, title]))),
+    field("Profile",
+      select("kind", Object.entries(KINDS).map(([kind, { title }]) => [kind, title]))),
     field("Duration", select("seconds", [1, 5, 10, 30].map((n) => [n, plural(n, "second")]), 5)),
     field("Sampling rate", select("hz", [19, 99, 249].map((n) => [n, `${n} Hz`]), 99)), start);
-  const result = h(".stack", card(null, empty("No profile yet", "Take one to see where a node spends its time or memory.")));
+  const result = h(".stack",
+    notice("No profile yet", "Take one to see where a node spends its time or memory."));
   page.show({ title: "Profiler" }, card(null, form), result);
 
   form.onchange = () => {
@@ -33,7 +35,7 @@ export async function profiler(page) {
     event.preventDefault();
     const { node, kind, ...parameters } = valuesOf(form);
     start.disabled = true;
-    fill(result, card(null, empty(null, `Profiling node ${node}…`)));
+    fill(result, notice(null, `Profiling node ${node}…`));
     page.attempt(async () => {
       const route = path("nodes", node, "debug", "pprof", kind);
       const text = await page.get(route, { ...parameters, format: "collapsed" }).finally(() => {
@@ -47,7 +49,7 @@ export async function profiler(page) {
 }
 
 function report({ root, functions }, format) {
-  if (root.total === 0) return card(null, empty("The profile is empty", "Try again while the node is under load."));
+  if (root.total === 0) return notice("The profile is empty", "Try again under load.");
   const graph = new FlameGraph(root, format);
   const share = (weight) => meter(weight / root.total, percent(weight / root.total));
   const table = new Table([

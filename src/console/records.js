@@ -3,14 +3,15 @@
 import { events, get, send } from "./api.js";
 import { badge, button, card, fill, h, patch, path, toast } from "./dom.js";
 import { ask, field, input, select, showChosen, valuesOf } from "./form.js";
-import { integer, plural, time } from "./format.js";
+import { plural, time } from "./format.js";
 import { preview, showRecord } from "./payload.js";
 import { column, numeric, Table } from "./table.js";
 
 const BATCH_RECORDS = 50;
 const KEPT_RECORDS_MAX = 1000;
 const PARTITIONS_MAX = 64; // Searched at once.
-const MODES = [["newest", "Newest records"], ["oldest", "Oldest records"], ["offset", "From an offset"],
+const MODES =
+  [["newest", "Newest records"], ["oldest", "Oldest records"], ["offset", "From an offset"],
   ["time", "From a time"], ["key", "With a key"]];
 
 export const partitionInput = (placeholder, value = "") =>
@@ -60,13 +61,16 @@ async function search(name, values, signal) {
   if (chosen.length === 0) throw new Error(`Topic ${name} has no partition ${values.partition}.`);
   const filled = chosen.filter((row) => row.committed > Math.max(row.start, values.offset ?? 0));
   const readers = filled.slice(0, PARTITIONS_MAX).map((row) => {
-    const read = (query) => get(path("topics", name, "partitions", row.partition, "records"), query, signal);
-    const from = values.time ? { time: +new Date(values.time) } : { offset: Math.max(row.start, values.offset ?? 0) };
+    const read = (query) =>
+      get(path("topics", name, "partitions", row.partition, "records"), query, signal);
+    const from = values.time
+      ? { time: +new Date(values.time) } : { offset: Math.max(row.start, values.offset ?? 0) };
     return values.mode === "newest" ? readBackward(read, row) : readForward(read, from, values.key);
   });
   const offline = chosen.filter((row) => row.committed == null).length;
+  const omitted = filled.length - readers.length;
   const caveat = (offline > 0 ? ` · skipped ${plural(offline, "offline partition")}` : "") +
-    (filled.length > PARTITIONS_MAX ? ` · searched ${PARTITIONS_MAX} of ${integer(filled.length)} partitions; choose one` : "");
+    (omitted > 0 ? ` · did not search ${plural(omitted, "more partition")}; choose one` : "");
   return { results: merge(readers, values.mode === "newest" ? -1 : 1), caveat };
 }
 
@@ -80,7 +84,8 @@ export function records(page, content, name) {
     numeric("Offset", (row) => row.offset),
     column("Key", (row) => row.key, (text, row) => preview(row, "key")),
     { ...column("Value", (row) => row.value, (text, row) => preview(row, "value")), kind: "wide" },
-  ], { filter: "Filter the loaded records", tools: [status, more], open: showRecord, none: ["No records"] });
+  ], { filter: "Filter the loaded records", tools: [status, more], open: showRecord,
+    none: ["No records"] });
   const live = button("Live tail", () => (live.ariaPressed === "true" ? stop("Stopped") : tail()));
   const form = h("form.toolbar",
     field("Show", select("mode", MODES)),
@@ -174,9 +179,11 @@ export function produce(topic, done) {
       `It is on the disks of ${plural(receipt.replicas_durable, "replica")}.`);
     done();
   }
-  const encodings = [["text", "Text"], ["json", "JSON"], ["base64", "Binary, in Base64"], ["null", "Null (tombstone)"]];
+  const encodings = [["text", "Text"], ["json", "JSON"], ["base64", "Binary, in Base64"],
+    ["null", "Null (tombstone)"]];
   ask({ title: `Produce to ${topic}`, action: "Produce", submit },
-    field("Key", input("key", { placeholder: "None" })), field("Partition", partitionInput("Automatic")),
+    field("Key", input("key", { placeholder: "None" })),
+      field("Partition", partitionInput("Automatic")),
     field("Value", h("textarea", { name: "value", rows: 7, spellcheck: false })),
     field("Value format", select("encoding", encodings)),
     field("Headers", h("textarea", { name: "headers", rows: 2 }), "One name=value per line."));

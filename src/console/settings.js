@@ -13,16 +13,18 @@ function quantity(units, example, zero = "0") {
   const parse = (text, label) => {
     const [, number, unit] = text.match(/^(\d+(?:\.\d+)?) *([a-z]*)$/i) ?? [];
     const value = text === zero || text === "0" ? 0 : Math.round(number * units[unit]);
-    if (Number.isNaN(value)) throw new Error(`${label}: cannot read "${text}". Write, for example, ${example}.`);
-    return value;
+    if (!Number.isNaN(value)) return value;
+    throw new Error(`${label}: cannot read "${text}". Write, for example, ${example}.`);
   };
   return { show, parse };
 }
 
 const choice = (...choices) => ({ choices, show: String, parse: String });
 const number = quantity({ "": 1 }, "3");
-const size = (zero) => quantity({ TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 1024, B: 1 }, "512 MiB", zero);
-const duration = (zero) => quantity({ d: 864e5, h: 36e5, min: 6e4, s: 1e3, ms: 1 }, "7 d or 30 min", zero);
+const size = (zero) =>
+  quantity({ TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 1024, B: 1 }, "512 MiB", zero);
+const duration = (zero) =>
+  quantity({ d: 864e5, h: 36e5, min: 6e4, s: 1e3, ms: 1 }, "7 d or 30 min", zero);
 
 const GROUPS = Object.entries({
   "Partitions and replicas": [
@@ -32,7 +34,8 @@ const GROUPS = Object.entries({
     ["read_quorum", "Read quorum", number, "Replicas that a quorum read asks."],
   ],
   Storage: [
-    ["sync", "Sync policy", choice("always", "batch", "os"), "Only always acknowledges after fsync."],
+    ["sync", "Sync policy", choice("always", "batch", "os"),
+      "Only always acknowledges after fsync."],
     ["sync_interval_ms", "Sync interval", duration(), "The longest delay for batch and os."],
     ["compression", "Compression", choice("none", "gzip", "snappy", "lz4", "zstd")],
     ["segment_bytes", "Segment size", size()],
@@ -75,6 +78,7 @@ export function editSettings(topic, done) {
     toast(topic ? `Saved the settings of ${name}.` : `Created topic ${name}.`);
     done(name);
   }
-  ask({ title: topic ? `Edit ${topic.topic}` : "Create topic", action: topic ? "Save" : "Create", submit },
+  ask({ title: topic ? `Edit ${topic.topic}` : "Create topic", action: topic ? "Save" : "Create",
+    submit },
     !topic && h("p", field("Name", input("topic", { required: true }))), groups);
 }

@@ -49,27 +49,35 @@ export function slow(page, view) {
   const table = new Table([
     isTop ? numeric("Requests", (row) => row.count) : column("Time", (row) => row.time_ms, time),
     column("Node", (row) => row.node),
-    column("Operation", (row) => row.operation, (name, row) => badge(name, row.error ? "bad" : "plain")),
+    column("Operation", (row) => row.operation,
+      (name, row) => badge(name, row.error ? "bad" : "plain")),
     column("Partition", (row) => row.partition, (name) => name || "–"),
     numeric(isTop ? "Total time" : "Duration", totalOf, nanoseconds),
     column("Slowest stage", (row) => row.slowest_stage, (stage, row) =>
-      [swatch(stage), stageName(stage), row.slowest_follower > 0 && ` to node ${row.slowest_follower}`]),
+      [swatch(stage), stageName(stage),
+        row.slowest_follower > 0 && ` to node ${row.slowest_follower}`]),
     column("Stages", totalOf, (ns, row) => stageBar(row)),
   ], {
     filter: "Filter requests", open: showEntry,
-    none: ["No slow requests", "The setting tracing.slow_request_ms says which requests count as slow."],
+    none: ["No slow requests",
+      "The setting tracing.slow_request_ms says which requests count as slow."],
   });
   const stats = h(".stats");
-  page.show({ title: "Slow log" }, stats, tabs(VIEWS, isTop ? "top" : "latest", "slow"), table.element);
+  page.show({ title: "Slow log" }, stats, tabs(VIEWS, isTop ? "top" : "latest", "slow"),
+    table.element);
   page.poll(async () => {
     const { nodes } = await page.get("cluster");
-    const logs = (await Promise.all(nodes.map(({ node, is_up }) => is_up && tryNode(node, "debug/slow")))).filter(Boolean);
-    const rows = logs.flatMap((log) => log[isTop ? "top" : "latest"].map((row) => ({ ...row, node: log.node })));
+    const logs = (await Promise.all(nodes.map(({ node, is_up }) =>
+      is_up && tryNode(node, "debug/slow")))).filter(Boolean);
+    const rows = logs.flatMap((log) =>
+      log[isTop ? "top" : "latest"].map((row) => ({ ...row, node: log.node })));
     const threshold = max(logs, (log) => log.threshold_ns);
     patch(stats, stat("Slow requests", integer(sum(logs, (log) => log.count))),
-      stat("Slowest", nanoseconds(max(logs.flatMap((log) => log.top), (row) => row.max_ns) || null)),
+      stat("Slowest",
+        nanoseconds(max(logs.flatMap((log) => log.top), (row) => row.max_ns) || null)),
       stat("Threshold", threshold > 0 ? nanoseconds(threshold) : "Off"),
-      stat("Nodes reporting", `${logs.length} of ${nodes.length}`, null, logs.length < nodes.length ? "warn" : ""));
+      stat("Nodes reporting", `${logs.length} of ${nodes.length}`, null,
+        logs.length < nodes.length ? "warn" : ""));
     table.update(rows.sort((a, b) => (isTop ? b.total_ns - a.total_ns : b.time_ms - a.time_ms)));
   }, 5000);
 }

@@ -11,7 +11,8 @@ import { column, numeric, Table } from "./table.js";
 
 const VIEWS = { records: "Records", partitions: "Partitions", settings: "Settings" };
 
-export const topics = (page, name, view = "records") => (name ? showTopic(page, name, view) : list(page));
+export const topics = (page, name, view = "records") =>
+  (name ? showTopic(page, name, view) : list(page));
 
 /** Return the text and tone that sum up the partitions of a topic or a cluster. */
 export function healthOf({ partition_count, online, under_replicated }) {
@@ -36,7 +37,8 @@ function list(page) {
     open: (row) => go("topics", row.topic), none: ["No topics yet", "Create one to get started."],
   });
   const stats = h(".stats");
-  const create = button("Create topic", () => editSettings(null, (name) => go("topics", name)), "primary");
+  const create =
+    button("Create topic", () => editSettings(null, (name) => go("topics", name)), "primary");
   page.show({ title: "Topics", actions: create }, stats, table.element);
   page.poll(async () => {
     const rows = (await page.get("topics", { internal: internal.checked ? 1 : null })).topics;
@@ -63,7 +65,8 @@ function showTopic(page, name, view) {
     page.refresh();
   };
   const actions = [
-    button("Delete", () => confirmDeletion("topic", name, "All its records will be deleted.", remove), "danger"),
+    button("Delete",
+      () => confirmDeletion("topic", name, "All its records will be deleted.", remove), "danger"),
     button("Edit settings", () => editSettings(topic, () => page.refresh())),
     button("Produce record", () => produce(name, produced), "primary"),
   ];
@@ -85,7 +88,8 @@ function showTopic(page, name, view) {
 
 /** Return the text and tone that describe whether `partition` can reach its write quorum. */
 function quorumOf(partition, writeQuorum) {
-  const voters = partition.replicas.filter((replica) => replica.is_up && !replica.is_joining).length;
+  const voters =
+    partition.replicas.filter((replica) => replica.is_up && !replica.is_joining).length;
   const share = `${voters} of ${partition.replicas.length} up`;
   if (!partition.leader) return [`Offline: ${share}`, "bad"];
   if (voters < writeQuorum) return [`No write quorum: ${share}`, "bad"];
@@ -113,7 +117,8 @@ function partitions(page, content, name) {
     numeric("Epoch", (row) => row.epoch, String),
     numeric("Start offset", (row) => row.start),
     numeric("Commit offset", (row) => row.committed),
-    numeric("Replica lag", (row) => (row.leader ? Math.max(...row.replicas.map(({ lag }) => lag ?? 0)) : null)),
+    numeric("Replica lag",
+      (row) => (row.leader ? Math.max(...row.replicas.map(({ lag }) => lag ?? 0)) : null)),
     numeric("Size", (row) => row.bytes, bytes),
   ], {
     filter: "Filter partitions",
@@ -125,5 +130,6 @@ function partitions(page, content, name) {
 }
 
 function settings(page, content) {
-  return (topic) => patch(content, describeSettings(topic).map(([title, pairs]) => card(title, facts(pairs))));
+  return (topic) =>
+    patch(content, describeSettings(topic).map(([title, pairs]) => card(title, facts(pairs))));
 }
