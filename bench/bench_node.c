@@ -14,6 +14,7 @@
  *   PYRALOG_LOG=<32 hex digits>    the log id
  *   PYRALOG_SYNC=always            the topic's sync policy, for the output
  *   PYRALOG_ACKS=all               or `leader`, to acknowledge from the leader's memory
+ *   PYRALOG_PROCESSES=11,12,13     the process ids of the nodes
  *   PYRALOG_COPIES=3               the number of replicas on this device
  */
 #include <arpa/inet.h>
@@ -568,6 +569,44 @@ static void half(const char *name, const struct bench_options *options)
     }
 }
 
+/* Return the CPU time that all nodes have used so far. */
+static double nodes_cpu_ns(void)
+{
+    double total_ns = 0;
+    char *end = NULL;
+    for (const char *at = setting("PYRALOG_PROCESSES"); *at; at = end + (*end == ',')) {
+        clockid_t clock_id = 0;
+        struct timespec used;
+        pid_t process = (pid_t)strtol(at, &end, 10);
+        if (end == at || clock_getcpuclockid(process, &clock_id) != 0 ||
+            clock_gettime(clock_id, &used) != 0) {
+            bench_fail("PYRALOG_PROCESSES: cannot read the CPU time of '%s'", at);
+        }
+        total_ns += (double)used.tv_sec * 1e9 + (double)used.tv_nsec;
+    }
+    return total_ns;
+}
+
+/* Measure the nodes' CPU time per record at a fixed rate, so that all runs batch alike. */
+static void server_cpu(const char *name, const struct bench_options *options)
+{
+    const struct load load = {.clients = CLIENTS_MAX,
+                              .records = 1,
+                              .window = 1,
+                              .pace_ns = 4 * NS_A_MS};
+    struct histogram *latency = bench_histogram();
+    (void)load_run(&(struct bench_options){0}, load, latency); /* Warm up. */
+    uint64_t begin_ns = bench_now_ns();
+    double cpu_ns = nodes_cpu_ns();
+    double rate = load_run(options, load, latency);
+    double cores = (nodes_cpu_ns() - cpu_ns) / (double)(bench_now_ns() - begin_ns);
+    bench_print(&(struct bench_result){.name = name,
+                                       .value = cores / rate * 1e6,
+                                       .unit = "us",
+                                       .sync = setting("PYRALOG_SYNC")});
+    free(latency);
+}
+
 int main(int argument_count, char **arguments)
 {
     static const struct bench_case cases[] = {
@@ -581,6 +620,7 @@ int main(int argument_count, char **arguments)
         {"single reads, 16 in flight", deep_reads},
         {"single reads, 64 connections", many_reads},
         {"half load, p99", half},
+        {"server CPU per record", server_cpu},
     };
     return bench_main(argument_count, arguments, cases, sizeof cases / sizeof cases[0]);
 }

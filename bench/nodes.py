@@ -16,6 +16,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "test" / "harness"))
 import clients  # noqa: E402
+import collector  # noqa: E402
 import harness  # noqa: E402
 
 TOPIC = "bench"
@@ -50,6 +51,10 @@ def up(count, build, directory, sync="always", config=None, more=None):
     settings = {**(preset(config) if config else {}), **(more or {})}
     with contextlib.ExitStack() as closing:
         closing.callback(shutil.rmtree, place, ignore_errors=True)
+        for name in [name for name, value in settings.items() if value == "{collector}"]:
+            sink = collector.Collector()
+            closing.callback(sink.close)
+            settings[name] = sink.url
         cluster = closing.enter_context(harness.Cluster(count, settings, with_proxy=False, keep=place))
         cluster.start()
         clients.create_topic(cluster, TOPIC, 1, {"sync": SYNCS.index("as configured" if config else sync)})

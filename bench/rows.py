@@ -13,7 +13,7 @@ A row is a group of related entries; an entry is one result, with these fields:
     against       the reference's name; a program can also report its own reference
     nodes         the number of real nodes to start (nodes.py)
     config        their preset in configs/
-    settings      additional node settings; the peer then runs on nodes without them
+    settings      additional node settings; the peer then runs on nodes without them. "{collector}" is a trace collector's URL
     is_warmed_up     warm the nodes up until all WAL files exist, and reuse them for all runs
     seconds       the measurement time, overriding the command line
     experiment    for rows K1 to K8: a method of Experiments in peers/kafka.py, and its arguments
@@ -226,6 +226,12 @@ ROWS += [
     setting("network_bytes = 96 MiB", "256 MiB", 1, THOUSANDS, {"limits.network_bytes": 96 << 20}),
     setting("level = debug", "info", 1, "64 producers", {"log.level": "debug"}),
 ]
+
+# Continuous profiling at 99 Hz with 0.1 % of requests traced, which are the default rates.
+OBSERVED = {"profiling.directory": "profiles", "profiling.interval_ms": 10_000, "tracing.otlp_url": "{collector}"}
+ROWS += [entry("O1", "one node, server CPU per record, profiled and traced", "bench_node", "ratio<=1.01", nodes=1, settings=OBSERVED,
+               program_case="server CPU per record", figure="server CPU per record", peer=("bench_node", "server CPU per record"),
+               against="neither profiled nor traced")]
 
 HASH = {"peer_hash": "a bare hash table"}
 STORES = {"peer_lmdb": "LMDB", "peer_rocksdb_kv": "RocksDB"}

@@ -34,6 +34,7 @@ static const struct args_command *const commands[] = {
     &doctor_command,
     &top_command,
     &slow_command,
+    &profile_command,
     &cluster_status_command,
     &cluster_check_command,
     &cluster_transfer_command,

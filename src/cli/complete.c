@@ -51,7 +51,8 @@ const char *complete_operands(const struct args_command *command)
 
                                            {"GROUP TOPIC", "group topic"},
                                            {"TOPIC", "topic"},
-                                           {"NODE", ""}};
+                                           {"NODE", ""},
+                                           {"KIND", ""}};
     size_t kind = 0;
     if (command->operands_max == 0) {
         return "";

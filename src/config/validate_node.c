@@ -133,6 +133,9 @@ void config_validate_node(struct config_target *target, struct config_problems *
         check_kafka_advertised(target, problems);
     }
     check_listener(target, "network.http_address", config->node.http_address, problems);
+    if (config->node.profile_url[0] && strncmp(config->node.profile_url, "http://", 7) != 0) {
+        config_report_invalid(target, "profiling.url", "a URL that starts with http://", problems);
+    }
     if (config->node.otlp_url[0] && strncmp(config->node.otlp_url, "http://", 7) != 0) {
         config_report_invalid(target, "tracing.otlp_url", "a URL that starts with http://",
                               problems);

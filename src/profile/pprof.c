@@ -143,7 +143,7 @@ bool profile_write_pprof(const struct profile_report *report, FILE *out)
         status = deflateInit2(&stream, 1, Z_DEFLATED, MAX_WBITS + 16, 8, Z_DEFAULT_STRATEGY);
     }
     while (status == Z_OK) {
-        Bytef chunk[4096];
+        Bytef chunk[4096] = {0};
         stream.next_out = chunk;
         stream.avail_out = sizeof chunk;
         status = deflate(&stream, Z_FINISH);

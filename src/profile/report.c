@@ -94,6 +94,16 @@ static struct profile_symbol *collect_symbols(const struct profile_report *repor
     return symbols;
 }
 
+/* Any thread can choose its own name, so names must not pass for markup or separators. */
+static void sanitize(char *name)
+{
+    for (char *at = name; *at; at++) {
+        if (*at < ' ' || *at > '~' || strchr(";<>&\"'", *at)) {
+            *at = '_';
+        }
+    }
+}
+
 static void collect_names(struct profile_report *report,
                           const struct profile_table *table,
                           struct profile_symbol *symbols,
@@ -107,11 +117,7 @@ static void collect_names(struct profile_report *report,
             table->rows[row].stack.label[0]) {
             memcpy(name, table->rows[row].stack.label, sizeof table->rows->stack.label);
         }
-        for (char *at = name; *at; at++) {
-            if (*at < ' ' || *at > '~' || strchr(";<>&\"'", *at)) {
-                *at = '_';
-            }
-        }
+        sanitize(name);
         report->names[index] = name;
     }
     report->name_count = sort_distinct(report->names, count, sizeof(char *), compare_names);

@@ -98,9 +98,7 @@ struct profile_row *profile_table_find(struct profile_table *table,
             /* If two threads race for a bucket, one of their stacks gets a second row later.
              * Reports add up the rows of equal stacks. */
             number = add_row(table, stack);
-            if (number != 0) {
-                atomic_store(bucket, number);
-            }
+            (void)atomic_compare_exchange_strong(bucket, &(uint32_t){0}, number);
             return &table->rows[number];
         }
         if (memcmp(&table->rows[number].stack, stack, sizeof *stack) == 0) {

@@ -55,6 +55,25 @@ static void name_function(struct symbols symbols, const char *name)
     }
 }
 
+static void read_symbol_table(struct symbols symbols,
+                              struct bytes file,
+                              uintptr_t base,
+                              const Elf64_Shdr *table,
+                              const Elf64_Shdr *strings)
+{
+    const Elf64_Sym *rows = file_part(file, table->sh_offset, table->sh_size);
+    const char *names = file_part(file, strings->sh_offset, strings->sh_size);
+    if (!rows || !names || strings->sh_size == 0 || names[strings->sh_size - 1] != '\0') {
+        return;
+    }
+    for (const Elf64_Sym *row = rows; row < rows + table->sh_size / sizeof *row; row++) {
+        if (ELF64_ST_TYPE(row->st_info) == STT_FUNC && row->st_name < strings->sh_size) {
+            name_function(symbols_within(symbols, base + row->st_value, row->st_size),
+                          names + row->st_name);
+        }
+    }
+}
+
 static void read_symbol_tables(struct symbols symbols, struct bytes file, uintptr_t base)
 {
     const Elf64_Ehdr *header = file_part(file, 0, sizeof *header);
@@ -65,21 +84,9 @@ static void read_symbol_tables(struct symbols symbols, struct bytes file, uintpt
         file_part(file, header->e_shoff, header->e_shnum * sizeof *sections);
     for (size_t index = 0; sections && index < header->e_shnum; index++) {
         const Elf64_Shdr *table = &sections[index];
-        if ((table->sh_type != SHT_SYMTAB && table->sh_type != SHT_DYNSYM) ||
-            table->sh_link >= header->e_shnum) {
-            continue;
-        }
-        const Elf64_Shdr *strings = &sections[table->sh_link];
-        const Elf64_Sym *rows = file_part(file, table->sh_offset, table->sh_size);
-        const char *names = file_part(file, strings->sh_offset, strings->sh_size);
-        if (!rows || !names || strings->sh_size == 0 || names[strings->sh_size - 1] != '\0') {
-            continue;
-        }
-        for (const Elf64_Sym *row = rows; row < rows + table->sh_size / sizeof *row; row++) {
-            if (ELF64_ST_TYPE(row->st_info) == STT_FUNC && row->st_name < strings->sh_size) {
-                name_function(symbols_within(symbols, base + row->st_value, row->st_size),
-                              names + row->st_name);
-            }
+        if ((table->sh_type == SHT_SYMTAB || table->sh_type == SHT_DYNSYM) &&
+            table->sh_link < header->e_shnum) {
+            read_symbol_table(symbols, file, base, table, &sections[table->sh_link]);
         }
     }
 }

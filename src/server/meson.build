@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-server_deps = [base_dep, io_dep, stats_dep, config_dep, wire_dep, transport_dep, partition_dep, node_dep, native_dep, kafka_dep,
+server_deps = [base_dep, io_dep, stats_dep, profile_dep, config_dep, wire_dep, transport_dep, partition_dep, node_dep, native_dep, kafka_dep,
   http_dep, console_dep, dep_threads, dep_microhttpd]
 server_lib = static_library('server', files(
   'channel.c',
@@ -23,6 +23,7 @@ server_lib = static_library('server', files(
   'signals.c',
   'status.c',
   'tracer.c',
+  'profiler.c',
   'shard_thread.c'),
   include_directories: includes, implicit_include_directories: false,
   dependencies: server_deps, gnu_symbol_visibility: 'hidden')

@@ -11,6 +11,7 @@
 #include "console/assets.h"
 #include "server/host_facts.h"
 #include "server/memory_plan.h"
+#include "server/profiler.h"
 
 /* Lock @pages, and read the node's current state. */
 static void pages_lock(struct pages *pages, struct server_info *ret_info)
@@ -121,5 +122,7 @@ const struct http_route pages_routes[] = {
     {"GET", "/ready", HTTP_TEXT, get_ready, HTTP_ROUTE_PROBE},
     {"GET", "/debug/config", HTTP_JSON, get_config, HTTP_ROUTE_NORMAL},
     {"GET", "/debug/host", HTTP_JSON, get_host, HTTP_ROUTE_NORMAL},
+    {"GET", "/debug/pprof/", "text/html; charset=utf-8", profiler_get_index, HTTP_ROUTE_NORMAL},
+    {"GET", "/debug/pprof/profile", HTTP_TEXT, profiler_get_cpu, HTTP_ROUTE_LONG},
     {.pattern = NULL},
 };

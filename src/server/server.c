@@ -24,6 +24,7 @@
 #include "server/map_guard.h"
 #include "server/memory_plan.h"
 #include "server/pages.h"
+#include "server/profiler.h"
 #include "server/tracer.h"
 
 /* Time allowed for an opened shard to start running. */
@@ -56,6 +57,7 @@ struct server {
     struct broker_node node;
     struct stats *stats;
     struct tracer *tracer;
+    struct profiler profiler;
     struct port client_port;
     struct port kafka_port;
     struct port http_port;
@@ -645,6 +647,7 @@ static bool server_teardown(struct server *server)
     }
     socket_server_destroy(server->clients);
     tracer_close(server->tracer);
+    pyr_profile_stop(server->profiler.continuous);
     network_close(&server->network);
     view_publisher_deinit(&server->views, server->io);
     stats_destroy(server->stats);
@@ -719,6 +722,8 @@ enum pyr_err server_start(const struct server_options *options,
     (void)pthread_mutex_init(&server->api.lock, NULL);
     server->io = io;
     server->start_ns = io_now_mono_ns(io);
+    server->profiler = (struct profiler){&options->config->node, options->logger, NULL};
+    profiler_start(&server->profiler);
     err = start_all(server, reterr);
     if (err != PYR_OK) {
         /* Ignore a teardown failure: the process is about to exit. */

@@ -561,6 +561,7 @@ TEST(help, matches_golden_files)
         "pyralog why",
         "pyralog doctor",
         "pyralog slow",
+        "pyralog profile",
         "pyralog top",
         "pyralog cluster",
         "pyralog cluster status",

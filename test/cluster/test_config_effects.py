@@ -5,6 +5,7 @@ Each key has a test value and a probe. The probe sets up the cluster and returns
 become true with the value set, and must stay false for the same length of time without it.
 """
 import collections
+import gzip
 import concurrent.futures
 import contextlib
 import http.client
@@ -142,6 +143,46 @@ def exports(name, value, beside, count=1):
 exports("tracing.otlp_url", None, {"tracing.otlp_url": ""})
 exports("tracing.sample_one_in", 1, {"tracing.sample_one_in": 0})
 exports("tracing.traces_per_s", 10000, {"tracing.traces_per_s": 1}, count=100)
+
+PROFILING = {"profiling.directory": "profiles", "profiling.interval_ms": 1000}
+
+
+def saves_profiles(holds=bool, prepare=lambda node: None):
+    def probe(cluster):
+        node = cluster.nodes[1]
+        prepare(node)
+        cluster.start()
+        return lambda: holds(sorted(node.directory.glob("profiles/cpu-node1-*")))
+    return probe
+
+
+def plant_old_profile(node):
+    path = node.directory / "profiles" / "cpu-node1-19990101T000000.000Z.pb.gz"
+    path.parent.mkdir(parents=True)
+    path.touch()
+    os.utime(path, (time.time() - 7200,) * 2)
+
+
+def uploads_profiles():
+    sinks = collections.defaultdict(lambda: collector.Collector("application/octet-stream"))
+
+    def probe(cluster):
+        cluster.start()
+        sink = sinks[cluster.nodes[1].directory]
+        cluster.closing.callback(sink.close)
+        return lambda: sink.bodies
+
+    key("profiling.url", lambda node: sinks[node.directory].url, beside=PROFILING)(probe)
+
+
+uploads_profiles()
+key("profiling.directory", "profiles", beside={"profiling.interval_ms": 1000})(saves_profiles())
+key("profiling.interval_ms", 1000, beside={**PROFILING, "profiling.interval_ms": 3600000})(saves_profiles())
+# A pprof message ends with its period, here 10^9 ns.
+key("profiling.hz", 1, beside=PROFILING)(
+    saves_profiles(lambda paths: paths and gzip.decompress(paths[0].read_bytes()).endswith(b"\x60\x80\x94\xeb\xdc\x03")))
+key("profiling.retention_ms", 3600000, beside=PROFILING)(
+    saves_profiles(lambda paths: paths and "-19990101T" not in paths[0].name, plant_old_profile))
 
 
 @key("node.rack", lambda node: "left" if node.number < 4 else "right", nodes=4)

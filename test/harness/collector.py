@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An OTLP/HTTP endpoint that keeps what nodes post to it."""
+"""An HTTP endpoint that keeps the traces or profiles that nodes post to it."""
 import http.server
 import json
 import threading
@@ -10,9 +10,10 @@ import harness
 class Collector(http.server.ThreadingHTTPServer):
     """Responds with `status`, and keeps the accepted request bodies. While `is_open` is clear, it does not respond."""
 
-    def __init__(self):
+    def __init__(self, content_type="application/json"):
         super().__init__((harness.HOST, 0), Handler)
         self.url = f"http://{harness.HOST}:{self.server_port}/v1/traces"
+        self.content_type = content_type
         self.bodies, self.status, self.is_open = [], 200, threading.Event()
         self.is_open.set()
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
@@ -41,7 +42,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))
         self.server.is_open.wait()
-        status = self.server.status if self.headers["Content-Type"] == "application/json" else 415
+        status = self.server.status if self.headers["Content-Type"] == self.server.content_type else 415
         if status == 200:
             self.server.bodies.append(body)
         self.send_response(status)

@@ -10,6 +10,8 @@
 
 #include "admin/json.h"
 #include "base/parse.h"
+#include "base/time_units.h"
+#include "io/system.h"
 
 /* -- Parsing and matching -- */
 
@@ -184,19 +186,14 @@ enum pyr_err http_query_int(const struct http_request *request,
 
 bool http_sleep(const struct http_request *request, uint32_t ms)
 {
-    /* A stopping server shuts down every socket. After a signal, such as the profiler's, poll
-     * cannot say how much time is left, so wait in short steps. */
-    enum { STEP_MS = 100 };
+    /* A stopping server shuts down every socket. A signal, such as the profiler's, ends a poll. */
+    int64_t end_ms = (int64_t)kernel_now_mono_ns(NULL) / NS_PER_MS + ms;
     struct pollfd watched = {.fd = request->socket, .events = POLLRDHUP};
     for (;;) {
-        uint32_t step_ms = ms < STEP_MS ? ms : STEP_MS;
-        int count = poll(&watched, 1, (int)step_ms);
-        if (count > 0 || (count < 0 && errno != EINTR)) {
-            return false;
-        }
-        ms -= count == 0 ? step_ms : 0;
-        if (ms == 0) {
-            return true;
+        int64_t left_ms = end_ms - (int64_t)kernel_now_mono_ns(NULL) / NS_PER_MS;
+        int count = poll(&watched, 1, left_ms > 0 ? (int)left_ms : 0);
+        if (count >= 0 || errno != EINTR) {
+            return count == 0;
         }
     }
 }

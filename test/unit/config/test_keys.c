@@ -61,6 +61,13 @@ static const struct expected_key expected_keys[] = {
     {"tracing.sample_one_in", AT(node.sample_one_in), "1000", "0", "4294967295", UINT32_MAX, "-1",
      "4294967296"},
     {"tracing.traces_per_s", AT(node.traces_per_s), "100", "1", "10000", 10000, "0", "10001"},
+    {"profiling.directory", AT(node.profile_directory), "\"\"", "", "a", 1, NULL, NULL},
+    {"profiling.url", AT(node.profile_url), "\"\"", "", "http://a", 8, NULL, NULL},
+    {"profiling.hz", AT(node.profile_hz), "99", "1", "1000", 1000, "0", "1001"},
+    {"profiling.interval_ms", AT(node.profile_interval_ms), "\"1m\"", "1000", "86400000", 86400000,
+     "999", "86400001"},
+    {"profiling.retention_ms", AT(node.profile_retention_ms), "\"168h\"", "0",
+     "9223372036854775807", INT64_MAX, "-1", NULL},
     {"storage.backend", AT(node.backend), "\"auto\"", "posix", "uring", PYR_BACKEND_URING, "",
      "aio"},
     {"storage.must_exist", AT(node.must_exist), FLAG("false", "true", 1)},
@@ -155,7 +162,7 @@ TEST(config_keys, each_has_its_default_its_bounds_and_its_field)
         CHECK_TEXT(key->path, expected->path);
         config_put_value(key, one.target.values, &text);
         CHECK_TEXT(text.data, expected->initial);
-        struct config before;
+        static struct config before;
         memcpy(&before, &one.loaded.config, sizeof before);
         CHECK(!expected->below || !config_parse_value(key, one.target.values, expected->below));
         CHECK(!expected->above || !config_parse_value(key, one.target.values, expected->above));

@@ -1,0 +1,180 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog profile`: fetches a profile from one of a node's /debug pages, and prints or saves it.
+ */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "admin/snapshot.h"
+#include "base/time_units.h"
+#include "cli/commands.h"
+#include "cli/common/connect.h"
+#include "transport/http_client.h"
+
+enum { PROFILE_BYTES_MAX = 64 << 20, SECONDS_DEFAULT = 10 };
+
+/* The first row of a kind has its default format. */
+static const struct page {
+    const char *kind;
+    const char *format;
+    const char *path;   /* Under /debug/. */
+    const char *suffix; /* Of the default output file; NULL prints to stdout. */
+    bool is_timed;      /* It needs a duration. */
+} pages[] = {
+    {"cpu", "svg", "pprof/profile", ".svg", true},
+    {"cpu", "pprof", "pprof/profile", ".pb.gz", true},
+    {"cpu", "collapsed", "pprof/profile", NULL, true},
+};
+
+struct profile_options {
+    struct connect_options reach;
+    int64_t node;
+    int64_t duration_ns;
+    int64_t hz;
+    const char *format;
+    const char *output;
+};
+
+/* Return the page for @kind in the format that is given, or that the output's suffix implies. */
+static const struct page *find_page(const char *kind,
+                                    const struct profile_options *options,
+                                    struct pyr_error *reterr)
+{
+    const char *format = options->reach.is_json ? "json" : options->format;
+    const struct page *found = NULL;
+    char known[128] = "";
+    for (const struct page *page = pages; page < pages + sizeof pages / sizeof *pages; page++) {
+        if (strcmp(page->kind, kind) != 0) {
+            continue;
+        }
+        bool is_implied = options->output && page->suffix && strstr(options->output, page->suffix);
+        if (format ? strcmp(format, page->format) == 0 : !found || is_implied) {
+            found = page;
+        }
+        (void)snprintf(known + strlen(known), sizeof known - strlen(known), " %s", page->format);
+    }
+    if (!known[0]) {
+        (void)err_set(reterr, PYR_ERR_INVALID, "unknown kind of profile '%s'; see --help", kind);
+    } else if (!found) {
+        (void)err_set(reterr, PYR_ERR_INVALID, "the formats of a %s profile are:%s", kind, known);
+    }
+    return found;
+}
+
+static enum pyr_err save(const char *path, struct bytes data, struct pyr_error *reterr)
+{
+    if (!path || strcmp(path, "-") == 0) {
+        (void)fwrite(data.data, 1, data.count, stdout); /* args_finish reports a failure. */
+        return PYR_OK;
+    }
+    FILE *file = fopen(path, "we");
+    bool is_written = file && fwrite(data.data, 1, data.count, file) == data.count;
+    if (!file || fclose(file) != 0 || !is_written) {
+        return err_set_errno(reterr, errno, "write '%s'", path);
+    }
+    (void)printf("saved %s\n", path);
+    return PYR_OK;
+}
+
+static enum pyr_err fetch(const char *address,
+                          const struct page *page,
+                          const struct profile_options *options,
+                          struct pyr_error *reterr)
+{
+    int seconds = (int)((options->duration_ns + NS_PER_S - 1) / NS_PER_S);
+    seconds = seconds == 0 && page->is_timed ? SECONDS_DEFAULT : seconds;
+    char url[ADDRESS_BYTES_MAX + 128];
+    char path[64];
+    (void)snprintf(url, sizeof url, "http://%s/debug/%s?format=%s&seconds=%d&hz=%d", address,
+                   page->path, page->format, seconds, (int)options->hz);
+    (void)snprintf(path, sizeof path, "%s-node%d%s", page->kind, (int)options->node,
+                   page->suffix ? page->suffix : "");
+    if (seconds > 0) {
+        (void)fprintf(stderr, "profiling node %d for %d s\n", (int)options->node, seconds);
+    }
+    char *data = NULL;
+    size_t bytes = 0;
+    struct http_call call = {
+        .url = url,
+        .timeout_ms = (uint32_t)(seconds * MS_PER_S + options->reach.timeout_ns / NS_PER_MS),
+        .out = open_memstream(&data, &bytes),
+        .out_bytes_max = PROFILE_BYTES_MAX};
+    enum pyr_err err = call.out ? http_call(&call, reterr) : PYR_OK;
+    if (!call.out || fclose(call.out) != 0) {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory receiving the profile");
+    } else if (err == PYR_OK && call.status != 200) {
+        err = err_set(reterr, PYR_ERR_IO, "HTTP status %u: %.*s", call.status,
+                      (int)strcspn(data, "\n"), data);
+    } else if (err == PYR_OK) {
+        const char *fallback = page->suffix ? path : NULL;
+        err = save(options->output ? options->output : fallback,
+                   (struct bytes){(uint8_t *)data, bytes}, reterr);
+    }
+    free(data);
+    return err;
+}
+
+static int profile_run(const struct args_command *command, int argc, char **argv)
+{
+    struct profile_options options = {.node = 0};
+    struct args_found found;
+    struct cli_session session;
+    struct pyr_error error;
+    char address[ADDRESS_BYTES_MAX + 1];
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
+    if (status >= 0) {
+        return status;
+    }
+    const struct page *page = find_page(found.operands[0], &options, &error);
+    if (!page) {
+        return args_fail(command, &error);
+    }
+    status = connect_open(command, &options.reach, &session);
+    if (status >= 0) {
+        return status;
+    }
+    enum pyr_err err = view_find_http_address(
+        session.client, (struct node_id){(int32_t)options.node}, address, &error);
+    connect_close(&session);
+    if (err == PYR_OK) {
+        err = fetch(address, page, &options, &error);
+    }
+    return err == PYR_OK ? 0 : args_fail(command, &error);
+}
+
+#define FIELD(name) .field = offsetof(struct profile_options, name)
+
+static const struct args_option profile_table[] = {
+    {"node", "NODE", "1", "the node to profile", ARGS_NUMBER, FIELD(node),
+     .range = {1, EPOCH_NODES - 1}},
+    {"duration", "TIME", NULL, "how long to record (default for cpu: 10s)", ARGS_DURATION,
+     FIELD(duration_ns), .range = {NS_PER_S, 300 * NS_PER_S}},
+    {"hz", "N", "99", "samples per second of CPU time", ARGS_NUMBER, FIELD(hz), .range = {1, 1000}},
+    {"format", "FORMAT", NULL,
+     "one of the kind's formats (default: the first, or that of the output's suffix)", ARGS_TEXT,
+     FIELD(format), .short_name = 'f'},
+    {"output", "FILE", NULL,
+     "where to save the profile, or - for stdout (default: stdout for text, "
+     "otherwise a file such as cpu-node1.svg)",
+     ARGS_TEXT, FIELD(output), .short_name = 'o'},
+    CONNECT_ROWS(offsetof(struct profile_options, reach), "the same as --format=json"),
+};
+
+const struct args_command profile_command = {
+    .words = "pyralog profile",
+    .summary = "profile a running node",
+    .usage = (const char *const[]){"pyralog profile [options] KIND", NULL},
+    .about =
+        (const char *const[]){
+            "Profiles a running node. The kind cpu shows where CPU time goes, as svg (a flame",
+            "graph), pprof or collapsed stacks.", NULL},
+    .options = profile_table,
+    .option_count = sizeof profile_table / sizeof *profile_table,
+    .operand = "KIND",
+    .operands_min = 1,
+    .operands_max = 1,
+    .examples =
+        (const char *const[]){"pyralog profile cpu",
+                              "pyralog profile cpu --node=2 --duration=30s -o cpu.pb.gz", NULL},
+    .run = profile_run,
+};

@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/profiler.h"
+
+#include "config/keys.h"
+#include "transport/http_client.h"
+
+/* Also the longest that an unresponsive collector delays a shutdown, for each of two uploads. */
+#define UPLOAD_TIMEOUT_MS 2000
+
+static const struct {
+    const char *name;
+    const char *content_type;
+} formats[] = {[PYR_PROFILE_PPROF] = {"pprof", "application/octet-stream"},
+               [PYR_PROFILE_SVG] = {"svg", "image/svg+xml"},
+               [PYR_PROFILE_COLLAPSED] = {"collapsed", HTTP_TEXT}};
+
+static void log_failure(const struct profiler *profiler, const struct pyr_error *error)
+{
+    LOG(profiler->logger, LOGGER_WARNING, "profiling_failed",
+        LOGGER_STRING("reason", error->message));
+}
+
+static void on_export(void *ctx, const void *data, size_t bytes, const struct pyr_error *save_error)
+{
+    const struct profiler *profiler = ctx;
+    const char *base = profiler->config->profile_url;
+    if (save_error) {
+        log_failure(profiler, save_error);
+    }
+    if (!data || !base[0]) {
+        return;
+    }
+    char url[CONFIG_TEXT_BYTES_MAX + 32];
+    (void)snprintf(url, sizeof url, "%s%cnode=%d", base, strchr(base, '?') ? '&' : '?',
+                   (int)profiler->config->node_id);
+    struct pyr_error error;
+    struct http_call call = {.url = url,
+                             .content_type = formats[PYR_PROFILE_PPROF].content_type,
+                             .body = {data, bytes},
+                             .timeout_ms = UPLOAD_TIMEOUT_MS};
+    enum pyr_err err = http_call(&call, &error);
+    if (err == PYR_OK && call.status / 100 != 2) {
+        err = err_set(&error, PYR_ERR_IO, "the response has HTTP status %u", call.status);
+    }
+    if (err != PYR_OK) {
+        err_wrap(&error, "upload a profile to profiling.url");
+        log_failure(profiler, &error);
+    }
+}
+
+void profiler_start(struct profiler *profiler)
+{
+    const struct config_node *config = profiler->config;
+    char name[32];
+    (void)snprintf(name, sizeof name, "cpu-node%d", (int)config->node_id);
+    const struct pyr_profile_options options = {
+        .hz = (uint32_t)config->profile_hz,
+        .interval_ms = (uint64_t)config->profile_interval_ms,
+        .directory = config->profile_directory,
+        .name = name,
+        .retention_ms = (uint64_t)config->profile_retention_ms,
+        .on_export = on_export,
+        .ctx = profiler};
+    struct pyr_error error;
+    if ((config->profile_directory[0] || config->profile_url[0]) &&
+        pyr_profile_start(&options, &profiler->continuous, &error) != PYR_OK) {
+        log_failure(profiler, &error);
+    }
+}
+
+enum pyr_err profiler_get_index(struct http_request *request, struct pyr_error *reterr)
+{
+    static const char *const pages[][2] = {
+        {"profile", "CPU time in the next 10 seconds; also takes seconds= and hz="},
+    };
+    (void)reterr;
+    (void)fputs("<!doctype html><html lang=en><title>Profiles</title><h1>Profiles</h1>\n",
+                request->out);
+    for (size_t index = 0; index < sizeof pages / sizeof *pages; index++) {
+        (void)fprintf(request->out, "<p><b>%s</b>: %s<br>", pages[index][0], pages[index][1]);
+        for (size_t format = 0; format < sizeof formats / sizeof *formats; format++) {
+            (void)fprintf(request->out, "<a href='%s?format=%s'>%s</a>\n", pages[index][0],
+                          formats[format].name, formats[format].name);
+        }
+    }
+    return PYR_OK;
+}
+
+enum pyr_err profiler_get_cpu(struct http_request *request, struct pyr_error *reterr)
+{
+    const char *name = http_query(request, "format");
+    size_t format = 0;
+    while (name && strcmp(name, formats[format].name) != 0) {
+        if (++format == sizeof formats / sizeof *formats) {
+            return err_set(reterr, PYR_ERR_INVALID, "format must be pprof, svg or collapsed");
+        }
+    }
+    struct pyr_profile_options options;
+    pyr_profile_options_init(&options);
+    int64_t seconds = 10;
+    int64_t hz = options.hz;
+    if (http_query_int(request, "seconds", 1, 300, &seconds, reterr) != PYR_OK ||
+        http_query_int(request, "hz", 1, 1000, &hz, reterr) != PYR_OK) {
+        return PYR_ERR_INVALID;
+    }
+    options.hz = (uint32_t)hz;
+    struct pyr_profile *profile = NULL;
+    enum pyr_err err = pyr_profile_start(&options, &profile, reterr);
+    if (err == PYR_OK) {
+        request->content_type = formats[format].content_type;
+        err =
+            http_sleep(request, (uint32_t)seconds * 1000)
+                ? pyr_profile_write(profile, (enum pyr_profile_format)format, request->out, reterr)
+                : err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
+    }
+    pyr_profile_stop(profile);
+    return err;
+}
