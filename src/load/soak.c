@@ -12,23 +12,27 @@ enum { PAUSE_US = 100000, TIMEOUT_MS = 2000, QUARTER_SAMPLES_MIN = 2 };
 #define GROWTH_BYTES_MIN (UINT64_C(16) << 20)
 #define DRIFT_NS_MIN     UINT64_C(100000)
 
+static void sample_memory(struct soak *soak, size_t slot)
+{
+    uint64_t bytes[CONFIG_NODES_MAX] = {0};
+    soak->scan.target->ops->memory(soak->scan.target, soak->nodes, bytes);
+    for (size_t node = 0; node < CONFIG_NODES_MAX; node++) {
+        soak->memory[node][slot] = bytes[node];
+    }
+    soak->sample_count = slot + 1;
+}
+
 static void *soak_main(void *arg)
 {
     struct soak *soak = arg;
     struct load_stats *stats = soak->stats;
-    struct load_target *target = soak->scan.target;
     uint64_t interval_ns = (uint64_t)soak->options.duration_ns / SOAK_SAMPLES_MAX + 1;
     uint64_t begin_ns = stats->start_ns + (uint64_t)soak->options.warmup_ns;
     for (int64_t turn = 0; atomic_load(&stats->writers_left) > 0; turn++) {
         uint64_t now_ns = load_now_ns();
         size_t slot = now_ns < begin_ns ? 0 : (now_ns - begin_ns) / interval_ns;
         if (slot >= soak->sample_count && slot < SOAK_SAMPLES_MAX) {
-            uint64_t bytes[CONFIG_NODES_MAX] = {0};
-            target->ops->memory(target, soak->nodes, bytes);
-            for (size_t node = 0; node < CONFIG_NODES_MAX; node++) {
-                soak->memory[node][slot] = bytes[node];
-            }
-            soak->sample_count = slot + 1;
+            sample_memory(soak, slot);
         }
         /* Other errors, such as a timeout during an election, are retried in the next round. */
         struct pyr_error error;
