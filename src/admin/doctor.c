@@ -127,7 +127,7 @@ static enum pyr_err read_json(struct doctor_node *node, const char *path, FILE *
     if (err == PYR_OK && !cJSON_IsObject(root)) {
         err = err_set(&node->error, PYR_ERR_INVALID, "%s is not a JSON object", path);
     }
-    for (const cJSON *item = err == PYR_OK ? root->child : NULL; item; item = item->next) {
+    for (const cJSON *item = err == PYR_OK && root ? root->child : NULL; item; item = item->next) {
         if (cJSON_IsNumber(item) || cJSON_IsBool(item)) {
             (void)fprintf(reading, "%s %.17g\n", item->string,
                           cJSON_IsTrue(item) ? 1 : item->valuedouble);
