@@ -124,5 +124,11 @@ const struct http_route pages_routes[] = {
     {"GET", "/debug/host", HTTP_JSON, get_host, HTTP_ROUTE_NORMAL},
     {"GET", "/debug/pprof/", "text/html; charset=utf-8", profiler_get_index, HTTP_ROUTE_NORMAL},
     {"GET", "/debug/pprof/profile", HTTP_TEXT, profiler_get_cpu, HTTP_ROUTE_LONG},
+    {"GET", "/debug/pprof/heap", HTTP_JSON, profiler_get_resources, HTTP_ROUTE_LONG},
+    {"GET", "/debug/pprof/mutex", HTTP_JSON, profiler_get_resources, HTTP_ROUTE_LONG},
+    {"GET", "/debug/memory", HTTP_JSON, profiler_get_resources, HTTP_ROUTE_LONG},
+    {"GET", "/debug/locks", HTTP_JSON, profiler_get_resources, HTTP_ROUTE_LONG},
+    {"GET", "/debug/io", HTTP_JSON, profiler_get_resources, HTTP_ROUTE_LONG},
+    {"GET", "/debug/cache", HTTP_JSON, profiler_get_resources, HTTP_ROUTE_LONG},
     {.pattern = NULL},
 };

@@ -2,6 +2,8 @@
 #include "server/profiler.h"
 
 #include "config/keys.h"
+#include "profile/resources.h"
+#include "server/pages.h"
 #include "transport/http_client.h"
 
 /* Also the longest that an unresponsive collector delays a shutdown, for each of two uploads. */
@@ -12,7 +14,11 @@ static const struct {
     const char *content_type;
 } formats[] = {[PYR_PROFILE_PPROF] = {"pprof", "application/octet-stream"},
                [PYR_PROFILE_SVG] = {"svg", "image/svg+xml"},
-               [PYR_PROFILE_COLLAPSED] = {"collapsed", HTTP_TEXT}};
+               [PYR_PROFILE_COLLAPSED] = {"collapsed", HTTP_TEXT},
+               [PYR_PROFILE_TEXT] = {"text", HTTP_TEXT},
+               [PYR_PROFILE_JSON] = {"json", HTTP_JSON},
+               [PYR_PROFILE_DOT] = {"dot", HTTP_TEXT},
+               [PYR_PROFILE_CSV] = {"csv", "text/csv"}};
 
 static void log_failure(const struct profiler *profiler, const struct pyr_error *error)
 {
@@ -72,13 +78,15 @@ enum pyr_err profiler_get_index(struct http_request *request, struct pyr_error *
 {
     static const char *const pages[][2] = {
         {"profile", "CPU time in the next 10 seconds; also takes seconds= and hz="},
+        {"heap", "memory in use, by the stack that allocated it"},
+        {"mutex", "time spent waiting for locks since startup, by stack"},
     };
     (void)reterr;
     (void)fputs("<!doctype html><html lang=en><title>Profiles</title><h1>Profiles</h1>\n",
                 request->out);
     for (size_t index = 0; index < sizeof pages / sizeof *pages; index++) {
         (void)fprintf(request->out, "<p><b>%s</b>: %s<br>", pages[index][0], pages[index][1]);
-        for (size_t format = 0; format < sizeof formats / sizeof *formats; format++) {
+        for (size_t format = 0; format <= PYR_PROFILE_COLLAPSED; format++) {
             (void)fprintf(request->out, "<a href='%s?format=%s'>%s</a>\n", pages[index][0],
                           formats[format].name, formats[format].name);
         }
@@ -91,7 +99,7 @@ enum pyr_err profiler_get_cpu(struct http_request *request, struct pyr_error *re
     const char *name = http_query(request, "format");
     size_t format = 0;
     while (name && strcmp(name, formats[format].name) != 0) {
-        if (++format == sizeof formats / sizeof *formats) {
+        if (++format > PYR_PROFILE_COLLAPSED) {
             return err_set(reterr, PYR_ERR_INVALID, "format must be pprof, svg or collapsed");
         }
     }
@@ -114,5 +122,45 @@ enum pyr_err profiler_get_cpu(struct http_request *request, struct pyr_error *re
                 : err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
     }
     pyr_profile_stop(profile);
+    return err;
+}
+
+static bool sleep_for_client(void *request, uint32_t ms)
+{
+    return http_sleep(request, ms);
+}
+
+enum pyr_err profiler_get_resources(struct http_request *request, struct pyr_error *reterr)
+{
+    static const char *const names[][2] = {[PYR_PROFILE_HEAP] = {"/memory", "/heap"},
+                                           [PYR_PROFILE_LOCKS] = {"/locks", "/mutex"},
+                                           [PYR_PROFILE_IO] = {"/io", ""},
+                                           [PYR_PROFILE_CACHE] = {"/cache", ""}};
+    bool is_pprof = strstr(request->path, "/pprof/") != NULL;
+    size_t kind = 0;
+    while (kind < PYR_PROFILE_CACHE &&
+           strcmp(strrchr(request->path, '/'), names[kind][is_pprof]) != 0) {
+        kind++;
+    }
+    const char *name = http_query(request, "format");
+    name = name ? name : formats[is_pprof ? PYR_PROFILE_PPROF : PYR_PROFILE_JSON].name;
+    size_t format = 0;
+    while (format <= PYR_PROFILE_CSV && strcmp(name, formats[format].name) != 0) {
+        format++; /* profile_resources() rejects an unknown format, and lists the right ones. */
+    }
+    int64_t seconds = format == PYR_PROFILE_CSV ? 10 : 0;
+    enum pyr_err err = http_query_int(request, "seconds", 0, PROFILE_SECONDS_MAX, &seconds, reterr);
+    const struct profile_request profile = {.io = ((struct pages *)request->ctx)->io,
+                                            .kind = (enum pyr_profile_kind)kind,
+                                            .format = (enum pyr_profile_format)format,
+                                            .is_flame_graph = is_pprof,
+                                            .duration_ms = (uint64_t)seconds * 1000,
+                                            .sleep = sleep_for_client,
+                                            .ctx = request,
+                                            .out = request->out};
+    err = err == PYR_OK ? profile_resources(&profile, reterr) : err;
+    if (err == PYR_OK) {
+        request->content_type = formats[format].content_type;
+    }
     return err;
 }

@@ -27,4 +27,7 @@ enum pyr_err profiler_get_index(struct http_request *request, struct pyr_error *
 /** Serve /debug/pprof/profile. */
 enum pyr_err profiler_get_cpu(struct http_request *request, struct pyr_error *reterr);
 
+/** Serve the pages about memory, locks, file I/O and caches (profile/resources.h). */
+enum pyr_err profiler_get_resources(struct http_request *request, struct pyr_error *reterr);
+
 #endif /* SERVER_PROFILER_H */

@@ -15,6 +15,7 @@
 #include "node/service/service.h"
 #include "node/service/view_publisher.h"
 #include "partition/reshard.h"
+#include "profile/resources.h"
 #include "protocol/http/api.h"
 #include "server/channel_limits.h"
 #include "server/dispatch.h"
@@ -724,7 +725,8 @@ enum pyr_err server_start(const struct server_options *options,
     server->start_ns = io_now_mono_ns(io);
     server->profiler = (struct profiler){&options->config->node, options->logger, NULL};
     profiler_start(&server->profiler);
-    err = start_all(server, reterr);
+    err = profile_sample_stacks(io, reterr);
+    err = err == PYR_OK ? start_all(server, reterr) : err;
     if (err != PYR_OK) {
         /* Ignore a teardown failure: the process is about to exit. */
         (void)server_teardown(server);

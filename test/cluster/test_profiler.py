@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests CPU profiles of running nodes. Covers server/profiler.c and cli/cluster/profile.c."""
+"""Tests profiles of running nodes. Covers server/profiler.c and cli/cluster/profile.c."""
 import contextlib
+import csv
 import ctypes
 import gzip
+import json
 import os
 import platform
 import signal
@@ -75,10 +77,52 @@ class Profile(unittest.TestCase):
             harness.wait_for("a flame graph", lambda: any(box.startswith("io_loop_dispatch: ") for box in boxes()))
             harness.wait_for("pprof", lambda: self.profile("-o", str(pprof)) and b"io_loop_dispatch" in gzip.decompress(pprof.read_bytes()))
 
+    def resources(self, *words):
+        done = self.cluster.type("profile", *words)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stdout
+
+    def rows(self, kind, table, *keys):
+        return {tuple(row[key] for key in keys): row for row in json.loads(self.resources(kind, "--json"))[table]}
+
+    def test_memory_locks_and_io_of_a_node(self):
+        self.produce().check_returncode()
+        self.assertGreater(self.rows("heap", "subsystems", "subsystem")["wal",]["bytes"], 0)
+        self.assertRegex(self.resources("heap"), r"\nwal +[\d.]+ [KM]iB")
+        self.assertRegex(self.resources("heap", "-f", "collapsed"), r"(?m)^wal;.*wal_open.* \d+$")
+        self.assertGreater(self.rows("locks", "sites", "site")["connection",]["acquisitions"], 0)
+        self.assertGreater(self.rows("locks", "sites", "site")["job_queue",]["mean_ns"], 0)
+        self.assertIn("mailbox", xml.etree.ElementTree.fromstring(self.resources("locks", "-f", "svg", "-o", "-")).itertext())
+        self.assertRegex(self.resources("locks", "-f", "dot", "-o", "-"), "^digraph")
+        for kind, sample_type in ("heap", b"inuse_space"), ("locks", b"contentions"):
+            self.resources(kind, "-o", str(self.directory / "b.pb.gz"))
+            self.assertIn(sample_type, gzip.decompress((self.directory / "b.pb.gz").read_bytes()))
+        harness.wait_for("the writes to the WAL", lambda: sum(
+            row["bytes"] for (file, _), row in self.rows("io", "io", "file", "op").items() if file == "wal") > len(LINES))
+
+    def test_the_cache_trace_lists_reads_for_consumers_and_followers(self):
+        seen = set()
+
+        def has_both():
+            for node in self.cluster.nodes:
+                trace = self.resources("cache", f"--node={node}", "--duration=1s", "-f", "csv", "-o", "-")
+                seen.update((row["cache"], row["name"], row["outcome"]) for row in csv.DictReader(trace.splitlines()))
+                if seen >= {("write", "traced-0", "hit"), ("replication", "traced-0", "hit")}:
+                    return True
+            return False
+
+        self.cluster.type("topic", "create", "traced").check_returncode()
+        with self.repeating(lambda: (self.cluster.type("produce", "traced", lines="x\n"), self.cluster.type("consume", "traced"))):
+            harness.wait_for("both kinds of lookup", has_both)
+
     def test_bad_requests_are_refused(self):
         for query in "format=exe", "hz=0", "hz=1001", "seconds=301", "seconds=x":
             with self.assertRaises(urllib.error.HTTPError) as caught:
                 urllib.request.urlopen(f"http://{self.cluster.nodes[1].http}/debug/pprof/profile?{query}", timeout=60)
+            self.assertEqual(caught.exception.code, 400)
+        for page in "io?format=svg", "memory?format=exe", "locks?seconds=3601", "cache?format=csv&seconds=0":
+            with self.assertRaises(urllib.error.HTTPError) as caught:
+                urllib.request.urlopen(f"http://{self.cluster.nodes[1].http}/debug/{page}", timeout=60)
             self.assertEqual(caught.exception.code, 400)
         self.assertIn("unknown kind", self.cluster.type("profile", "gpu").stderr)
         self.assertIn("svg pprof collapsed", self.cluster.type("profile", "cpu", "--format=csv").stderr)

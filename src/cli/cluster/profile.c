@@ -24,6 +24,22 @@ static const struct page {
     {"cpu", "svg", "pprof/profile", ".svg", true},
     {"cpu", "pprof", "pprof/profile", ".pb.gz", true},
     {"cpu", "collapsed", "pprof/profile", NULL, true},
+    {"heap", "text", "memory", NULL, false},
+    {"heap", "json", "memory", NULL, false},
+    {"heap", "svg", "pprof/heap", ".svg", false},
+    {"heap", "pprof", "pprof/heap", ".pb.gz", false},
+    {"heap", "collapsed", "pprof/heap", NULL, false},
+    {"locks", "text", "locks", NULL, false},
+    {"locks", "json", "locks", NULL, false},
+    {"locks", "svg", "locks", ".svg", false},
+    {"locks", "dot", "locks", ".dot", false},
+    {"locks", "pprof", "pprof/mutex", ".pb.gz", false},
+    {"locks", "collapsed", "pprof/mutex", NULL, false},
+    {"io", "text", "io", NULL, false},
+    {"io", "json", "io", NULL, false},
+    {"cache", "text", "cache", NULL, false},
+    {"cache", "json", "cache", NULL, false},
+    {"cache", "csv", "cache", ".csv", true},
 };
 
 struct profile_options {
@@ -42,12 +58,14 @@ static const struct page *find_page(const char *kind,
 {
     const char *format = options->reach.is_json ? "json" : options->format;
     const struct page *found = NULL;
+    const char *suffix = options->output ? strrchr(options->output, '.') : NULL;
     char known[128] = "";
     for (const struct page *page = pages; page < pages + sizeof pages / sizeof *pages; page++) {
         if (strcmp(page->kind, kind) != 0) {
             continue;
         }
-        bool is_implied = options->output && page->suffix && strstr(options->output, page->suffix);
+        bool is_implied = suffix && (strcmp(suffix + 1, page->format) == 0 ||
+                                     (page->suffix && strstr(options->output, page->suffix)));
         if (format ? strcmp(format, page->format) == 0 : !found || is_implied) {
             found = page;
         }
@@ -147,8 +165,10 @@ static int profile_run(const struct args_command *command, int argc, char **argv
 static const struct args_option profile_table[] = {
     {"node", "NODE", "1", "the node to profile", ARGS_NUMBER, FIELD(node),
      .range = {1, EPOCH_NODES - 1}},
-    {"duration", "TIME", NULL, "how long to record (default for cpu: 10s)", ARGS_DURATION,
-     FIELD(duration_ns), .range = {NS_PER_S, 300 * NS_PER_S}},
+    {"duration", "TIME", NULL,
+     "how long to record (default: 10s for cpu and for a cache trace, otherwise the time since "
+     "startup)",
+     ARGS_DURATION, FIELD(duration_ns), .range = {NS_PER_S, 3600 * NS_PER_S}},
     {"hz", "N", "99", "samples per second of CPU time", ARGS_NUMBER, FIELD(hz), .range = {1, 1000}},
     {"format", "FORMAT", NULL,
      "one of the kind's formats (default: the first, or that of the output's suffix)", ARGS_TEXT,
@@ -166,15 +186,22 @@ const struct args_command profile_command = {
     .usage = (const char *const[]){"pyralog profile [options] KIND", NULL},
     .about =
         (const char *const[]){
-            "Profiles a running node. The kind cpu shows where CPU time goes, as svg (a flame",
-            "graph), pprof or collapsed stacks.", NULL},
+            "Profiles a running node. KIND is one of the following. With a --duration, heap",
+            "also names the subsystems and call stacks whose memory grows steadily.", "",
+            "  cpu    where CPU time goes: svg (a flame graph), pprof, collapsed",
+            "  heap   memory by subsystem: text, json; by stack: svg, pprof, collapsed",
+            "  locks  waits for locks and in queues: text, json, svg (a heat map),",
+            "         dot (a wait graph); by stack: pprof, collapsed",
+            "  io     operations, bytes and latency by kind of file: text, json",
+            "  cache  hits and reasons for misses: text, json, csv (every lookup)", NULL},
     .options = profile_table,
     .option_count = sizeof profile_table / sizeof *profile_table,
     .operand = "KIND",
     .operands_min = 1,
     .operands_max = 1,
-    .examples =
-        (const char *const[]){"pyralog profile cpu",
-                              "pyralog profile cpu --node=2 --duration=30s -o cpu.pb.gz", NULL},
+    .examples = (const char *const[]){"pyralog profile cpu",
+                                      "pyralog profile cpu --node=2 --duration=30s -o cpu.pb.gz",
+                                      "pyralog profile heap --duration=5m",
+                                      "pyralog profile locks -o locks.svg", NULL},
     .run = profile_run,
 };
