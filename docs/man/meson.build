@@ -33,6 +33,7 @@ calls_of_pages = {
     'pyr_store_recovery',
     'pyr_store_restore_log',
     'pyr_store_stat',
+    'pyr_store_write_metrics',
     'pyr_version',
     'pyr_version_details',
   ],

@@ -7,6 +7,7 @@
 #define PYRALOG_LOG_H
 
 #include <pyralog/base.h>
+#include <stdio.h>
 
 #ifdef __cplusplus
 extern "C" {
@@ -193,6 +194,16 @@ PYR_API const char *pyr_store_describe(struct pyr_store *store);
  * does not modify any file. A reader that reaches corrupt data gets PYR_ERR_CORRUPT.
  */
 PYR_API void pyr_store_stat(struct pyr_store *store, struct pyr_store_stat *ret_stat);
+
+/**
+ * Write the metrics of @store to @out in the Prometheus text format, and flush @out. Thread-safe.
+ *
+ * The text is the same as a node's /metrics, without the metrics of requests, replication and
+ * consumer groups. Returns PYR_ERR_IO if @out reports an error, or PYR_ERR_NO_MEMORY.
+ */
+PYR_API enum pyr_err pyr_store_write_metrics(struct pyr_store *store,
+                                             FILE *out,
+                                             struct pyr_error *reterr);
 
 /**
  * Open the log @topic-@partition in @store, creating it if it does not exist.

@@ -4,14 +4,18 @@
 #include "base/assert.h"
 #include "io/io.h"
 #include "record/compress.h"
+#include "stats/snapshot.h"
 
 /* Size of the compression buffer. A larger batch is left uncompressed; only a single large append
  * can produce one. */
 #define SCRATCH_BYTES ((size_t)(1 << 20))
 
-enum pyr_err compressor_init(struct compressor *compressor, struct io *io, struct pyr_error *reterr)
+enum pyr_err compressor_init(struct compressor *compressor,
+                             struct io *io,
+                             struct stats_compression *totals,
+                             struct pyr_error *reterr)
 {
-    *compressor = (struct compressor){.io = io};
+    *compressor = (struct compressor){.io = io, .totals = totals};
     compressor->workspace.count = compress_encode_workspace_bytes();
     compressor->workspace.data =
         io_alloc(io, compressor->workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
@@ -54,11 +58,12 @@ static size_t try_compress(struct compressor *compressor, const struct builder *
         compress_encode(records, compressor->workspace, out, &compressed_bytes, NULL);
     uint64_t duration_ns = io_now_mono_ns(compressor->io) - begin_ns;
     compressed_bytes = err == PYR_OK ? compressed_bytes : 0;
-    if (!adaptive_record_attempt(&compressor->adaptive, records.count, compressed_bytes,
-                                 duration_ns)) {
-        return 0;
-    }
-    return BATCH_HEADER_BYTES + compressed_bytes;
+    bool is_kept = adaptive_record_attempt(&compressor->adaptive, records.count, compressed_bytes,
+                                           duration_ns);
+    compressor->totals->input_bytes += records.count;
+    compressor->totals->output_bytes += is_kept ? compressed_bytes : records.count;
+    compressor->totals->duration_ns += duration_ns;
+    return is_kept ? BATCH_HEADER_BYTES + compressed_bytes : 0;
 }
 
 size_t compressor_seal(struct compressor *compressor, struct builder *builder)

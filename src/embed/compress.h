@@ -17,6 +17,7 @@
 #include "record/builder.h"
 
 struct io;
+struct stats_compression;
 
 /* Compression buffers and state of one log. A zeroed struct disables compression. */
 struct compressor {
@@ -24,12 +25,14 @@ struct compressor {
     struct bytes_mut workspace;
     struct bytes_mut scratch; /* Receives the compressed batch. */
     struct adaptive adaptive;
+    struct stats_compression *totals; /* Shared by all logs of the store. */
 };
 
 /** Enable compression and allocate its buffers. The caller must free them with compressor_deinit.
  * Can fail with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err compressor_init(struct compressor *compressor,
                                         struct io *io,
+                                        struct stats_compression *totals,
                                         struct pyr_error *reterr);
 
 /** Free the buffers of @compressor. Safe on a zeroed struct. */

@@ -389,7 +389,7 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
     log->options = *effective;
     log->options.store = NULL;
     if (effective->compression == PYR_COMPRESSION_LZ4) {
-        err = compressor_init(&log->compressor, store->io, reterr);
+        err = compressor_init(&log->compressor, store->io, &store->counters[0].compression, reterr);
         if (err != PYR_OK) {
             free(log);
             return err;

@@ -3,11 +3,14 @@
  * Statistics of a store and of a log, each collected atomically under the store lock.
  */
 #include <poll.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"
 #include "embed/log.h"
+#include "partition/collect_stats.h"
 #include "profile/resources.h"
+#include "stats/report.h"
 
 /* Add the statistics of @shard to @stat. scrub_passes is the minimum over all shards. */
 static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, bool is_first)
@@ -44,6 +47,54 @@ void pyr_store_stat(struct pyr_store *store, struct pyr_store_stat *ret_stat)
     }
     store_unlock(store);
     *ret_stat = stat;
+}
+
+/* A copy of one shard's statistics, so that they can be written without the store lock. */
+struct shard_copy {
+    struct stats_counters counters;
+    struct stats_rows rows;
+};
+
+enum pyr_err pyr_store_write_metrics(struct pyr_store *store, FILE *out, struct pyr_error *reterr)
+{
+    enum pyr_err err = store_check_fork(store, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct shard_copy *copies = calloc(store->shard_count, sizeof *copies);
+    if (!copies) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing metrics");
+    }
+    struct stats_snapshot snapshots[STORE_SHARDS_MAX];
+    for (uint32_t index = 0; index < store->shard_count; index++) {
+        struct shard_copy *copy = &copies[index];
+        store_lock(store);
+        copy->counters = store->counters[index];
+        shard_collect_stats(store->shards[index], &copy->counters);
+        shard_collect_logs(store->shards[index], &copy->rows);
+        store_unlock(store);
+        copy->counters.summary = copy->rows.summary;
+        snapshots[index] = (struct stats_snapshot){&copy->counters, &copy->rows};
+    }
+    const struct stats_report report = {
+        .io = store->io,
+        .node = {.is_embedded = true,
+                 .cluster = "",
+                 .version = PYR_VERSION,
+                 .uptime_ns = io_now_mono_ns(store->io) - store->opened_ns,
+                 .process = process_read_usage(store->dir.path)},
+        .shards = snapshots,
+        .shard_count = store->shard_count,
+        .partitions_max = STATS_LISTED_PARTITIONS_MAX};
+    err = stats_write_metrics(&report, out, reterr);
+    if (err == PYR_OK && (fflush(out) != 0 || ferror(out))) {
+        err = err_set(reterr, PYR_ERR_IO, "cannot write the metrics to the output stream");
+    }
+    for (uint32_t index = 0; index < store->shard_count; index++) {
+        stats_rows_deinit(store->io, &copies[index].rows);
+    }
+    free(copies);
+    return err;
 }
 
 void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat)

@@ -40,6 +40,7 @@
 
 #include "io/mutex.h"
 #include "partition/lifecycle.h"
+#include "stats/snapshot.h"
 
 struct pyr_log;
 
@@ -77,8 +78,10 @@ struct waiter {
 struct pyr_store {
     struct io *io;
     struct io_loop *loop;
-    struct shard **shards; /* One per shard of the data directory; see store_shards.c. */
+    struct shard **shards;           /* One per shard of the data directory; see store_shards.c. */
+    struct stats_counters *counters; /* One per shard. */
     uint32_t shard_count;
+    uint64_t opened_ns;
     struct dir dir;
     struct pyr_recovery recovery;
     char description[256];

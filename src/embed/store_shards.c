@@ -101,13 +101,17 @@ static enum pyr_err shards_open(struct pyr_store *store,
     ASSERT(store->dir.shards <= STORE_SHARDS_MAX);
 
     store->shards = calloc(store->dir.shards, sizeof(struct shard *));
-    if (!store->shards) {
+    store->counters = calloc(store->dir.shards, sizeof *store->counters);
+    store->opened_ns = io_now_mono_ns(store->io);
+    if (!store->shards || !store->counters) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "open the store's shards");
     }
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && store->shard_count < store->dir.shards) {
         struct shard_report shard_report;
         options->index = store->shard_count;
+        options->append_ns = &store->counters[options->index].wal.append_ns;
+        options->flush_ns = &store->counters[options->index].wal.flush_ns;
         err = shard_open(store->loop, options, &store->shards[store->shard_count], &shard_report,
                          reterr);
         if (err == PYR_OK) {
@@ -182,4 +186,6 @@ void store_shards_close(struct pyr_store *store)
     store->shard_count = 0;
     free(store->shards);
     store->shards = NULL;
+    free(store->counters);
+    store->counters = NULL;
 }

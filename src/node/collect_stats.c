@@ -1,163 +1,236 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Collects a shard's replica and peer statistics. Uses only values that are cheap to read, because
- * it runs several times a second for up to thousands of partitions.
+ * Collects a shard's statistics. Uses only values that are cheap to read, because it runs several
+ * times a second for up to thousands of partitions.
  */
+#include "partition/collect_stats.h"
+
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
+#include "node/service/group_host.h"
 #include "partition/cleanup/cleanup.h"
-#include "segment/log.h"
 
-static enum stats_role role_of(const struct consensus *consensus)
+/* One call measures the lag of about this many committed offsets. The next call continues. */
+enum { LAG_OFFSETS_PER_CALL = 2048 };
+
+/* -- Partitions -- */
+
+static const char *role_of(const struct consensus *consensus)
 {
-    switch (consensus->role) {
-    case CONSENSUS_LEADER:
-        return STATS_ROLE_LEADER;
-    case CONSENSUS_CANDIDATE:
-        return STATS_ROLE_CANDIDATE;
-    case CONSENSUS_STOPPED:
-        return STATS_ROLE_FAILED;
-    case CONSENSUS_FOLLOWER:
-        break;
-    }
-    return consensus->number == QUORUM_NO_MEMBER ? STATS_ROLE_LEARNER : STATS_ROLE_FOLLOWER;
+    static const char *const roles[] = {[CONSENSUS_FOLLOWER] = "follower",
+                                        [CONSENSUS_CANDIDATE] = "candidate",
+                                        [CONSENSUS_LEADER] = "leader",
+                                        [CONSENSUS_STOPPED] = "failed"};
+    bool is_learner =
+        consensus->role == CONSENSUS_FOLLOWER && consensus->number == QUORUM_NO_MEMBER;
+    return is_learner ? "learner" : roles[consensus->role];
 }
 
-static uint64_t silence_ns(const struct broker_shard *broker, const struct peer *peer)
+/* Return how long the follower @peer, which lacks committed records, has been behind. The leader
+ * checks that once a second. A shorter lag is the time that the follower takes to acknowledge. */
+static uint64_t lag_ns(const struct hosted_partition *hosted, int32_t peer)
 {
-    uint64_t heard_ns = peer ? peer->heard_ns : 0;
-    return broker->now_ns > heard_ns ? broker->now_ns - heard_ns : 0;
+    uint32_t checks = hosted->in_sync.lagging_checks[peer];
+    return checks > 0 ? checks * NS_PER_S
+                      : replica_consensus(hosted->replica)->progress[peer].ack_latency_ns;
 }
 
-static void followers_fill(const struct hosted_partition *hosted, struct stats_partition *row)
+static void collect_followers(const struct hosted_partition *hosted,
+                              struct stats_partition *row,
+                              struct stats_summary *summary)
 {
-    struct broker_shard *broker = hosted->broker;
     const struct consensus *consensus = replica_consensus(hosted->replica);
 
-    for (int32_t peer_index = 0;
-         peer_index < consensus->peer_count && row->follower_count < QUORUM_MEMBERS_MAX;
-         peer_index++) {
-        struct node_id node = consensus_peer(consensus, peer_index)->node;
-        const struct peer *peer = broker_find_peer(broker, node);
-        if (peer_index == consensus->peer) {
+    for (int32_t index = 0;
+         index < consensus->peer_count && row->follower_count < QUORUM_MEMBERS_MAX; index++) {
+        if (index == consensus->peer) {
             continue;
         }
-        int64_t match = consensus->matches[peer_index];
-        bool is_behind = match < consensus->committed;
-        row->followers[row->follower_count++] = (struct stats_follower){
-            .node = (uint32_t)node.value,
-            .is_live = peer && peer_is_alive(peer),
-            .is_learner = peer_index >= consensus->set.member_count,
-            .end = match > 0 ? partition_record_offset(hosted->partition, match) : 0,
-            .lag_ns = is_behind ? silence_ns(broker, peer) + 1 : 0,
-        };
+        struct node_id node = consensus_peer(consensus, index)->node;
+        const struct peer *peer = broker_find_peer(hosted->broker, node);
+        int64_t match = consensus->matches[index];
+        int64_t end = match > 0 ? partition_record_offset(hosted->partition, match) : 0;
+        uint64_t behind_ns = match < consensus->committed ? lag_ns(hosted, index) : 0;
+        row->followers[row->follower_count++] =
+            (struct stats_follower){.node = (uint32_t)node.value,
+                                    .is_live = peer && peer_is_alive(peer),
+                                    .is_learner = index >= consensus->set.member_count,
+                                    .end = end,
+                                    .lag = row->commit > end ? row->commit - end : 0,
+                                    .lag_ns = behind_ns};
+        if (behind_ns > summary->replication_lag_ns) {
+            summary->replication_lag_ns = behind_ns;
+        }
     }
 }
 
-/* Parse "<topic>-<partition>" into @row. */
-static void name_fill(const char *name, struct stats_partition *row)
+static void collect_partition(const struct hosted_partition *hosted, struct stats_rows *rows)
 {
-    const char *dash = strrchr(name, '-');
-    ASSERT(dash && dash > name);
-
-    size_t count = (size_t)(dash - name);
-    count = count < sizeof row->topic ? count : sizeof row->topic - 1;
-    memcpy(row->topic, name, count);
-    for (const char *digit = dash + 1; *digit >= '0' && *digit <= '9'; digit++) {
-        row->number = row->number * 10 + (uint32_t)(*digit - '0');
-    }
-}
-
-static void collect_partition_stats(const struct hosted_partition *hosted,
-                                    struct stats_partition *row)
-{
-    const struct partition *partition = hosted->partition;
     const struct consensus *consensus = replica_consensus(hosted->replica);
-
-    name_fill(partition->name, row);
+    const struct leader_report *report = &hosted->in_sync.report;
+    struct stats_partition *row = partition_collect_stats(hosted->partition, rows);
+    if (!row) {
+        return;
+    }
     row->role = role_of(consensus);
-    row->epoch = consensus->promised_epoch > 0 ? consensus->promised_epoch : 0;
+    row->is_leader = consensus->role == CONSENSUS_LEADER;
+    row->is_failed = consensus->role == CONSENSUS_STOPPED;
+    row->epoch = consensus->promised_epoch > 0 ? (uint32_t)consensus->promised_epoch : 0;
     row->leader = (uint32_t)hosted_leader(hosted).value;
-    struct record_bounds bounds = partition_record_bounds(partition);
-    row->start = bounds.start;
-    row->commit = bounds.committed;
-    row->end = bounds.end;
-    row->quarantined = partition->quarantined;
-    row->bytes = segment_log_bytes(partition->segments);
-    row->is_recovering = consensus->is_checking_rollback || consensus->role == CONSENSUS_STOPPED ||
+    row->is_recovering = consensus->is_checking_rollback || row->is_failed ||
                          consensus_is_recovering(consensus) ||
                          quorum_position_compare(consensus->previous_log_end,
                                                  epochs_position(&consensus->epochs)) > 0;
-    const struct segment_end written = segment_log_end(partition->segments); /* PAR-9 */
-    row->has_digest = written.offset > 0;
-    row->digest_offset = written.offset;
-    row->digest = written.digest;
-    if (consensus->role == CONSENSUS_LEADER) {
-        followers_fill(hosted, row);
+    if (row->is_leader) {
+        /* There is no report for the metadata log, or from a leader that was only just elected. */
+        row->in_sync =
+            report->is_leading ? report->in_sync_count : (uint32_t)hosted_live_voter_count(hosted);
+        row->replicas = (uint32_t)consensus->set.member_count;
+        collect_followers(hosted, row, &rows->summary);
+    }
+    rows->summary.leaders += row->is_leader;
+    rows->summary.failed += row->is_failed;
+    rows->summary.under_replicated += row->in_sync < row->replicas;
+}
+
+static void collect_offline(const struct metadata_view *view, struct stats_summary *summary)
+{
+    summary->cluster_partitions = view->partition_count;
+    for (uint32_t index = 0; index < view->topic_count; index++) {
+        const struct view_topic *topic = view->topics[index];
+        for (int32_t number = 0; number < topic->topic.partition_count; number++) {
+            summary->offline += view_leader(&topic->partitions[number]).node.value == 0;
+        }
     }
 }
 
-static void collect_wal_stats(const struct broker_shard *broker)
-{
-    struct shard_counters counters;
-    struct stats_wal *wal = &broker->counters->wal;
-    shard_count(broker->shard, &counters);
+/* -- Consumer groups -- */
 
-    wal->append_count = counters.appends;
-    wal->append_bytes = counters.append_bytes;
-    wal->flush_count = counters.flushes;
-    wal->flush_bytes = counters.flush_bytes;
-    wal->roll_count = counters.wal_files;
-    wal->active_bytes = counters.wal_bytes;
-    broker->counters->cache_bytes = counters.cache_bytes;
-    broker->counters->quarantined =
-        broker->index == 0 ? broker->node->dir->quarantined_before + broker->node->dir->quarantined
-                           : 0;
+/* Add a row for each topic in which the group @name has offsets. Return the number of offsets. */
+static uint32_t collect_group(const struct groups *groups,
+                              struct bytes name,
+                              struct stats_rows *rows)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+    const struct metadata_view *view = service_metadata(broker);
+    const struct group *group = coordinator_find(groups->coordinator, name);
+    const struct view_topic *previous = NULL;
+    struct group_offset offset = {.partition = -1};
+    struct stats_group *row = NULL;
+    uint32_t count = 0;
+
+    for (; offsets_next(groups->offsets, name, &offset); count++) {
+        const struct view_topic *topic = view_topic_by_id(view, &offset.topic);
+        const struct view_partition *partition = view_partition(topic, offset.partition);
+        if (!partition || offset.offset < 0) {
+            continue;
+        }
+        row = topic == previous ? row : stats_add_group(broker->io, rows);
+        if (row && topic != previous) {
+            memcpy(row->name, name.data, name.count);
+            row->name_bytes = (uint32_t)name.count;
+            string_copy(topic->name, row->topic, sizeof row->topic);
+            row->members = group ? group_get_description(group).member_count : 0;
+        }
+        previous = topic;
+        /* The committed offset may be newer than the high watermark that the leader reported. */
+        int64_t end = atomic_load_explicit(&partition->high_watermark, memory_order_relaxed);
+        uint64_t lag = end > offset.offset ? (uint64_t)(end - offset.offset) : 0;
+        rows->summary.group_lag += lag;
+        if (row) {
+            row->lag += lag;
+            row->lag_max = lag > row->lag_max ? lag : row->lag_max;
+        }
+    }
+    return count;
 }
 
-static void collect_compaction_stats(struct broker_shard *broker)
+/* Continue the pass over the groups that this shard coordinates. Return whether it is complete. */
+static bool collect_groups(struct broker_shard *broker, struct stats_rows *rows)
 {
-    const struct shard_compaction_report *report = shard_compaction_report(broker->shard);
-    if (report->errors > broker->counters->compaction_errors) {
-        broker_log(broker, "compaction_error", "compaction failed and will be retried: %s",
-                   report->error.message);
+    uint32_t count = 0;
+    for (struct groups *groups = broker->groups; groups; groups = groups->next) {
+        struct bytes name = {groups->lag_cursor, groups->lag_cursor_bytes};
+        while (!groups->is_lag_measured && groups->epoch != 0 &&
+               offsets_group_next(groups->offsets, &name)) {
+            count += 1 + collect_group(groups, name, rows);
+            if (count >= LAG_OFFSETS_PER_CALL) {
+                memcpy(groups->lag_cursor, name.data, name.count);
+                groups->lag_cursor_bytes = name.count;
+                return false;
+            }
+        }
+        groups->is_lag_measured = true;
     }
-    broker->counters->compaction_backlog_bytes = report->backlog_bytes;
-    broker->counters->compaction_work_bytes = report->work_bytes;
-    broker->counters->compaction_removed_bytes = report->removed_bytes;
-    broker->counters->compaction_errors = report->errors;
+    for (struct groups *groups = broker->groups; groups; groups = groups->next) {
+        groups->is_lag_measured = false;
+        groups->lag_cursor_bytes = 0;
+    }
+    return true;
+}
+
+/* -- The cluster -- */
+
+/* A node is ready once the cluster has formed, unless it is cut off from most nodes. A missing
+ * controller alone does not make it unready, or every election would take all nodes out of
+ * service. A missing majority alone does not either: an operator may have declared nodes lost. */
+static void collect_cluster(struct broker_shard *broker, struct stats_cluster *cluster)
+{
+    const struct metadata_view *view = service_metadata(broker);
+    bool has_controller = view_node_is_alive(view, view->controller);
+    *cluster =
+        (struct stats_cluster){.nodes = broker->node->seed_count,
+                               .live_nodes = 1,
+                               .controller = has_controller ? (uint32_t)view->controller.value : 0,
+                               .link_count = broker->peer_count};
+    for (uint32_t index = 0; index < broker->peer_count; index++) {
+        const struct peer *peer = &broker->peers[index];
+        cluster->links[index] = (struct stats_link){(uint32_t)peer->member.node.value,
+                                                    peer_is_alive(peer), peer->round_trip_ns};
+        cluster->live_nodes += view_node_is_alive(view, peer->member.node);
+    }
+    if (broker->node->identity->state != IDENTITY_FORMED) {
+        const struct pyr_error pending = bootstrap_pending_error(broker);
+        string_copy(string_bytes(pending.message), cluster->unready_reason,
+                    sizeof cluster->unready_reason);
+    } else if (!has_controller && cluster->live_nodes * 2 <= cluster->nodes) {
+        (void)snprintf(cluster->unready_reason, sizeof cluster->unready_reason,
+                       "cannot reach a majority: %" PRIu32 " of %" PRIu32
+                       " nodes are up, and there is no controller",
+                       cluster->live_nodes, cluster->nodes);
+    }
 }
 
 void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
 {
-    if (broker->counters) {
-        collect_wal_stats(broker);
-        collect_compaction_stats(broker);
+    struct stats_counters *counters = stats_counters(slot);
+    const struct shard_compaction_report *compaction = shard_compaction_report(broker->shard);
+    if (compaction->errors > counters->compaction_errors) {
+        broker_log(broker, "compaction_error", "compaction failed and will be retried: %s",
+                   compaction->error.message);
+    }
+    shard_collect_stats(broker->shard, counters);
+    counters->requests_running = broker->service.running_count;
+    if (broker->manager) {
+        collect_cluster(broker, &counters->cluster);
     }
 
+    struct stats_rows *rows = stats_draft_rows(slot, broker->now_ns);
+    if (!rows || !collect_groups(broker, rows)) {
+        return;
+    }
     for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
-        struct stats_partition *row = stats_add_partition(slot);
-        if (row) {
-            collect_partition_stats(one, row);
-        }
+        collect_partition(one, rows);
     }
-    for (uint32_t index = 0; index < broker->peer_count; index++) {
-        const struct peer *peer = &broker->peers[index];
-        struct stats_peer *link = stats_add_peer(slot);
-        if (link) {
-            *link = (struct stats_peer){.node = (uint32_t)peer->member.node.value,
-                                        .is_live = peer_is_alive(peer),
-                                        .silent_ns = silence_ns(broker, peer),
-                                        .round_trip_ns = peer->round_trip_ns};
-        }
+    if (broker->manager) {
+        collect_offline(service_metadata(broker), &rows->summary);
     }
-    if (broker->manager && broker->node->identity->state != IDENTITY_FORMED) {
-        const struct pyr_error pending = bootstrap_pending_error(broker);
-        stats_set_unready(slot, pending.message);
-    }
+    stats_publish_rows(slot, broker->now_ns);
 }
 
 void broker_count_op(struct broker_shard *broker, const struct op *op)

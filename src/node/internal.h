@@ -102,6 +102,7 @@ struct leader_report {
     bool is_leading; /* False once the node has stepped down. */
     uint8_t in_sync_count;
     uint16_t in_sync[VIEW_REPLICAS_MAX]; /* Node ids, including the leader's. The rest are 0. */
+    int64_t high_watermark;              /* A record offset, as of the leader's last check. */
 };
 
 /* A leader's record of its in-sync replicas; see peer/in_sync.c. */
@@ -111,6 +112,8 @@ struct in_sync {
      * this is the number of further failed checks after which the node is out of sync. */
     uint8_t checks_left[VIEW_REPLICAS_MAX];
     bool is_unreported;
+    /* For each consensus peer, the number of checks in a row at which it lacked records. */
+    uint32_t lagging_checks[CONSENSUS_PEERS_MAX];
     int64_t committed; /* The commit offset at the previous check. */
 };
 

@@ -8,6 +8,7 @@ partition_lib = static_library('partition',
   'cleanup/retention.c',
   'cleanup/scrub.c',
   'cleanup/trash.c',
+  'collect_stats.c',
   'datadir/checkpoint_format.c',
   'datadir/datadir.c',
   'delete.c',
@@ -61,7 +62,7 @@ partition_lib = static_library('partition',
   'state/producers.c',
   'state/snapshot_format.c',
   'state/state.c',
-  include_directories: includes, dependencies: [base_dep, record_dep, io_dep, wal_dep, segment_dep, quorum_dep, replication_dep],
+  include_directories: includes, dependencies: [base_dep, record_dep, io_dep, stats_dep, wal_dep, segment_dep, quorum_dep, replication_dep],
   pic: true, gnu_symbol_visibility: 'hidden')
 partition_dep = declare_dependency(link_with: partition_lib, include_directories: includes,
-  dependencies: [base_dep, record_dep, io_dep, wal_dep, segment_dep, quorum_dep, replication_dep])
+  dependencies: [base_dep, record_dep, io_dep, stats_dep, wal_dep, segment_dep, quorum_dep, replication_dep])

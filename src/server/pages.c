@@ -4,44 +4,119 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <sys/utsname.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "admin/json.h"
+#include "base/time_units.h"
 #include "config/value.h"
 #include "console/assets.h"
+#include "io/system.h"
 #include "server/host_facts.h"
 #include "server/memory_plan.h"
 #include "server/profiler.h"
 
-/* Lock @pages, and read the node's current state. */
-static void pages_lock(struct pages *pages, struct server_info *ret_info)
+/* Lock @pages, and complete @report with the node's current state. */
+static void pages_lock(struct pages *pages, struct stats_report *report)
 {
-    *ret_info = (struct server_info){.node = 0};
-    pages->get_info(pages->ctx, ret_info);
+    struct stats_node *node = &report->node;
+    pages->get_info(pages->ctx, node);
+    node->is_healthy = !pages->health(pages->ctx);
     (void)pthread_mutex_lock(&pages->lock);
-    endpoint_snapshot(pages->stats, &pages->snapshot);
+    report->io = pages->io;
+    report->shards = pages->snapshots;
+    report->shard_count = stats_slot_count(pages->stats);
+    for (size_t index = 0; index < report->shard_count; index++) {
+        pages->snapshots[index] = stats_read(pages->stats, index);
+    }
+    const struct stats_counters *first = pages->snapshots[0].counters;
+    if (node->unready_reason[0] == '\0') {
+        node->unready_reason =
+            first->time_ns > 0 ? first->cluster.unready_reason : "the node is starting";
+    }
+    node->is_ready = node->unready_reason[0] == '\0';
 }
 
 /* Serve /status or /metrics. */
 static enum pyr_err get_statistics(struct http_request *request, struct pyr_error *reterr)
 {
     struct pages *pages = request->ctx;
-    struct server_info info;
-    pages_lock(pages, &info);
-    char *buffer = malloc(HTTP_PAGES_BYTES_MAX); /* Only the part that is used becomes resident. */
-    enum pyr_err err = buffer ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory");
-    if (buffer) {
-        struct strbuf text = strbuf_of(buffer, HTTP_PAGES_BYTES_MAX);
-        if (strcmp(request->path, "/status") == 0) {
-            endpoint_put_status(&pages->snapshot, &info, &text);
-        } else {
-            endpoint_put_metrics(&pages->snapshot, &info, &text);
-        }
-        (void)fwrite(text.data, 1, text.count, request->out);
+    bool is_status = strcmp(request->path, "/status") == 0;
+    int64_t partitions = is_status ? INT32_MAX : STATS_LISTED_PARTITIONS_MAX;
+    enum pyr_err err = http_query_int(request, "partitions", 0, INT32_MAX, &partitions, reterr);
+    if (err != PYR_OK) {
+        return err;
     }
-    free(buffer);
+    struct stats_report report = {.node.process = process_read_usage(pages->data_dir),
+                                  .partitions_max = (size_t)partitions};
+    pages_lock(pages, &report);
+    err = is_status ? stats_write_status(&report, request->out, reterr)
+                    : stats_write_metrics(&report, request->out, reterr);
     (void)pthread_mutex_unlock(&pages->lock);
     return err;
+}
+
+static enum pyr_err get_history(struct http_request *request, struct pyr_error *reterr)
+{
+    struct pages *pages = request->ctx;
+    int64_t since_ms = 0;
+    enum pyr_err err = http_query_int(request, "since_ms", 0, INT64_MAX, &since_ms, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct stats_report report = {.node.process = process_read_usage(pages->data_dir)};
+    pages_lock(pages, &report);
+    (void)fprintf(request->out,
+                  "{\"node\":%" PRIu32 ",\"pid\":%" PRIu32 ",\"step_ms\":%d,\"samples\":",
+                  report.node.node, report.node.process.pid, HISTORY_STEP_MS);
+    history_write(pages->history, since_ms, request->out);
+    (void)pthread_mutex_unlock(&pages->lock);
+    (void)fputs("}\n", request->out);
+    return PYR_OK;
+}
+
+/* Add a sample whenever the wall clock reaches a multiple of the step. */
+static void *sample_history(void *ctx)
+{
+    struct pages *pages = ctx;
+    for (;;) {
+        int64_t wait_ms = HISTORY_STEP_MS - io_now_wall_ms(pages->io) % HISTORY_STEP_MS;
+        uint64_t until_ns = io_now_mono_ns(pages->io) + (uint64_t)wait_ms * NS_PER_MS;
+        const struct timespec until = {(time_t)(until_ns / NS_PER_S), (long)(until_ns % NS_PER_S)};
+        if (sem_clockwait(&pages->sampler_stop, CLOCK_MONOTONIC, &until) == 0) {
+            return NULL;
+        }
+        struct stats_report report = {.node.process = process_read_usage(pages->data_dir)};
+        pages_lock(pages, &report);
+        history_add(pages->history, &report);
+        (void)pthread_mutex_unlock(&pages->lock);
+    }
+}
+
+enum pyr_err pages_start_history(struct pages *pages, struct pyr_error *reterr)
+{
+    pages->history = io_alloc(pages->io, sizeof *pages->history, _Alignof(struct history));
+    if (!pages->history) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the history of the metrics");
+    }
+    (void)sem_init(&pages->sampler_stop, 0, 0);
+    int error = kernel_thread_start(&pages->sampler, "pyr-history", sample_history, pages);
+    if (error != 0) {
+        io_free(pages->io, pages->history);
+        pages->history = NULL;
+        return err_set_errno(reterr, error, "cannot start the thread that samples the metrics");
+    }
+    return PYR_OK;
+}
+
+void pages_stop_history(struct pages *pages)
+{
+    if (pages->history) {
+        (void)sem_post(&pages->sampler_stop);
+        (void)pthread_join(pages->sampler, NULL);
+        (void)sem_destroy(&pages->sampler_stop);
+        io_free(pages->io, pages->history);
+    }
 }
 
 /* Respond "ok", or 503 with @problem if it is not NULL. */
@@ -62,10 +137,11 @@ static enum pyr_err get_health(struct http_request *request, struct pyr_error *r
 static enum pyr_err get_ready(struct http_request *request, struct pyr_error *reterr)
 {
     struct pages *pages = request->ctx;
-    struct server_info info;
+    struct stats_report report = {0};
     (void)reterr;
-    pages_lock(pages, &info);
-    enum pyr_err err = respond_probe(request, endpoint_unready_reason(&pages->snapshot, &info));
+    pages_lock(pages, &report);
+    enum pyr_err err =
+        respond_probe(request, report.node.is_ready ? NULL : report.node.unready_reason);
     (void)pthread_mutex_unlock(&pages->lock);
     return err;
 }
@@ -118,6 +194,7 @@ const struct http_route pages_routes[] = {
     {"GET", "/console/{file}", HTTP_TEXT, console_serve, HTTP_ROUTE_NORMAL},
     {"GET", "/status", HTTP_JSON, get_statistics, HTTP_ROUTE_NORMAL},
     {"GET", "/metrics", "text/plain; version=0.0.4", get_statistics, HTTP_ROUTE_PROBE},
+    {"GET", "/history", HTTP_JSON, get_history, HTTP_ROUTE_NORMAL},
     {"GET", "/health", HTTP_TEXT, get_health, HTTP_ROUTE_PROBE},
     {"GET", "/ready", HTTP_TEXT, get_ready, HTTP_ROUTE_PROBE},
     {"GET", "/debug/config", HTTP_JSON, get_config, HTTP_ROUTE_NORMAL},

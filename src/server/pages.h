@@ -9,11 +9,12 @@
 #define SERVER_PAGES_H
 
 #include <pthread.h>
+#include <semaphore.h>
 
 #include "config/keys.h"
 #include "protocol/http/route.h"
-#include "server/endpoints.h"
 #include "server/resources.h"
+#include "stats/history.h"
 
 /* The parts of the node that the pages describe: the `ctx` of their requests. */
 struct pages {
@@ -22,16 +23,27 @@ struct pages {
     struct stats *stats;
     struct host host;
     uint64_t recovery_ns; /* How long the node took to open its data directory and shards. */
-    void *ctx;            /* Passed to the callbacks. */
-    /** Fill the zeroed @ret_info. */
-    void (*get_info)(void *ctx, struct server_info *ret_info);
+    const char *data_dir;
+    void *ctx; /* Passed to the callbacks. */
+    /** Fill the zeroed @ret_info, except for `process`, `is_ready` and `is_healthy`. */
+    void (*get_info)(void *ctx, struct stats_node *ret_info);
     /** Return NULL if the process is healthy, or else the reason. */
     const char *(*health)(void *ctx);
 
-    pthread_mutex_t lock; /* Held while reading @stats, which allows one reader at a time. */
-    struct endpoint_snapshot snapshot;
+    /* Held while reading @stats, which allows one reader at a time. Guards the next two fields. */
+    pthread_mutex_t lock;
+    struct stats_snapshot snapshots[DIR_SHARDS_MAX];
+    struct history *history; /* NULL unless `sampler` runs. */
+    pthread_t sampler;
+    sem_t sampler_stop;
 };
 
 extern const struct http_route pages_routes[];
+
+/** Start the thread that samples /history. The caller must call pages_stop_history. */
+MUST_CHECK enum pyr_err pages_start_history(struct pages *pages, struct pyr_error *reterr);
+
+/** Stop that thread, if it was started. No handler may still run. */
+void pages_stop_history(struct pages *pages);
 
 #endif /* SERVER_PAGES_H */

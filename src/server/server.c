@@ -108,25 +108,7 @@ static const char *get_health(void *ctx)
     return problem;
 }
 
-static uint64_t rss_bytes(void)
-{
-    uint64_t pages = 0;
-    FILE *file = fopen("/proc/self/statm", "re");
-    if (!file) {
-        return 0;
-    }
-    char line[64] = "";
-    char *end = line;
-    if (fgets(line, sizeof line, file)) {
-        (void)strtoull(line, &end, 10); /* Skip the first field, the virtual memory size. */
-        pages = strtoull(end, NULL, 10);
-    }
-    (void)fclose(file); /* Read-only, so errors do not matter. */
-    ASSERT(end >= line);
-    return pages * (uint64_t)sysconf(_SC_PAGESIZE);
-}
-
-static void peers_fill(const struct server *server, struct server_info *info)
+static void peers_fill(const struct server *server, struct stats_node *info)
 {
     const struct config_nodes *nodes = &server->options.config->node.cluster_nodes;
     ASSERT(nodes->count <= CONFIG_NODES_MAX);
@@ -136,19 +118,19 @@ static void peers_fill(const struct server *server, struct server_info *info)
         if (!transport_read_peer_counters(server->network.transport, node, &counters)) {
             continue;
         }
-        struct endpoint_peer *peer = &info->peers[info->peer_count++];
-        *peer = (struct endpoint_peer){.node = (uint32_t)node.value,
-                                       .is_up = counters.is_open,
-                                       .connects = counters.opens,
-                                       .frames_sent = counters.frames_sent,
-                                       .bytes_sent = counters.bytes_sent,
-                                       .frames_lost = counters.frames_lost,
-                                       .bytes_queued = counters.bytes_queued};
+        struct stats_peer *peer = &info->peers[info->peer_count++];
+        *peer = (struct stats_peer){.node = (uint32_t)node.value,
+                                    .is_up = counters.is_open,
+                                    .connects = counters.opens,
+                                    .frames_sent = counters.frames_sent,
+                                    .bytes_sent = counters.bytes_sent,
+                                    .frames_lost = counters.frames_lost,
+                                    .bytes_queued = counters.bytes_queued};
         memcpy(peer->address, nodes->nodes[index].address, sizeof peer->address);
     }
 }
 
-static void get_info(void *ctx, struct server_info *ret_info)
+static void get_info(void *ctx, struct stats_node *ret_info)
 {
     const struct server *server = ctx;
     const struct config_node *config = &server->options.config->node;
@@ -158,10 +140,9 @@ static void get_info(void *ctx, struct server_info *ret_info)
     ret_info->cluster = config->cluster_name;
     ret_info->version = PYR_VERSION;
     ret_info->client_address = server->node.client_address;
-    ret_info->uptime_ms = (io_now_mono_ns(server->io) - server->start_ns) / NS_PER_MS;
+    ret_info->uptime_ns = io_now_mono_ns(server->io) - server->start_ns;
     ret_info->time_ms = io_now_wall_ms(server->io);
-    ret_info->is_stopping = atomic_load(&server->is_stopping);
-    ret_info->memory_bytes = rss_bytes();
+    ret_info->unready_reason = atomic_load(&server->is_stopping) ? "the node is stopping" : "";
     ret_info->clients = clients.connections;
     ret_info->bytes_received = counters.bytes_received + clients.bytes_received;
     ret_info->bytes_sent = counters.bytes_sent + clients.bytes_sent;
@@ -571,6 +552,7 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                                    .stats = server->stats,
                                    .host = server->options.host,
                                    .recovery_ns = io_now_mono_ns(server->io) - server->start_ns,
+                                   .data_dir = config->data_dir,
                                    .ctx = server,
                                    .get_info = get_info,
                                    .health = get_health,
@@ -585,7 +567,11 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
         .tables = {{pages_routes, &server->pages, NULL},
                    {tracer_routes, server->tracer, NULL},
                    {http_api_routes, &server->api, http_api_prepare}}};
-    enum pyr_err err = http_open(&options, &server->http, reterr);
+    enum pyr_err err = pages_start_history(&server->pages, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    err = http_open(&options, &server->http, reterr);
     port_release(&server->http_port);
     if (err != PYR_OK) {
         err_wrap(reterr, "network.http_address");
@@ -639,6 +625,7 @@ static bool server_teardown(struct server *server)
 {
     http_api_stop(&server->api);
     http_close(server->http);
+    pages_stop_history(&server->pages);
     http_api_close(&server->api);
     port_release(&server->http_port);
     port_release(&server->kafka_port);

@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "io/process.h"
 #include "io/system.h"
 #include "partition/shard/shard.h"
 
@@ -102,9 +103,9 @@ static void publish_stats(struct worker *worker, uint64_t now_ns)
     numbers->messages_received =
         worker->received + processor_request_count(worker->options.processor);
     numbers->messages_rejected = atomic_load(&worker->refused);
-    stats_begin(slot, now_ns);
+    numbers->cpu_ns = process_thread_cpu_ns();
     broker_collect_stats(worker->broker, slot);
-    stats_publish(slot);
+    stats_publish(slot, now_ns);
 }
 
 /* Set whether socket activity wakes this worker's event loop. */

@@ -13,7 +13,6 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/strbuf.h"
 #include "base/time_units.h"
 
 #define VIEW_COUNT  3U
@@ -22,21 +21,20 @@
 #define ROWS_FIRST  16U
 #define CACHE_LINE  64U
 
-/* A snapshot and the capacity of its arrays. */
-struct stats_page {
-    struct stats_snapshot view;
-    size_t partition_capacity;
-    size_t peer_capacity;
-};
-
-struct stats_slot {
-    struct io *io;
-    struct stats_counters numbers; /* Owned by the writer. */
-    struct stats_page pages[VIEW_COUNT];
+/* The roles of three buffers. */
+struct exchange {
     uint32_t draft; /* The writer's buffer. */
     uint64_t due_ns;
     alignas(CACHE_LINE) _Atomic uint32_t ready;
     alignas(CACHE_LINE) uint32_t shown; /* The reader's buffer. */
+};
+
+struct stats_slot {
+    struct exchange counters_exchange;
+    struct exchange rows_exchange;
+    struct stats_counters numbers; /* Owned by the writer. */
+    struct stats_counters counters[VIEW_COUNT];
+    struct stats_rows rows[VIEW_COUNT];
 };
 
 struct stats {
@@ -62,11 +60,8 @@ enum pyr_err stats_create(struct io *io,
                        slot_count);
     }
     for (size_t index = 0; index < slot_count; index++) {
-        struct stats_slot *slot = &stats->slots[index];
-        slot->io = io;
-        slot->draft = 0;
-        slot->shown = 2;
-        atomic_init(&slot->ready, 1);
+        stats->slots[index].counters_exchange = (struct exchange){.ready = 1, .shown = 2};
+        stats->slots[index].rows_exchange = (struct exchange){.ready = 1, .shown = 2};
     }
     *ret_stats = stats;
     return PYR_OK;
@@ -79,8 +74,7 @@ void stats_destroy(struct stats *stats)
     }
     for (size_t index = 0; stats->slots && index < stats->slot_count; index++) {
         for (size_t page = 0; page < VIEW_COUNT; page++) {
-            io_free(stats->io, stats->slots[index].pages[page].view.partitions);
-            io_free(stats->io, stats->slots[index].pages[page].view.peers);
+            stats_rows_deinit(stats->io, &stats->slots[index].rows[page]);
         }
     }
     io_free(stats->io, stats->slots);
@@ -122,7 +116,7 @@ void stats_count(struct stats_counters *counters,
 
 bool stats_is_due(const struct stats_slot *slot, uint64_t now_ns)
 {
-    return now_ns >= slot->due_ns;
+    return now_ns >= slot->counters_exchange.due_ns;
 }
 
 /* Copy @from to @to, unless their sample counts are equal, which means that nothing changed. */
@@ -144,123 +138,106 @@ static void copy_numbers(struct stats_counters *to, const struct stats_counters 
     memcpy(&to->wal, &from->wal, offsetof(struct stats_wal, append_ns));
     copy_histogram(&to->wal.append_ns, &from->wal.append_ns);
     copy_histogram(&to->wal.flush_ns, &from->wal.flush_ns);
-    size_t rest = offsetof(struct stats_counters, messages_received);
+    size_t rest = offsetof(struct stats_counters, time_ns);
     memcpy((char *)to + rest, (const char *)from + rest, sizeof *to - rest);
 }
 
-void stats_begin(struct stats_slot *slot, uint64_t now_ns)
+/* Hand the writer's buffer to the reader. The next one is due after @intervals. Due times are
+ * multiples of the interval, so that every step of the history covers equally many intervals. */
+static void exchange_publish(struct exchange *exchange, uint64_t now_ns, uint64_t intervals)
 {
-    struct stats_snapshot *view = &slot->pages[slot->draft].view;
-    ASSERT(slot->draft < VIEW_COUNT);
-
-    view->time_ns = now_ns > 0 ? now_ns : 1;
-    view->partition_count = 0;
-    view->partitions_hidden = 0;
-    view->peer_count = 0;
-    view->unready_reason[0] = '\0';
-}
-
-/* Grow @rows to hold one more row. Return false if out of memory. */
-static bool rows_reserve(struct io *io,
-                         void **rows,
-                         size_t row_bytes,
-                         size_t count,
-                         size_t *capacity)
-{
-    ASSERT(count <= *capacity);
-    if (count < *capacity) {
-        return true;
-    }
-    size_t wanted = *capacity > 0 ? *capacity * 2 : ROWS_FIRST;
-    void *larger = io_alloc(io, wanted * row_bytes, CACHE_LINE);
-    if (!larger) {
-        return false;
-    }
-    if (count > 0) {
-        memcpy(larger, *rows, count * row_bytes);
-    }
-    io_free(io, *rows);
-    *rows = larger;
-    *capacity = wanted;
-    return true;
-}
-
-struct stats_partition *stats_add_partition(struct stats_slot *slot)
-{
-    struct stats_page *page = &slot->pages[slot->draft];
-    struct stats_snapshot *view = &page->view;
-    ASSERT(view->time_ns > 0);
-
-    void *rows = view->partitions;
-    bool has_space = rows_reserve(slot->io, &rows, sizeof *view->partitions, view->partition_count,
-                                  &page->partition_capacity);
-    view->partitions = rows;
-    if (!has_space) {
-        view->partitions_hidden++; /* BRD-2 */
-        return NULL;
-    }
-    struct stats_partition *row = &view->partitions[view->partition_count++];
-    memset(row, 0, sizeof *row);
-    return row;
-}
-
-struct stats_peer *stats_add_peer(struct stats_slot *slot)
-{
-    struct stats_page *page = &slot->pages[slot->draft];
-    struct stats_snapshot *view = &page->view;
-    ASSERT(view->time_ns > 0);
-
-    void *rows = view->peers;
-    bool has_space =
-        rows_reserve(slot->io, &rows, sizeof *view->peers, view->peer_count, &page->peer_capacity);
-    view->peers = rows;
-    if (!has_space) {
-        return NULL;
-    }
-    struct stats_peer *row = &view->peers[view->peer_count++];
-    memset(row, 0, sizeof *row);
-    return row;
-}
-
-void stats_set_unready(struct stats_slot *slot, const char *reason)
-{
-    struct stats_snapshot *view = &slot->pages[slot->draft].view;
-    struct strbuf text = strbuf_of(view->unready_reason, sizeof view->unready_reason);
-    ASSERT(view->time_ns > 0);
-    strbuf_put(&text, reason);
-}
-
-void stats_publish(struct stats_slot *slot)
-{
-    struct stats_snapshot *view = &slot->pages[slot->draft].view;
-    ASSERT(view->time_ns > 0);
-
-    copy_numbers(&view->counters, &slot->numbers);
-    uint64_t shares = 1 + view->partition_count / STATS_PARTITIONS_PER_INTERVAL;
-    slot->due_ns = view->time_ns + shares * STATS_INTERVAL_MS * NS_PER_MS;
-    uint32_t old = atomic_exchange(&slot->ready, slot->draft | VIEW_IS_NEW);
-    slot->draft = old & VIEW_NUMBER;
+    const uint64_t interval_ns = STATS_INTERVAL_MS * NS_PER_MS;
+    exchange->due_ns = (now_ns / interval_ns + intervals) * interval_ns;
+    exchange->draft =
+        atomic_exchange(&exchange->ready, exchange->draft | VIEW_IS_NEW) & VIEW_NUMBER;
     /* BRD-1: `draft`, the buffer to fill next, is not in use by the caller of stats_read(). */
-    ASSERT(slot->draft < VIEW_COUNT); /* BRD-1 */
+    ASSERT(exchange->draft < VIEW_COUNT); /* BRD-1 */
 }
 
-const struct stats_snapshot *stats_read(struct stats *stats, size_t index)
+static uint32_t exchange_read(struct exchange *exchange)
+{
+    if (atomic_load(&exchange->ready) & VIEW_IS_NEW) {
+        exchange->shown = atomic_exchange(&exchange->ready, exchange->shown) & VIEW_NUMBER;
+    }
+    return exchange->shown;
+}
+
+void stats_publish(struct stats_slot *slot, uint64_t now_ns)
+{
+    slot->numbers.time_ns = now_ns > 0 ? now_ns : 1;
+    copy_numbers(&slot->counters[slot->counters_exchange.draft], &slot->numbers);
+    exchange_publish(&slot->counters_exchange, now_ns, 1);
+}
+
+struct stats_rows *stats_draft_rows(struct stats_slot *slot, uint64_t now_ns)
+{
+    return now_ns >= slot->rows_exchange.due_ns ? &slot->rows[slot->rows_exchange.draft] : NULL;
+}
+
+void stats_publish_rows(struct stats_slot *slot, uint64_t now_ns)
+{
+    struct stats_rows *rows = &slot->rows[slot->rows_exchange.draft];
+    slot->numbers.summary = rows->summary;
+    exchange_publish(&slot->rows_exchange, now_ns,
+                     1 + rows->partition_count / STATS_PARTITIONS_PER_INTERVAL);
+    rows = &slot->rows[slot->rows_exchange.draft];
+    rows->summary = (struct stats_summary){0};
+    rows->partition_count = 0;
+    rows->group_count = 0;
+}
+
+/* Append a zeroed row to the array *@rows, and return it. Return NULL if out of memory. */
+static void *rows_add(struct io *io, void **rows, size_t row_bytes, size_t *count, size_t *capacity)
+{
+    if (*count == *capacity) {
+        size_t wanted = *capacity > 0 ? *capacity * 2 : ROWS_FIRST;
+        void *larger = io_alloc_raw(io, wanted * row_bytes, CACHE_LINE);
+        if (!larger) {
+            return NULL;
+        }
+        if (*count > 0) {
+            memcpy(larger, *rows, *count * row_bytes);
+        }
+        io_free(io, *rows);
+        *rows = larger;
+        *capacity = wanted;
+    }
+    return memset((char *)*rows + (*count)++ * row_bytes, 0, row_bytes);
+}
+
+struct stats_partition *stats_add_partition(struct io *io, struct stats_rows *rows)
+{
+    void *array = rows->partitions;
+    struct stats_partition *row =
+        rows_add(io, &array, sizeof *row, &rows->partition_count, &rows->partition_capacity);
+    rows->partitions = array;
+    rows->summary.omitted += !row; /* BRD-2 */
+    return row;
+}
+
+struct stats_group *stats_add_group(struct io *io, struct stats_rows *rows)
+{
+    void *array = rows->groups;
+    struct stats_group *row =
+        rows_add(io, &array, sizeof *row, &rows->group_count, &rows->group_capacity);
+    rows->groups = array;
+    rows->summary.omitted += !row;
+    return row;
+}
+
+void stats_rows_deinit(struct io *io, struct stats_rows *rows)
+{
+    io_free(io, rows->partitions);
+    io_free(io, rows->groups);
+}
+
+struct stats_snapshot stats_read(struct stats *stats, size_t index)
 {
     ASSERT(index < stats->slot_count);
 
     struct stats_slot *slot = &stats->slots[index];
-    if (atomic_load(&slot->ready) & VIEW_IS_NEW) {
-        slot->shown = atomic_exchange(&slot->ready, slot->shown) & VIEW_NUMBER;
-    }
-    return &slot->pages[slot->shown].view;
-}
-
-const char *stats_role_name(enum stats_role role)
-{
-    static const char *const names[STATS_ROLE_COUNT] = {"follower", "candidate", "leader",
-                                                        "learner", "failed"};
-    ASSERT(role < STATS_ROLE_COUNT);
-    return names[role];
+    return (struct stats_snapshot){&slot->counters[exchange_read(&slot->counters_exchange)],
+                                   &slot->rows[exchange_read(&slot->rows_exchange)]};
 }
 
 const char *stats_request_name(enum stats_request kind)

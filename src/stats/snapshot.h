@@ -3,23 +3,16 @@
  * Lock-free publication of per-shard statistics.
  *
  * A shard's state has no locks, so other threads must not read it. Instead the shard updates
- * private counters and, every STATS_INTERVAL_MS, copies them, along with the statistics of each
- * partition and peer, into its own struct stats_slot. That struct is a triple buffer: neither the
- * shard nor the reader ever waits, and the reader always sees a consistent snapshot.
- *
- * A shard publishes like this:
- *
- *      if (stats_is_due(slot, now_ns)) {
- *          stats_begin(slot, now_ns);
- *          row = stats_add_partition(slot);      once per partition
- *          stats_publish(slot);
- *      }
+ * private counters and, every STATS_INTERVAL_MS, copies them into its own struct stats_slot. It
+ * publishes a row for each of its partitions and consumer groups there too, but less often if it
+ * has many. The counters and the rows each pass through a triple buffer: neither the shard nor the
+ * reader ever waits, and the reader never sees a partial update.
  *
  * Invariants:
  *   BRD-1  A snapshot of the statistics does not change while it is being read, and a later read
  *          never returns an older snapshot.
- *   BRD-2  If a statistics snapshot has no memory left for a partition, it omits that partition and
- *          counts it in `partitions_hidden`.
+ *   BRD-2  If a statistics snapshot has no memory left for a partition or a consumer group, it
+ *          omits that row and counts it in `omitted`.
  *
  * Threads: only the shard's thread writes to its slot; one reader at a time calls stats_read.
  */
@@ -45,15 +38,6 @@ enum stats_request {
     STATS_REQUEST_COUNT,
 };
 
-enum stats_role {
-    STATS_ROLE_FOLLOWER,
-    STATS_ROLE_CANDIDATE,
-    STATS_ROLE_LEADER,
-    STATS_ROLE_LEARNER,
-    STATS_ROLE_FAILED, /* The log has failed and needs a restart. */
-    STATS_ROLE_COUNT,
-};
-
 /* Counters for one request category. */
 struct stats_requests {
     uint64_t done_count;
@@ -71,26 +55,74 @@ struct stats_wal {
     uint64_t flush_bytes;
     uint64_t roll_count;        /* WAL files started. */
     uint64_t active_bytes;      /* Size of the active WAL file. */
+    uint64_t waiting_ns;        /* How long pending appends have waited. */
+    uint64_t full_ns;           /* How long the disk has been full. */
     struct histogram append_ns; /* Time from append until durable. */
     struct histogram flush_ns;  /* Duration of one flush. */
 };
 
-/* The live counters of one shard. */
+struct stats_compression {
+    uint64_t input_bytes;
+    uint64_t output_bytes; /* Includes the batches that did not shrink. */
+    uint64_t duration_ns;
+};
+
+/* The cluster as shard 0 sees it. */
+struct stats_cluster {
+    uint32_t nodes;
+    uint32_t live_nodes;
+    uint32_t controller;
+    uint32_t link_count;
+
+    struct stats_link {
+        uint32_t node;
+        bool is_live;
+        uint64_t round_trip_ns;
+    } links[CLUSTER_SEED_NODES_MAX];
+
+    char unready_reason[STATS_WAITING_BYTES_MAX]; /* Why the node is not ready; empty if it is. */
+};
+
+/* Totals over the rows of a shard. */
+struct stats_summary {
+    uint64_t omitted; /* BRD-2 */
+    uint64_t segments;
+    uint64_t log_bytes;
+    uint64_t leaders;
+    uint64_t under_replicated;
+    uint64_t failed;
+    uint64_t replication_lag_ns; /* The maximum. */
+    uint64_t group_lag;
+    uint64_t cluster_partitions; /* This and the next field are set only on shard 0. */
+    uint64_t offline;
+};
+
+/* The counters of one shard. stats/metrics.c describes the fields of this and the next structs. */
 struct stats_counters {
     struct stats_requests requests[STATS_REQUEST_COUNT];
     struct stats_wal wal;
-    uint64_t messages_received; /* Mailbox messages. */
-    uint64_t messages_rejected; /* Rejected because the mailbox was full. */
+    uint64_t time_ns; /* When the counters were published; 0 if never. */
+    uint64_t cpu_ns;
+    uint64_t requests_running;
+    uint64_t messages_received;
+    uint64_t messages_rejected;
     uint64_t elections_started;
     uint64_t elections_won;
-    uint64_t repairs;     /* Corrupt ranges repaired from other replicas. */
-    uint64_t quarantined; /* Unexpected files moved to quarantine/; set only on shard 0. */
-    uint64_t cache_bytes; /* Current size of the write cache. */
+    uint64_t replicas;
+    uint64_t repairs;
+    uint64_t quarantined; /* Set only on shard 0. */
+    uint64_t cache_bytes;
+    uint64_t cache_unflushed_bytes;
     uint64_t cache_bytes_max;
     uint64_t compaction_backlog_bytes;
     uint64_t compaction_work_bytes;
     uint64_t compaction_removed_bytes;
     uint64_t compaction_errors;
+    uint64_t scrub_bytes;
+    uint64_t scrub_corruptions;
+    struct stats_compression compression;
+    struct stats_summary summary; /* Of the rows that were published last. */
+    struct stats_cluster cluster;
 };
 
 /* The leader's view of one follower. */
@@ -98,51 +130,76 @@ struct stats_follower {
     uint32_t node;
     bool is_live;
     bool is_learner;
-    int64_t end;     /* Acknowledged log end offset. */
-    uint64_t lag_ns; /* How long the follower has been lagging; 0 if it is in sync. */
+    int64_t end;
+    int64_t lag;
+    uint64_t lag_ns;
 };
 
 /* One replica of one partition. */
 struct stats_partition {
     char topic[TOPIC_NAME_BYTES_MAX + 1];
+    bool is_leader;
+    bool is_failed;
+    bool is_recovering;
     uint32_t number;
-    enum stats_role role;
-    bool is_recovering; /* The replica may have lost acknowledged, unsynced records in a crash. */
-    bool has_digest;
-    int32_t epoch;
-    uint32_t leader;      /* Node id; 0 if unknown. */
-    int64_t start;        /* Log start offset. */
-    int64_t commit;       /* High watermark. */
-    int64_t end;          /* Log end offset. */
-    uint64_t bytes;       /* Size on disk. */
-    uint64_t quarantined; /* Number of quarantined files. */
+    uint32_t epoch;
+    uint32_t leader;
+    uint32_t replicas; /* This and the next field are 0 except on the leader. */
+    uint32_t in_sync;
+    uint32_t follower_count;
+    const char *role;
+    int64_t start;
+    int64_t commit;
+    int64_t end;
+    uint64_t bytes;
+    uint64_t quarantined;
     /* The field `digest` is a hash of the log's batches below this offset. Unlike the offsets that
      * clients see, this offset also counts the entries that Pyralog writes to the log for its own
      * use. */
     int64_t digest_offset;
     uint64_t digest; /* Hash of all batches before digest_offset; equal on every replica. */
-    uint32_t follower_count;
     struct stats_follower followers[QUORUM_MEMBERS_MAX]; /* Set only on the leader. */
 };
 
-/* A shard's view of a peer node. Traffic counters come from the transport instead. */
-struct stats_peer {
-    uint32_t node;
-    bool is_live;           /* The failure detector considers the peer alive. */
-    uint64_t silent_ns;     /* Time since the peer's last heartbeat response. */
-    uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 if none. */
+/* The lag of one consumer group in one topic, as the group's coordinator sees it. */
+struct stats_group {
+    uint8_t name[GROUP_ID_BYTES_MAX];
+    char topic[TOPIC_NAME_BYTES_MAX + 1];
+    uint32_t name_bytes;
+    uint32_t members;
+    uint64_t lag;
+    uint64_t lag_max;
 };
 
-/* One consistent snapshot of a shard. */
-struct stats_snapshot {
-    uint64_t time_ns; /* Monotonic time; 0 if never published. */
-    struct stats_counters counters;
+/* The connection to another node. */
+struct stats_peer {
+    uint32_t node;
+    bool is_up;
+    bool is_live; /* This and the next field come from struct stats_link. */
+    uint64_t round_trip_ns;
+    char address[CONFIG_TEXT_BYTES_MAX];
+    uint64_t connects;
+    uint64_t frames_sent;
+    uint64_t bytes_sent;
+    uint64_t frames_lost;
+    uint64_t bytes_queued;
+};
+
+/* The partitions and consumer groups of one shard. A zeroed struct is empty. */
+struct stats_rows {
+    struct stats_summary summary;
     struct stats_partition *partitions;
     size_t partition_count;
-    size_t partitions_hidden; /* Number of partitions omitted for lack of memory. */
-    char unready_reason[STATS_WAITING_BYTES_MAX]; /* Why the node is not ready; empty if it is. */
-    struct stats_peer *peers;
-    size_t peer_count;
+    size_t partition_capacity;
+    struct stats_group *groups;
+    size_t group_count;
+    size_t group_capacity;
+};
+
+/* What a shard has published last. */
+struct stats_snapshot {
+    const struct stats_counters *counters;
+    const struct stats_rows *rows;
 };
 
 /* One completed request, for stats_count. */
@@ -178,32 +235,32 @@ void stats_count(struct stats_counters *counters,
                  enum stats_request kind,
                  const struct stats_response *response);
 
-/** Return whether it is time to publish: every STATS_INTERVAL_MS, or less often with thousands of
- * partitions. */
+/** Return whether it is time to publish the counters, which is every STATS_INTERVAL_MS. */
 bool stats_is_due(const struct stats_slot *slot, uint64_t now_ns);
 
-/** Start a new, empty snapshot. */
-void stats_begin(struct stats_slot *slot, uint64_t now_ns);
+/** Publish the counters. Never blocks. */
+void stats_publish(struct stats_slot *slot, uint64_t now_ns);
 
-/** Add zeroed statistics for one more partition to the snapshot. The pointer is valid until the
- * next call. If out of memory, return NULL and count the partition in partitions_hidden (BRD-2). */
-struct stats_partition *stats_add_partition(struct stats_slot *slot);
+/** Return the rows to fill next, or NULL if they are not due yet. They keep their contents until
+ * stats_publish_rows, so the caller may fill them in several steps. */
+struct stats_rows *stats_draft_rows(struct stats_slot *slot, uint64_t now_ns);
 
-/** Add zeroed statistics for one more peer node to the snapshot. Return NULL if out of memory. */
-struct stats_peer *stats_add_peer(struct stats_slot *slot);
+/** Publish the rows from stats_draft_rows. Never blocks. */
+void stats_publish_rows(struct stats_slot *slot, uint64_t now_ns);
 
-/** Mark the node as not ready. @reason is copied. */
-void stats_set_unready(struct stats_slot *slot, const char *reason);
+/** Add a zeroed partition to @rows. The pointer is valid until the next call. Return NULL if out of
+ * memory (BRD-2). */
+struct stats_partition *stats_add_partition(struct io *io, struct stats_rows *rows);
 
-/** Publish the snapshot. Never blocks. */
-void stats_publish(struct stats_slot *slot);
+/** Add a zeroed consumer group to @rows, like stats_add_partition. */
+struct stats_group *stats_add_group(struct io *io, struct stats_rows *rows);
+
+/** Free the memory of @rows, which must not belong to a slot. */
+void stats_rows_deinit(struct io *io, struct stats_rows *rows);
 
 /** Return the latest statistics that shard @index has published. They stay valid until the next
  * call with the same @index. Only one thread at a time may call this. */
-const struct stats_snapshot *stats_read(struct stats *stats, size_t index);
-
-/** Return the name of @role, such as "leader". */
-const char *stats_role_name(enum stats_role role);
+struct stats_snapshot stats_read(struct stats *stats, size_t index);
 
 /** Return the name of @kind, such as "produce". */
 const char *stats_request_name(enum stats_request kind);

@@ -29,8 +29,8 @@ PROCESS = "exit _exit abort quick_exit atexit signal sigaction setrlimit getenv 
 TOOLING = {"admin", "protocol/http"}
 # In src/: what only some modules or files may call.
 BOUND = [
-    # trace and profile write only to the stream that their caller passes.
-    (PRINTS, TOOLING | {"trace", "profile", "server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
+    # stats, trace and profile write only to the stream that their caller passes.
+    (PRINTS, TOOLING | {"stats", "trace", "profile", "server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
      "library code does not print: return an error or a log event"),
     # embed makes its handles before there is an io to ask; a thread in the resolver may outlast io.
     # profile belongs to the process, not to an io, and must not count its own memory.

@@ -22,6 +22,9 @@ enum {
     /* Every Nth in-sync check is thorough: it also verifies that caught-up followers still answer
      * heartbeats, and that the metadata served to clients names this node as the leader. */
     THOROUGH_CHECKS = 8,
+    /* A shard reports at most about this many high watermarks per check. With more partitions,
+     * they take turns. */
+    WATERMARKS_PER_CHECK = 512,
 };
 
 static int32_t in_sync_find(const struct leader_report *report, struct node_id node)
@@ -72,13 +75,23 @@ static void in_sync_check(struct hosted_partition *hosted, int32_t epoch, bool i
 
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
         uint8_t left = checks_left(hosted, peer, is_thorough);
+        bool is_lagging =
+            before->is_leading && consensus->matches[peer] < hosted->in_sync.committed;
+        next.lagging_checks[peer] = is_lagging ? hosted->in_sync.lagging_checks[peer] + 1 : 0;
         if (left > 0 && report->in_sync_count < VIEW_REPLICAS_MAX) {
             next.checks_left[report->in_sync_count] = left;
             report->in_sync[report->in_sync_count++] =
                 (uint16_t)consensus_peer(consensus, peer)->node.value;
         }
     }
+    uint32_t turns = 1 + hosted->broker->hosted_count / WATERMARKS_PER_CHECK;
+    uint32_t turn = hosted->key / hosted->broker->node->dir->shards;
+    bool is_its_turn = (hosted->broker->in_sync_checks + turn) % turns == 0;
+    report->high_watermark = is_its_turn || !before->is_leading
+                                 ? partition_record_bounds(hosted->partition).committed
+                                 : before->high_watermark;
     next.is_unreported = hosted->in_sync.is_unreported || !before->is_leading ||
+                         report->high_watermark != before->high_watermark ||
                          memcmp(before->in_sync, report->in_sync, sizeof report->in_sync) != 0;
     hosted->in_sync = next;
 }

@@ -193,6 +193,7 @@ static void row_add(struct leader_table *table, const struct leader_report *repo
     table->rows[table->row_count++] = (struct wire_leader){.log = report->log,
                                                            .epoch = report->epoch,
                                                            .is_leading = report->is_leading,
+                                                           .high_watermark = report->high_watermark,
                                                            .replicas = in_sync,
                                                            .replica_count = report->in_sync_count};
 }
@@ -301,7 +302,8 @@ static void on_row(struct broker_shard *broker,
 {
     struct leader_report report = {.log = row->log,
                                    .epoch = row->epoch,
-                                   .is_leading = row->is_leading};
+                                   .is_leading = row->is_leading,
+                                   .high_watermark = row->high_watermark};
     if (!epoch_is_valid(row->epoch) || !node_id_equal(epoch_node(row->epoch), from)) {
         return;
     }

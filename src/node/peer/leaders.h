@@ -7,7 +7,8 @@
  * the same node. Shard 0 updates the table and the metadata that clients are served, and sends the
  * changes of each event loop iteration to all peers in one LEADERS message. Among the reports on a
  * partition, the one with the highest epoch wins. The table is not persisted, and nothing but the
- * routing of clients depends on it.
+ * routing of clients and the metrics depends on it. A leader also reports its high watermark, at
+ * most once a second, so that a group coordinator on any node can compute consumer lag.
  *
  * The messages to a peer are numbered, and an idle node sends an empty one now and then. A receiver
  * that has missed one, or has just started, asks for a full list:

@@ -48,6 +48,10 @@ struct groups {
     uint32_t save_count;
     /* A group whose state could not be appended to `__offsets`; the append must be retried. */
     struct group *unsaved;
+    /* The progress of the current pass that measures consumer lag; see node/collect_stats.c. */
+    bool is_lag_measured;
+    size_t lag_cursor_bytes;
+    uint8_t lag_cursor[GROUP_ID_BYTES_MAX]; /* The name of the last group that was measured. */
 };
 
 /** If @hosted is a partition of `__offsets`, create its consumer group state (struct groups). Fails

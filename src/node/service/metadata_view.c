@@ -168,6 +168,7 @@ static void leader_store(struct view_partition *partition, const struct leader_r
         }
     }
     atomic_store_explicit(&partition->leader, word, memory_order_relaxed);
+    atomic_store_explicit(&partition->high_watermark, report->high_watermark, memory_order_relaxed);
 }
 
 void view_set_leader(struct broker_shard *broker, const struct leader_report *report)

@@ -36,8 +36,10 @@ struct broker_shard;
 struct view_partition {
     struct log_id log;
     _Atomic uint64_t leader; /* Private; see view_leader. */
-    uint32_t shard_key;      /* Selects the shard that handles this partition. */
-    uint32_t reassignments;  /* The number of reassignments so far. */
+    /* The last high watermark that a leader reported. It changes in place, and is for metrics. */
+    _Atomic int64_t high_watermark;
+    uint32_t shard_key;     /* Selects the shard that handles this partition. */
+    uint32_t reassignments; /* The number of reassignments so far. */
     /* The target replicas come first in `replicas`, starting with the preferred leader. The
      * replicas that a reassignment in progress removes follow them. */
     struct node_id replicas[VIEW_REPLICAS_MAX];

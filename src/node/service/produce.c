@@ -155,6 +155,28 @@ void produce_abandon(struct hosted_partition *hosted)
 
 /* -- Appends -- */
 
+/* Compress @batch into @buffer. Return its new size, or 0 if it should be stored as it is. */
+static size_t batch_compress(struct broker_shard *broker,
+                             enum batch_codec codec,
+                             struct bytes batch,
+                             struct bytes_mut buffer)
+{
+    struct batch_header header;
+    if (batch_header_read(batch, &header, NULL) != PYR_OK ||
+        batch_codec(&header) != BATCH_CODEC_NONE) {
+        return 0;
+    }
+    uint64_t start_ns = io_now_mono_ns(broker->io);
+    size_t bytes = compress_copy_batch(codec, batch, broker->compress_workspace, buffer);
+    if (broker->counters) {
+        struct stats_compression *compression = &broker->counters->compression;
+        compression->input_bytes += batch.count;
+        compression->output_bytes += bytes > 0 ? bytes : batch.count;
+        compression->duration_ns += io_now_mono_ns(broker->io) - start_ns;
+    }
+    return bytes;
+}
+
 /* Copy @batch to @buffer, compressed if the topic asks for that, and return the size of the copy.
  * Without memory for the codec, the batch stays uncompressed. */
 static size_t batch_copy(const struct hosted_partition *hosted,
@@ -170,8 +192,7 @@ static size_t batch_copy(const struct hosted_partition *hosted,
         workspace->data = io_alloc(broker->io, needed, COMPRESS_WORKSPACE_ALIGNMENT);
         workspace->count = workspace->data ? needed : 0;
     }
-    size_t bytes =
-        needed > 0 && workspace->data ? compress_copy_batch(codec, batch, *workspace, buffer) : 0;
+    size_t bytes = needed > 0 && workspace->data ? batch_compress(broker, codec, batch, buffer) : 0;
     if (bytes > 0) {
         return bytes;
     }

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests the HTTP endpoints: server/http.c, server/pages.c, protocol/http/route.c,
- * transport/http_client.c, server/endpoints.h, server/metrics.c, server/status.c and
- * console/assets.c.
+ * transport/http_client.c, stats/report.c and console/assets.c.
  */
 #include <arpa/inet.h>
 #include <cjson/cJSON.h>
@@ -28,16 +27,16 @@ struct http_case {
     char *response;
 };
 
-static void get_info(void *ctx, struct server_info *ret_facts)
+static void get_info(void *ctx, struct stats_node *ret_facts)
 {
     const struct http_case *c = ctx;
-    *ret_facts = (struct server_info){
+    *ret_facts = (struct stats_node){
         .node = 2,
         .cluster = "west \"1\"",
         .version = "9.9",
         .client_address = "127.0.0.1:9202",
-        .uptime_ms = 5000,
-        .is_stopping = c->is_stopping,
+        .uptime_ns = 5000000000,
+        .unready_reason = c->is_stopping ? "the node is stopping" : "",
         .peer_count = 1,
         .peers = {{.node = 3, .is_up = true, .address = "127.0.0.1:9213", .bytes_sent = 77}},
     };
@@ -49,9 +48,9 @@ static const char *get_health(void *ctx)
 }
 
 /* Publish one partition that this node leads, with one lagging follower. */
-static void publish(struct stats *stats)
+static void publish(const struct http_case *c)
 {
-    struct stats_slot *slot = stats_slot(stats, 0);
+    struct stats_slot *slot = stats_slot(c->stats, 0);
     struct stats_counters *numbers = stats_counters(slot);
     for (uint64_t number = 1; number <= 100; number++) {
         struct stats_response response = {.records = 10,
@@ -61,26 +60,26 @@ static void publish(struct stats *stats)
     }
     numbers->wal.append_count = 100;
     histogram_record(&numbers->wal.flush_ns, 2000000, 3);
-    stats_begin(slot, 1);
-    struct stats_partition *row = stats_add_partition(slot);
+    struct stats_partition *row = stats_add_partition(c->io, stats_draft_rows(slot, 1));
     assert_non_null(row);
     (void)snprintf(row->topic, sizeof row->topic, "orders");
     row->number = 7;
-    row->role = STATS_ROLE_LEADER;
+    row->role = "leader";
+    row->in_sync = 2;
     row->epoch = 3 * EPOCH_NODES + 2;
     row->leader = 2;
     row->commit = 990;
     row->end = 1000;
-    row->has_digest = true;
+    row->digest_offset = 990;
     row->digest = 0xab;
     row->follower_count = 2;
     row->followers[0] =
         (struct stats_follower){.node = 3, .is_live = true, .end = 990, .lag_ns = 1500000};
     row->followers[1] = (struct stats_follower){.node = 4, .is_live = true, .end = 1000};
-    struct stats_peer *link = stats_add_peer(slot);
-    assert_non_null(link);
-    *link = (struct stats_peer){.node = 3, .is_live = true, .round_trip_ns = 250000};
-    stats_publish(slot);
+    numbers->cluster.link_count = 1;
+    numbers->cluster.links[0] = (struct stats_link){3, true, 250000};
+    stats_publish_rows(slot, 1);
+    stats_publish(slot, 1);
 }
 
 static void begin(struct http_case *c)
@@ -92,6 +91,7 @@ static void begin(struct http_case *c)
     c->pages = calloc(1, sizeof *c->pages);
     *c->pages = (struct pages){.io = c->io,
                                .stats = c->stats,
+                               .data_dir = ".",
                                .ctx = c,
                                .get_info = get_info,
                                .health = get_health,
@@ -165,7 +165,7 @@ TEST(http, serves_status_as_json)
 {
     struct http_case c;
     begin(&c);
-    publish(c.stats);
+    publish(&c);
 
     cJSON *status = cJSON_Parse(http_request(&c, "GET", "/status", 200));
 
@@ -220,17 +220,18 @@ TEST(http, serves_prometheus_metrics)
         "\nwal_append_total{shard=\"0\"} 100\n",
         "\nwal_fsync_duration_seconds_bucket{shard=\"0\",le=\"0.001\"} 0\n",
         "\nwal_fsync_duration_seconds_bucket{shard=\"0\",le=\"0.0025\"} 3\n",
-        "\nwal_fsync_duration_seconds_sum{shard=\"0\"} 0.006\n",
+        "\nwal_fsync_duration_seconds_sum{shard=\"0\"} 0.006000000\n",
         "\npyralog_writes_total{shard=\"0\"} 100\n",
         "\npyralog_write_duration_seconds_bucket{shard=\"0\",le=\"+Inf\"} 100\n",
         "\nepoch_number{topic=\"orders\",partition=\"7\"} 3074\n",
         "\nisr_count{topic=\"orders\",partition=\"7\"} 2\n",
-        "\npyralog_replication_lag_seconds{topic=\"orders\",partition=\"7\",node=\"3\"} 0.0015\n",
+        "\npyralog_replication_lag_seconds{topic=\"orders\",partition=\"7\",node=\"3\"} "
+        "0.001500000\n",
         "\npyralog_peer_up{node=\"3\"} 1\n",
     };
     struct http_case c;
     begin(&c);
-    publish(c.stats);
+    publish(&c);
 
     const char *text = http_request(&c, "GET", "/metrics", 200);
 
@@ -249,15 +250,13 @@ TEST(http, serves_probes)
 
     CHECK_TEXT(http_request(&c, "GET", "/health", 200), "ok\n");
     CHECK_TEXT(http_request(&c, "GET", "/ready", 503), "the node is starting\n");
-    publish(c.stats);
+    publish(&c);
     CHECK_TEXT(http_request(&c, "GET", "/ready", 200), "ok\n");
-    struct stats_slot *slot = stats_slot(c.stats, 1);
-    stats_begin(slot, 1);
-    stats_set_unready(slot, "2 of 3 nodes are missing");
-    stats_publish(slot);
+    struct stats_slot *slot = stats_slot(c.stats, 0);
+    char *reason = stats_counters(slot)->cluster.unready_reason;
+    (void)snprintf(reason, STATS_WAITING_BYTES_MAX, "2 of 3 nodes are missing");
+    stats_publish(slot, 2);
     CHECK_TEXT(http_request(&c, "GET", "/ready", 503), "2 of 3 nodes are missing\n");
-    stats_begin(slot, 2);
-    stats_publish(slot);
     c.is_stopping = true;
     CHECK_TEXT(http_request(&c, "GET", "/ready", 503), "the node is stopping\n");
     CHECK_TEXT(http_request(&c, "GET", "/health", 200), "ok\n");

@@ -26,18 +26,24 @@ static void stats_end(struct io *io, struct stats *stats)
     io_destroy(io);
 }
 
-/* Publish @count partitions that all end at @end. */
-static void publish(struct stats_slot *slot, uint64_t now_ns, size_t count, int64_t end)
+/* Publish the counters, and @count partitions that all end at @end. */
+static void publish(struct io *io,
+                    struct stats_slot *slot,
+                    uint64_t now_ns,
+                    size_t count,
+                    int64_t end)
 {
-    stats_begin(slot, now_ns);
+    struct stats_rows *rows = stats_draft_rows(slot, UINT64_MAX);
     for (size_t number = 0; number < count; number++) {
-        struct stats_partition *row = stats_add_partition(slot);
+        struct stats_partition *row = stats_add_partition(io, rows);
         if (row) {
             row->number = (uint32_t)number;
             row->end = end;
         }
     }
-    stats_publish(slot);
+    rows->summary.log_bytes = (uint64_t)end;
+    stats_publish_rows(slot, now_ns);
+    stats_publish(slot, now_ns);
 }
 
 TEST(stats, is_empty_before_the_first_publish)
@@ -45,10 +51,10 @@ TEST(stats, is_empty_before_the_first_publish)
     struct io *io;
     struct stats *stats = stats_new(&io, 2);
 
-    const struct stats_snapshot *view = stats_read(stats, 1);
+    struct stats_snapshot view = stats_read(stats, 1);
 
-    CHECK_INT(view->time_ns, 0);
-    CHECK_INT(view->partition_count, 0);
+    CHECK_INT(view.counters->time_ns, 0);
+    CHECK_INT(view.rows->partition_count, 0);
     CHECK_INT(stats_slot_count(stats), 2);
     stats_end(io, stats);
 }
@@ -59,20 +65,21 @@ TEST(stats, keeps_a_snapshot_stable_while_it_is_read)
     struct io *io;
     struct stats *stats = stats_new(&io, 1);
     struct stats_slot *slot = stats_slot(stats, 0);
-    publish(slot, 1 * MS, 3, 100);
-    const struct stats_snapshot *view = stats_read(stats, 0);
+    publish(io, slot, 1 * MS, 3, 100);
+    struct stats_snapshot view = stats_read(stats, 0);
 
     for (uint64_t turn = 2; turn < 9; turn++) {
-        publish(slot, turn * MS, 20, (int64_t)turn * 100);
+        publish(io, slot, turn * MS, 20, (int64_t)turn * 100);
     }
 
-    CHECK_INT(view->partition_count, 3);
-    CHECK_INT(view->partitions[2].end, 100);
+    CHECK_INT(view.counters->time_ns, 1 * MS);
+    CHECK_INT(view.rows->partition_count, 3);
+    CHECK_INT(view.rows->partitions[2].end, 100);
     view = stats_read(stats, 0);
-    CHECK_INT(view->partition_count, 20);
-    CHECK_INT(view->partitions[19].number, 19);
-    CHECK_INT(view->partitions[19].end, 800);
-    CHECK(stats_read(stats, 0) == view);
+    CHECK_INT(view.rows->partition_count, 20);
+    CHECK_INT(view.rows->partitions[19].number, 19);
+    CHECK_INT(view.rows->partitions[19].end, 800);
+    CHECK(stats_read(stats, 0).rows == view.rows);
     stats_end(io, stats);
 }
 
@@ -91,17 +98,17 @@ TEST(stats, publishes_all_counters)
             stats_count(numbers, STATS_REQUEST_FETCH, &(struct stats_response){.is_failed = true});
         }
         numbers->messages_received = turn;
-        publish(slot, turn * MS, 0, 0);
+        publish(io, slot, turn * MS, 0, 0);
 
-        const struct stats_snapshot *view = stats_read(stats, 0);
-        const struct stats_requests *produce = &view->counters.requests[STATS_REQUEST_PRODUCE];
+        const struct stats_counters *view = stats_read(stats, 0).counters;
+        const struct stats_requests *produce = &view->requests[STATS_REQUEST_PRODUCE];
         CHECK_INT(produce->done_count, turn / 3);
         CHECK_INT(produce->records, turn / 3 * 10);
         CHECK_INT(produce->bytes, turn / 3 * 500);
         CHECK_INT(produce->latency_ns.count, turn / 3);
         CHECK_INT(produce->latency_ns.max, turn / 3 * 3);
-        CHECK_INT(view->counters.requests[STATS_REQUEST_FETCH].failed_count, turn / 3);
-        CHECK_INT(view->counters.messages_received, turn);
+        CHECK_INT(view->requests[STATS_REQUEST_FETCH].failed_count, turn / 3);
+        CHECK_INT(view->messages_received, turn);
     }
     stats_end(io, stats);
 }
@@ -114,46 +121,37 @@ TEST(stats, counts_the_partitions_for_which_there_was_no_memory)
     struct stats_slot *slot = stats_slot(stats, 0);
 
     io_testing_fail_allocation(io, 2);
-    publish(slot, 1 * MS, 18, 5);
+    publish(io, slot, 1 * MS, 18, 5);
 
-    const struct stats_snapshot *view = stats_read(stats, 0);
-    CHECK_INT(view->partition_count + view->partitions_hidden, 18);
-    CHECK_INT(view->partitions_hidden, 1);
+    struct stats_snapshot view = stats_read(stats, 0);
+    CHECK_INT(view.rows->partition_count, 17);
+    CHECK_INT(view.counters->summary.omitted, 1);
     stats_end(io, stats);
 }
 
-TEST(stats, publishes_less_often_with_many_partitions)
+/* /ready and the rates of the history must stay current on a node with many partitions. */
+TEST(stats, publishes_only_the_rows_less_often_with_many_partitions)
 {
     struct io *io;
     struct stats *stats = stats_new(&io, 1);
     struct stats_slot *slot = stats_slot(stats, 0);
     CHECK(stats_is_due(slot, 0));
 
-    publish(slot, 1 * MS, 1, 0);
+    publish(io, slot, 1 * MS, STATS_PARTITIONS_PER_INTERVAL, 0);
 
-    CHECK(!stats_is_due(slot, (0 + STATS_INTERVAL_MS) * MS));
-    CHECK(stats_is_due(slot, (1 + STATS_INTERVAL_MS) * MS));
-    publish(slot, 1 * MS, STATS_PARTITIONS_PER_INTERVAL, 0);
-    CHECK(!stats_is_due(slot, (1 + STATS_INTERVAL_MS) * MS));
-    CHECK(stats_is_due(slot, (1 + 2 * STATS_INTERVAL_MS) * MS));
-    stats_end(io, stats);
-}
-
-static void add_without_begin(void *ctx)
-{
-    (void)stats_add_partition(ctx);
-}
-
-TEST(stats, aborts_on_a_row_outside_a_snapshot)
-{
-    struct io *io;
-    struct stats *stats = stats_new(&io, 1);
-
-    EXPECT_ABORT(add_without_begin, stats_slot(stats, 0));
+    CHECK(!stats_is_due(slot, STATS_INTERVAL_MS * MS - 1));
+    CHECK(stats_is_due(slot, STATS_INTERVAL_MS * MS));
+    CHECK(!stats_draft_rows(slot, 2 * STATS_INTERVAL_MS * MS - 1));
+    CHECK(stats_draft_rows(slot, 2 * STATS_INTERVAL_MS * MS));
+    for (uint64_t turn = 2; turn < 6; turn++) {
+        stats_publish(slot, turn * MS);
+        CHECK_INT(stats_read(stats, 0).rows->partition_count, STATS_PARTITIONS_PER_INTERVAL);
+    }
     stats_end(io, stats);
 }
 
 struct writer {
+    struct io *io;
     struct stats_slot *slot;
     uint64_t view_count;
     _Atomic bool is_done;
@@ -165,7 +163,7 @@ static void *write_views(void *ctx)
     struct writer *writer = ctx;
     for (uint64_t turn = 1; turn <= writer->view_count; turn++) {
         stats_counters(writer->slot)->messages_received = turn;
-        publish(writer->slot, turn, turn % 40, (int64_t)turn);
+        publish(writer->io, writer->slot, turn, turn % 40, (int64_t)turn);
     }
     atomic_store(&writer->is_done, true);
     return NULL;
@@ -176,7 +174,9 @@ TEST(stats, is_consistent_under_concurrent_writes)
 {
     struct io *io;
     struct stats *stats = stats_new(&io, 1);
-    struct writer writer = {.slot = stats_slot(stats, 0), .view_count = case_scale(200000)};
+    struct writer writer = {.io = io,
+                            .slot = stats_slot(stats, 0),
+                            .view_count = case_scale(200000)};
     pthread_t thread;
     assert_int_equal(pthread_create(&thread, NULL, write_views, &writer), 0);
 
@@ -185,43 +185,19 @@ TEST(stats, is_consistent_under_concurrent_writes)
     bool is_last = false;
     while (!is_last) {
         is_last = atomic_load(&writer.is_done);
-        const struct stats_snapshot *view = stats_read(stats, 0);
-        mistakes += view->time_ns < newest || view->counters.messages_received != view->time_ns ||
-                    view->partition_count != view->time_ns % 40;
-        for (size_t row = 0; row < view->partition_count; row++) {
-            mistakes += view->partitions[row].end != (int64_t)view->time_ns;
+        struct stats_snapshot view = stats_read(stats, 0);
+        uint64_t turn = view.rows->summary.log_bytes;
+        mistakes += view.counters->time_ns < newest ||
+                    view.counters->messages_received != view.counters->time_ns ||
+                    view.rows->partition_count != turn % 40;
+        for (size_t row = 0; row < view.rows->partition_count; row++) {
+            mistakes += view.rows->partitions[row].end != (int64_t)turn;
         }
-        newest = view->time_ns;
+        newest = view.counters->time_ns;
     }
 
     CHECK_INT(pthread_join(thread, NULL), 0);
     CHECK_INT(mistakes, 0);
     CHECK_INT(newest, writer.view_count);
     stats_end(io, stats);
-}
-
-TEST(stats, sets_and_clears_the_unready_reason)
-{
-    struct io *io;
-    struct stats *stats = stats_new(&io, 1);
-    struct stats_slot *slot = stats_slot(stats, 0);
-
-    stats_begin(slot, 1);
-    stats_set_unready(slot, "two nodes are missing");
-    stats_publish(slot);
-    CHECK_TEXT(stats_read(stats, 0)->unready_reason, "two nodes are missing");
-    for (uint64_t turn = 2; turn < 6; turn++) {
-        publish(slot, turn, 0, 0);
-        CHECK_TEXT(stats_read(stats, 0)->unready_reason, "");
-    }
-    stats_end(io, stats);
-}
-
-/* These names appear in the status JSON. */
-TEST(stats, names_roles_and_requests)
-{
-    CHECK_TEXT(stats_role_name(STATS_ROLE_LEADER), "leader");
-    CHECK_TEXT(stats_role_name(STATS_ROLE_FAILED), "failed");
-    CHECK_TEXT(stats_request_name(STATS_REQUEST_PRODUCE), "produce");
-    CHECK_TEXT(stats_request_name(STATS_REQUEST_KV), "kv");
 }

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The resources that this process uses, as the kernel reports them. These calls bypass struct io,
+ * because only the metrics use them and nothing in the engine depends on their results.
+ */
+#ifndef IO_PROCESS_H
+#define IO_PROCESS_H
+
+#include <stdint.h>
+
+/* A value that the kernel does not report is 0. */
+struct process_usage {
+    uint32_t pid;
+    uint64_t cpu_ns; /* User and system time of all threads. */
+    uint64_t cpu_system_ns;
+    uint64_t resident_bytes;
+    uint64_t disk_total_bytes;
+    uint64_t disk_used_bytes;
+    uint64_t disk_free_bytes; /* Excludes the blocks that are reserved for root. */
+};
+
+/** Return the usage of this process, and of the file system that contains @path. May block. */
+struct process_usage process_read_usage(const char *path);
+
+/** Return the CPU time of the calling thread. */
+uint64_t process_thread_cpu_ns(void);
+
+#endif /* IO_PROCESS_H */

@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Collects the statistics of the storage engine, which nodes and embedded stores have in common.
+ * The functions read only values in memory, and run on the thread that drives the shard.
+ */
+#ifndef PARTITION_COLLECT_STATS_H
+#define PARTITION_COLLECT_STATS_H
+
+#include "partition/shard/shard.h"
+#include "stats/snapshot.h"
+
+/** Update @counters from the WAL, the write cache and the background jobs of @shard. */
+void shard_collect_stats(const struct shard *shard, struct stats_counters *counters);
+
+/** Add a row with the name, offsets and size of @partition to @rows, and add it to their summary.
+ * Return the row, or NULL if out of memory. */
+struct stats_partition *partition_collect_stats(const struct partition *partition,
+                                                struct stats_rows *rows);
+
+/** Call partition_collect_stats for every log of the embedded @shard. */
+void shard_collect_logs(const struct shard *shard, struct stats_rows *rows);
+
+#endif /* PARTITION_COLLECT_STATS_H */

@@ -1,0 +1,545 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "stats/metrics.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+/* clang-format off */
+
+#define STORAGE(value)                                                                    \
+    _Generic((value), uint64_t: METRIC_U64, int64_t: METRIC_I64, uint32_t: METRIC_U32,    \
+             bool: METRIC_BOOL, char *: METRIC_CHARS, const char *: METRIC_STRING,        \
+             struct histogram: METRIC_HISTOGRAM, struct usage_timing: METRIC_TIMING)
+
+/* A member of the struct ROW that nodes and embedded stores both have, or only nodes. */
+#define BOTH(member) offsetof(ROW, member), STORAGE(((ROW *)0)->member), false
+#define NODE(member) offsetof(ROW, member), STORAGE(((ROW *)0)->member), true
+
+struct info_row {
+    bool is_present;
+};
+
+#define ROW struct info_row
+static const struct metric info_table[] = {
+    {"pyralog_info", NULL, BOTH(is_present), "Always 1. An embedded store reports node 0."},
+    {0},
+};
+#undef ROW
+
+#define ROW struct stats_node
+static const struct metric node_table[] = {
+    {NULL, "node", NODE(node), "Node id."},
+    {NULL, "cluster", NODE(cluster), "Cluster name."},
+    {NULL, "version", NODE(version), "Version of Pyralog."},
+    {NULL, "pid", NODE(process.pid), "Process id."},
+    {NULL, "time_ms", NODE(time_ms), "Wall-clock time."},
+    {"pyralog_uptime_seconds", "uptime_ms", BOTH(uptime_ns),
+     "Time since the node started or the store was opened."},
+    {"pyralog_healthy", "is_healthy", NODE(is_healthy), "1 if /health returns 200."},
+    {"pyralog_ready", "is_ready", NODE(is_ready), "1 if the node is ready to serve clients."},
+    {NULL, "unready", NODE(unready_reason), "Why the node is not ready."},
+    {NULL, "client_address", NODE(client_address), "Address for native clients."},
+    {"pyralog_clients", "clients", NODE(clients), "Open client connections."},
+    {"pyralog_network_received_bytes_total", "bytes_received", NODE(bytes_received),
+     "Bytes received from clients and other nodes."},
+    {"pyralog_network_sent_bytes_total", "bytes_sent", NODE(bytes_sent),
+     "Bytes sent to clients and other nodes."},
+    {"pyralog_cpu_seconds_total", "cpu_ms", BOTH(process.cpu_ns),
+     "User and system CPU time of the process."},
+    {"pyralog_cpu_system_seconds_total", NULL, BOTH(process.cpu_system_ns),
+     "CPU time that the process has spent in the kernel."},
+    {"pyralog_resident_bytes", "memory_bytes", BOTH(process.resident_bytes),
+     "Resident memory of the process."},
+    {"pyralog_disk_total_bytes", "disk_total_bytes", BOTH(process.disk_total_bytes),
+     "Size of the file system that holds the data directory."},
+    {"pyralog_disk_used_bytes", "disk_used_bytes", BOTH(process.disk_used_bytes),
+     "Space used on the file system that holds the data directory."},
+    {"pyralog_disk_free_bytes", "disk_free_bytes", BOTH(process.disk_free_bytes),
+     "Space available on the file system that holds the data directory."},
+    {0},
+};
+#undef ROW
+
+#define ROW struct stats_counters
+static const struct metric cluster_table[] = {
+    {"pyralog_cluster_nodes", NULL, NODE(cluster.nodes), "Nodes in the cluster."},
+    {"pyralog_cluster_live_nodes", "live_nodes", NODE(cluster.live_nodes),
+     "Nodes that this node has recently heard from, including itself."},
+    {"pyralog_controller", "controller", NODE(cluster.controller),
+     "Node id of the controller, or 0 if this node knows no live controller."},
+    {"pyralog_cluster_partitions", NULL, NODE(summary.cluster_partitions),
+     "Partitions in the whole cluster."},
+    {"pyralog_offline_partitions", "offline_partitions", NODE(summary.offline),
+     "Partitions in the whole cluster for which this node knows no leader."},
+    {0},
+};
+
+#define PRODUCE(member) NODE(requests[STATS_REQUEST_PRODUCE].member)
+#define FETCH(member)   NODE(requests[STATS_REQUEST_FETCH].member)
+
+static const struct metric shard_table[] = {
+    {"pyralog_writes_total", NULL, PRODUCE(done_count), "Produce requests that were acknowledged."},
+    {"pyralog_write_errors_total", NULL, PRODUCE(failed_count), "Produce requests that failed."},
+    {"pyralog_written_records_total", NULL, PRODUCE(records), "Records that were acknowledged."},
+    {"pyralog_written_bytes_total", NULL, PRODUCE(bytes),
+     "Bytes of acknowledged batches, as the producers sent them."},
+    {"pyralog_write_duration_seconds", NULL, PRODUCE(latency_ns), "Produce request latency."},
+    {"pyralog_reads_total", NULL, FETCH(done_count), "Fetch requests served."},
+    {"pyralog_read_errors_total", NULL, FETCH(failed_count), "Fetch requests that failed."},
+    {"pyralog_read_bytes_total", NULL, FETCH(bytes), "Bytes returned by fetches."},
+    {"pyralog_read_duration_seconds", NULL, FETCH(latency_ns),
+     "Fetch request latency, excluding the wait for new records."},
+    {"pyralog_requests_in_progress", NULL, NODE(requests_running),
+     "Requests in progress, including fetches that wait for new records."},
+    {"pyralog_shard_cpu_seconds_total", "cpu_ms", NODE(cpu_ns), "CPU time of the shard's thread."},
+    {"wal_append_total", "appends", BOTH(wal.append_count), "Batches made durable in the WAL."},
+    {"wal_append_bytes_total", "append_bytes", BOTH(wal.append_bytes),
+     "Bytes of batches made durable in the WAL."},
+    {"wal_append_duration_seconds", "append_us", BOTH(wal.append_ns),
+     "Time from an append until it is durable."},
+    {"wal_flush_total", "flushes", BOTH(wal.flush_count), "WAL flushes (write and fsync)."},
+    {"wal_flush_bytes_total", "flush_bytes", BOTH(wal.flush_bytes),
+     "Bytes written by WAL flushes."},
+    {"wal_fsync_duration_seconds", "flush_us", BOTH(wal.flush_ns),
+     "Duration of one WAL write and fsync."},
+    {"wal_segment_rotations_total", "wal_files_started", BOTH(wal.roll_count),
+     "WAL files started."},
+    {"wal_active_segment_bytes", NULL, BOTH(wal.active_bytes), "Size of the active WAL file."},
+    {"pyralog_wal_waiting_seconds", NULL, BOTH(wal.waiting_ns),
+     "How long pending appends have been waiting for the WAL."},
+    {"pyralog_disk_full_seconds", NULL, BOTH(wal.full_ns),
+     "How long the disk has been full, or 0 if it is not."},
+    {"pyralog_cache_bytes", "cache_bytes", BOTH(cache_bytes), "Bytes in the write cache."},
+    {"pyralog_cache_unflushed_bytes", NULL, BOTH(cache_unflushed_bytes),
+     "Bytes in the write cache that are not yet written to segments."},
+    {"pyralog_cache_max_bytes", "cache_bytes_max", BOTH(cache_bytes_max),
+     "Size limit of the write cache."},
+    {"pyralog_compression_input_bytes_total", NULL, BOTH(compression.input_bytes),
+     "Bytes that the node or store tried to compress. Excludes compression by producers."},
+    {"pyralog_compression_output_bytes_total", NULL, BOTH(compression.output_bytes),
+     "Bytes stored after compression. The compression ratio is input bytes divided by this."},
+    {"pyralog_compression_seconds_total", NULL, BOTH(compression.duration_ns),
+     "Time spent compressing batches."},
+    {"pyralog_compaction_backlog_bytes", "compaction_backlog_bytes", BOTH(compaction_backlog_bytes),
+     "Bytes in closed segments of compacted partitions that have not been compacted yet."},
+    {"pyralog_compaction_processed_bytes_total", NULL, BOTH(compaction_work_bytes),
+     "Bytes that compaction has read, plus those that it has decompressed."},
+    {"pyralog_compaction_removed_bytes_total", NULL, BOTH(compaction_removed_bytes),
+     "Bytes of disk space that compaction has freed."},
+    {"pyralog_compaction_errors_total", NULL, BOTH(compaction_errors),
+     "Compactions that failed. The server log has the reason."},
+    {"pyralog_scrub_bytes_total", NULL, BOTH(scrub_bytes),
+     "Bytes that the background scan for corruption has verified."},
+    {"pyralog_scrub_corruptions_total", NULL, BOTH(scrub_corruptions),
+     "Corrupt ranges that the background scan has found."},
+    {"pyralog_repairs_total", NULL, NODE(repairs),
+     "Corrupt log ranges repaired from other replicas; indicates a failing disk."},
+    {"pyralog_quarantine_files", NULL, BOTH(quarantined),
+     "Unexpected files that were set aside in the quarantine directory."},
+    {"pyralog_replicas", "partitions", BOTH(replicas), "Partition replicas on the shard."},
+    {"pyralog_segments", NULL, BOTH(summary.segments), "Segments of the shard's replicas."},
+    {"pyralog_log_bytes", "log_bytes", BOTH(summary.log_bytes),
+     "Size of the segments of the shard's replicas."},
+    {"pyralog_leaders", "leaders", NODE(summary.leaders), "Partitions that the shard leads."},
+    {"pyralog_under_replicated_partitions", "under_replicated", NODE(summary.under_replicated),
+     "Partitions that the shard leads and that have a replica out of sync."},
+    {"pyralog_failed_replicas", NULL, NODE(summary.failed),
+     "Replicas that have stopped and need an operator. The server log has the reason."},
+    {"pyralog_replication_lag_max_seconds", NULL, NODE(summary.replication_lag_ns),
+     "Highest replication lag of any follower of the partitions that the shard leads."},
+    {"pyralog_elections_total", "elections", NODE(elections_started),
+     "Leader elections started by local replicas."},
+    {"pyralog_elections_won_total", "elections_won", NODE(elections_won),
+     "Leader elections won by local replicas."},
+    {"pyralog_mailbox_messages_total", "messages", NODE(messages_received),
+     "Frames and inter-shard messages received by the shard."},
+    {"pyralog_mailbox_refused_total", "messages_rejected", NODE(messages_rejected),
+     "Messages to a shard (worker thread) that were rejected because its queue was full."},
+    {"pyralog_stats_omitted", NULL, BOTH(summary.omitted),
+     "Partitions and consumer groups that are missing from the statistics for lack of memory."},
+    {0},
+};
+#undef ROW
+
+#define ROW struct stats_requests
+static const struct metric request_table[] = {
+    {NULL, "done", NODE(done_count), "Requests that succeeded."},
+    {NULL, "failed", NODE(failed_count), "Requests that failed."},
+    {NULL, "records", NODE(records), "Records written."},
+    {NULL, "bytes", NODE(bytes), "Bytes written or returned."},
+    {NULL, "latency_us", NODE(latency_ns), "Latency of the requests that succeeded."},
+    {0},
+};
+#undef ROW
+
+#define ROW struct stats_peer
+static const struct metric peer_table[] = {
+    {NULL, "address", NODE(address), "Address of the peer."},
+    {NULL, "is_up", NODE(is_up), "The connection to the peer is open."},
+    {"pyralog_peer_up", "is_live", NODE(is_live), "1 if the peer responds to heartbeats."},
+    {"pyralog_peer_round_trip_seconds", "round_trip_us", NODE(round_trip_ns),
+     "Round-trip time of the last timed heartbeat to the peer."},
+    {"pyralog_peer_connects_total", "connects", NODE(connects), "Connections opened to the peer."},
+    {"pyralog_peer_sent_bytes_total", "bytes_sent", NODE(bytes_sent), "Bytes sent to the peer."},
+    {"pyralog_peer_queued_bytes", "bytes_queued", NODE(bytes_queued),
+     "Bytes waiting to be sent to the peer."},
+    {NULL, "frames_sent", NODE(frames_sent), "Frames sent to the peer."},
+    {NULL, "frames_lost", NODE(frames_lost), "Frames dropped when a connection closed."},
+    {0},
+};
+#undef ROW
+
+struct topic_row {
+    uint64_t bytes;
+    uint64_t leader_bytes;
+    int64_t records;
+};
+
+#define ROW struct topic_row
+static const struct metric topic_table[] = {
+    {"pyralog_topic_bytes", "bytes", BOTH(bytes), "Bytes stored in the topic's local replicas."},
+    {"pyralog_topic_leader_bytes", "leader_bytes", NODE(leader_bytes),
+     "Bytes stored in the topic's partitions that this node leads."},
+    {"pyralog_topic_records", "records", BOTH(records),
+     "High watermark minus log start offset, over the topic's partitions that this node leads."},
+    {0},
+};
+#undef ROW
+
+#define ROW struct stats_group
+static const struct metric group_table[] = {
+    {"pyralog_group_lag_records", "lag_records", NODE(lag),
+     "High watermark minus the group's committed offset, summed over the topic's partitions."},
+    {"pyralog_group_lag_max_records", "lag_max_records", NODE(lag_max),
+     "Highest lag of the consumer group in any partition of the topic."},
+    {"pyralog_group_members", "members", NODE(members), "Members of the consumer group."},
+    {0},
+};
+#undef ROW
+
+#define ROW struct stats_partition
+static const struct metric partition_table[] = {
+    {NULL, "role", NODE(role), "leader, follower, candidate, learner or failed."},
+    {"pyralog_partition_is_leader", NULL, NODE(is_leader), "1 if this node leads the partition."},
+    {"epoch_number", NULL, NODE(epoch), "Current leader epoch of the partition."},
+    {NULL, "leader", NODE(leader), "Node id of the leader, or 0 if it is unknown."},
+    {"pyralog_partition_start_offset", "start", BOTH(start), "Log start offset."},
+    {"pyralog_partition_commit_offset", "commit", BOTH(commit),
+     "High watermark: consumers see records below this offset."},
+    {"pyralog_partition_end_offset", "end", BOTH(end), "Log end offset."},
+    {"pyralog_partition_bytes", "bytes", BOTH(bytes), "Bytes stored in the replica."},
+    {"pyralog_partition_quarantine_files", NULL, BOTH(quarantined),
+     "Quarantined files of the partition: truncated records or unexpected files."},
+    {NULL, "is_recovering", NODE(is_recovering), "The replica may have lost records in a crash."},
+    {0},
+};
+
+static const struct metric leader_table[] = {
+    {"isr_count", NULL, NODE(in_sync), "In-sync replicas of the partition, including the leader."},
+    {"pyralog_partition_replicas", NULL, NODE(replicas), "Voting replicas of the partition."},
+    {0},
+};
+#undef ROW
+
+#define ROW struct stats_follower
+const struct metric metric_follower_table[] = {
+    {NULL, "node", NODE(node), "Node id of the follower."},
+    {NULL, "is_live", NODE(is_live), "The follower's node responds to heartbeats."},
+    {NULL, "is_learner", NODE(is_learner), "The follower does not vote."},
+    {NULL, "end", NODE(end), "Log end offset that the follower has acknowledged."},
+    {"pyralog_replication_lag_seconds", "lag_ms", NODE(lag_ns),
+     "Time since the follower last had all committed records."},
+    {"pyralog_replication_lag_records", "lag_records", NODE(lag),
+     "Committed records that the follower has not acknowledged."},
+    {0},
+};
+#undef ROW
+
+/* A row of one of the arrays in struct usage, with the totals that it does not store. */
+struct usage_row {
+    uint64_t count;
+    uint64_t bytes;
+    struct usage_ops ops;
+    struct usage_memory memory;
+    struct usage_waits waits;
+    struct usage_lookups cache;
+};
+
+#define ROW struct usage_row
+static const struct metric io_table[] = {
+    {"pyralog_io_operations_total", NULL, BOTH(count), "File operations."},
+    {"pyralog_io_bytes_total", NULL, BOTH(ops.bytes), "Bytes moved by file operations."},
+    {"pyralog_io_errors_total", NULL, BOTH(ops.errors), "File operations that failed."},
+    {"pyralog_io_duration_seconds", NULL, BOTH(ops.latency), "Latency of file operations."},
+    {0},
+};
+
+static const struct metric memory_table[] = {
+    {"pyralog_memory_bytes", NULL, BOTH(bytes), "Memory that the subsystem holds."},
+    {"pyralog_memory_peak_bytes", NULL, BOTH(memory.peak_bytes),
+     "Most memory that the subsystem has held."},
+    {"pyralog_memory_allocated_bytes_total", NULL, BOTH(memory.allocated_bytes),
+     "Bytes that the subsystem has allocated, including those freed since."},
+    {0},
+};
+
+static const struct metric wait_table[] = {
+    {"pyralog_wait_acquisitions_total", NULL, BOTH(waits.acquisitions),
+     "Acquisitions of the lock, or items that passed through the queue."},
+    {"pyralog_waits_total", NULL, BOTH(count),
+     "Contended acquisitions of the lock, or items whose time in the queue was measured."},
+    {"pyralog_wait_seconds_total", NULL, BOTH(waits.wait.total_ns),
+     "Time spent waiting for the lock or in the queue."},
+    {0},
+};
+
+static const struct metric cache_table[] = {
+    {"pyralog_cache_hits_total", NULL, BOTH(cache.lookups[USAGE_OUTCOME_HIT]), "Cache hits."},
+    {"pyralog_cache_evictions_total", NULL, BOTH(cache.evictions), "Cache evictions."},
+    {0},
+};
+
+static const struct metric miss_table[] = {
+    {"pyralog_cache_misses_total", NULL, BOTH(count), "Cache misses."},
+    {0},
+};
+#undef ROW
+
+/* clang-format on */
+
+/* -- The rows of each family -- */
+
+/* Returned by value, so that number(...).text can be an argument. */
+struct number {
+    char text[24];
+};
+
+static struct number number(uint64_t value)
+{
+    struct number result;
+    (void)snprintf(result.text, sizeof result.text, "%" PRIu64, value);
+    return result;
+}
+
+static void visit(struct metric_walk *walk,
+                  const void *row,
+                  const char *first,
+                  const char *second,
+                  const char *third)
+{
+    const struct bytes labels[] = {bytes_of_text(first), bytes_of_text(second),
+                                   bytes_of_text(third)};
+    walk->visit(walk, row, labels);
+}
+
+static void each_info(struct metric_walk *walk)
+{
+    const struct stats_node *node = &walk->report->node;
+    visit(walk, &(struct info_row){true}, number(node->node).text, node->version, node->cluster);
+}
+
+static void each_node(struct metric_walk *walk)
+{
+    visit(walk, &walk->report->node, "", "", "");
+}
+
+static void each_cluster(struct metric_walk *walk)
+{
+    visit(walk, walk->report->shards[0].counters, "", "", "");
+}
+
+static void each_shard(struct metric_walk *walk)
+{
+    for (size_t shard = 0; shard < walk->report->shard_count; shard++) {
+        visit(walk, walk->report->shards[shard].counters, number(shard).text, "", "");
+    }
+}
+
+static void each_request(struct metric_walk *walk)
+{
+    struct stats_requests *all = &walk->requests;
+    for (int kind = 0; kind < STATS_REQUEST_COUNT; kind++) {
+        memset(all, 0, sizeof *all);
+        for (size_t shard = 0; shard < walk->report->shard_count; shard++) {
+            const struct stats_requests *one =
+                &walk->report->shards[shard].counters->requests[kind];
+            all->done_count += one->done_count;
+            all->failed_count += one->failed_count;
+            all->records += one->records;
+            all->bytes += one->bytes;
+            histogram_merge(&all->latency_ns, &one->latency_ns);
+        }
+        visit(walk, all, stats_request_name((enum stats_request)kind), "", "");
+    }
+}
+
+static void each_peer(struct metric_walk *walk)
+{
+    const struct stats_node *node = &walk->report->node;
+    const struct stats_cluster *cluster = &walk->report->shards[0].counters->cluster;
+    for (size_t index = 0; index < node->peer_count; index++) {
+        struct stats_peer peer = node->peers[index];
+        for (uint32_t link = 0; link < cluster->link_count; link++) {
+            if (cluster->links[link].node == peer.node) {
+                peer.is_live = peer.is_up && cluster->links[link].is_live;
+                peer.round_trip_ns = cluster->links[link].round_trip_ns;
+            }
+        }
+        visit(walk, &peer, number(peer.node).text, "", "");
+    }
+}
+
+static void each_topic(struct metric_walk *walk)
+{
+    struct topic_row topic = {0};
+    for (size_t index = 0; index < walk->partition_count; index++) {
+        const struct stats_partition *row = walk->partitions[index];
+        topic.bytes += row->bytes;
+        topic.leader_bytes += row->is_leader ? row->bytes : 0;
+        topic.records += row->is_leader ? row->commit - row->start : 0;
+        if (index + 1 == walk->partition_count ||
+            strcmp(row->topic, walk->partitions[index + 1]->topic) != 0) {
+            visit(walk, &topic, row->topic, "", "");
+            topic = (struct topic_row){0};
+        }
+    }
+}
+
+static void each_group(struct metric_walk *walk)
+{
+    for (size_t shard = 0; shard < walk->report->shard_count; shard++) {
+        const struct stats_rows *rows = walk->report->shards[shard].rows;
+        for (size_t index = 0; index < rows->group_count; index++) {
+            const struct stats_group *row = &rows->groups[index];
+            const struct bytes labels[] = {{row->name, row->name_bytes}, bytes_of_text(row->topic)};
+            walk->visit(walk, row, labels);
+        }
+    }
+}
+
+/* Call @each for the partitions that are listed; see stats_report.partitions_max. */
+static void each_listed(struct metric_walk *walk,
+                        void (*each)(struct metric_walk *walk, const struct stats_partition *row))
+{
+    size_t left = walk->report->partitions_max;
+    bool lists_all = walk->partition_count <= left;
+    for (size_t index = 0; index < walk->partition_count && left > 0; index++) {
+        const struct stats_partition *row = walk->partitions[index];
+        if (lists_all || row->is_failed || row->in_sync < row->replicas) {
+            each(walk, row);
+            left--;
+        }
+    }
+}
+
+static void visit_partition(struct metric_walk *walk, const struct stats_partition *row)
+{
+    visit(walk, row, row->topic, number(row->number).text, "");
+}
+
+static void visit_leader(struct metric_walk *walk, const struct stats_partition *row)
+{
+    if (row->in_sync > 0) {
+        visit_partition(walk, row);
+    }
+}
+
+static void visit_followers(struct metric_walk *walk, const struct stats_partition *row)
+{
+    for (uint32_t index = 0; index < row->follower_count; index++) {
+        const struct stats_follower *follower = &row->followers[index];
+        visit(walk, follower, row->topic, number(row->number).text, number(follower->node).text);
+    }
+}
+
+static void each_partition(struct metric_walk *walk)
+{
+    each_listed(walk, visit_partition);
+}
+
+static void each_leader(struct metric_walk *walk)
+{
+    each_listed(walk, visit_leader);
+}
+
+static void each_follower(struct metric_walk *walk)
+{
+    each_listed(walk, visit_followers);
+}
+
+static void each_io(struct metric_walk *walk)
+{
+    for (size_t file = 0; file < USAGE_FILE_COUNT; file++) {
+        for (size_t op = 0; op < USAGE_OP_COUNT; op++) {
+            struct usage_row row = {.ops = walk->usage.files[file][op]};
+            row.count = usage_timing_count(&row.ops.latency);
+            if (row.count > 0 || row.ops.errors > 0) {
+                visit(walk, &row, usage_file_name(file), usage_op_name(op), "");
+            }
+        }
+    }
+}
+
+static void each_subsystem(struct metric_walk *walk)
+{
+    for (size_t subsystem = 0; subsystem < USAGE_SUBSYSTEM_COUNT; subsystem++) {
+        struct usage_row row = {.memory = walk->usage.memory[subsystem]};
+        row.bytes = row.memory.allocated_bytes - row.memory.freed_bytes;
+        visit(walk, &row, usage_subsystem_name(subsystem), "", "");
+    }
+}
+
+static void each_site(struct metric_walk *walk)
+{
+    for (size_t site = 0; site < USAGE_SITE_COUNT; site++) {
+        struct usage_row row = {.waits = walk->usage.sites[site]};
+        row.count = usage_timing_count(&row.waits.wait);
+        visit(walk, &row, usage_site_name(site), "", "");
+    }
+}
+
+static void each_cache(struct metric_walk *walk)
+{
+    for (size_t cache = 0; cache < USAGE_CACHE_COUNT; cache++) {
+        const struct usage_row row = {.cache = walk->usage.caches[cache]};
+        visit(walk, &row, usage_cache_name(cache), "", "");
+    }
+}
+
+static void each_miss(struct metric_walk *walk)
+{
+    for (size_t cache = 0; cache < USAGE_CACHE_COUNT; cache++) {
+        for (size_t reason = USAGE_OUTCOME_HIT + 1; reason < USAGE_OUTCOME_COUNT; reason++) {
+            const struct usage_row row = {.count = walk->usage.caches[cache].lookups[reason]};
+            visit(walk, &row, usage_cache_name(cache), usage_outcome_name(reason), "");
+        }
+    }
+}
+
+const struct metric_family metric_families[] = {
+    {"Version", {"node", "version", "cluster"}, NULL, each_info, info_table},
+    {"Process", {NULL}, "", each_node, node_table},
+    {"Cluster", {NULL}, "", each_cluster, cluster_table},
+    {"Requests", {"kind"}, "requests", each_request, request_table},
+    {"Shards", {"shard"}, "shards", each_shard, shard_table},
+    {"File I/O", {"file", "op"}, NULL, each_io, io_table},
+    {"Memory", {"subsystem"}, NULL, each_subsystem, memory_table},
+    {"Locks and queues", {"site"}, NULL, each_site, wait_table},
+    {"Caches", {"cache"}, NULL, each_cache, cache_table},
+    {"Cache misses", {"cache", "reason"}, NULL, each_miss, miss_table},
+    {"Peers", {"node"}, "peers", each_peer, peer_table},
+    {"Topics", {"topic"}, "topics", each_topic, topic_table},
+    {"Consumer groups", {"group", "topic"}, "groups", each_group, group_table},
+    {"Partitions", {"topic", "partition"}, "partitions", each_partition, partition_table},
+    {"Leaders", {"topic", "partition"}, NULL, each_leader, leader_table},
+    {"Followers", {"topic", "partition", "node"}, NULL, each_follower, metric_follower_table},
+    {0},
+};
+
+const char *metric_type(const struct metric *metric)
+{
+    if (metric->storage == METRIC_HISTOGRAM || metric->storage == METRIC_TIMING) {
+        return "histogram";
+    }
+    return strcmp(strrchr(metric->name, '_'), "_total") == 0 ? "counter" : "gauge";
+}

@@ -1,0 +1,356 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "stats/report.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/strbuf.h"
+#include "base/time_units.h"
+#include "stats/metrics.h"
+
+/* Upper bounds of the buckets of a struct histogram, in nanoseconds: 50 us to 10 s. */
+static const uint64_t bounds_ns[] = {
+    50000,    100000,   250000,    500000,    1000000,   2500000,    5000000,    10000000,
+    25000000, 50000000, 100000000, 250000000, 500000000, 1000000000, 2500000000, 10000000000,
+};
+
+struct writer {
+    struct metric_walk walk; /* The first member, so that a visitor can cast its argument. */
+    FILE *out;
+    const struct metric_family *family;
+    const struct metric *metric; /* In the Prometheus format: the metric being written. */
+    const struct bytes *labels;  /* The label values of the row being written. */
+    bool is_first;               /* Nothing is written yet for this metric, object or array. */
+};
+
+/* Write @text as a string that is valid both in JSON and as a Prometheus label. A client can put
+ * any bytes into a group's name, so bytes that either format would reject become %XX. */
+static void put_string(FILE *out, struct bytes text)
+{
+    bool is_utf8 = strbuf_is_utf8(text);
+    (void)fputc('"', out);
+    for (size_t index = 0; index < text.count; index++) {
+        uint8_t byte = text.data[index];
+        if (byte < ' ' || (byte > '~' && !is_utf8)) {
+            (void)fprintf(out, "%%%02X", byte);
+        } else if (byte == '"' || byte == '\\') {
+            (void)fprintf(out, "\\%c", byte);
+        } else {
+            (void)fputc(byte, out);
+        }
+    }
+    (void)fputc('"', out);
+}
+
+/* Write the number or string at @value in the unit that @name asks for. */
+static void put_value(FILE *out, const char *name, enum metric_storage storage, const void *value)
+{
+    if (storage == METRIC_CHARS || storage == METRIC_STRING) {
+        put_string(out,
+                   bytes_of_text(storage == METRIC_CHARS ? value : *(const char *const *)value));
+    } else if (storage == METRIC_BOOL) {
+        (void)fputc(*(const bool *)value ? '1' : '0', out);
+    } else if (storage == METRIC_U32) {
+        (void)fprintf(out, "%" PRIu32, *(const uint32_t *)value);
+    } else if (storage == METRIC_I64) {
+        (void)fprintf(out, "%" PRId64, *(const int64_t *)value);
+    } else {
+        /* Fractions are written as integers, because a host program's locale may use a comma. */
+        uint64_t number = *(const uint64_t *)value;
+        uint64_t unit = strstr(name, "_ms") ? NS_PER_MS : NS_PER_US;
+        if (strstr(name, "_seconds")) {
+            (void)fprintf(out, "%" PRIu64 ".%09" PRIu64, number / NS_PER_S, number % NS_PER_S);
+        } else if (strstr(name, "_ms") || strcmp(name + strlen(name) - 3, "_us") == 0) {
+            (void)fprintf(out, "%" PRIu64 ".%" PRIu64, number / unit, number % unit * 10 / unit);
+        } else {
+            (void)fprintf(out, "%" PRIu64, number);
+        }
+    }
+}
+
+/* -- The Prometheus format -- */
+
+/* Write the name and labels of a sample. @bound is the value of the label `le`, or NULL. */
+static void put_series(const struct writer *writer, const char *suffix, const char *bound)
+{
+    const char *const *names = writer->family->labels;
+    (void)fprintf(writer->out, "%s%s", writer->metric->name, suffix);
+    for (size_t index = 0; names[index]; index++) {
+        (void)fprintf(writer->out, "%c%s=", index == 0 ? '{' : ',', names[index]);
+        put_string(writer->out, writer->labels[index]);
+    }
+    if (bound) {
+        (void)fprintf(writer->out, ",le=\"%s\"", bound);
+    }
+    (void)fputs(names[0] ? "} " : " ", writer->out);
+}
+
+static void put_bucket(const struct writer *writer, uint64_t bound_ns, uint64_t count)
+{
+    char bound[32];
+    int end = snprintf(bound, sizeof bound, "%" PRIu64 ".%09" PRIu64, bound_ns / NS_PER_S,
+                       bound_ns % NS_PER_S);
+    while (bound[end - 1] == '0') {
+        end--;
+    }
+    bound[bound[end - 1] == '.' ? end - 1 : end] = '\0';
+    put_series(writer, "_bucket", bound);
+    (void)fprintf(writer->out, "%" PRIu64 "\n", count);
+}
+
+static void put_totals(const struct writer *writer, uint64_t count, uint64_t sum_ns)
+{
+    put_series(writer, "_bucket", "+Inf");
+    (void)fprintf(writer->out, "%" PRIu64 "\n", count);
+    put_series(writer, "_count", NULL);
+    (void)fprintf(writer->out, "%" PRIu64 "\n", count);
+    put_series(writer, "_sum", NULL);
+    put_value(writer->out, writer->metric->name, METRIC_U64, &sum_ns);
+}
+
+static void put_histogram(const struct writer *writer, const struct histogram *times)
+{
+    struct histogram_bucket bucket = {0};
+    size_t cursor = 0;
+    uint64_t count = 0;
+    bool has_more = histogram_next(times, &cursor, &bucket);
+    for (size_t bound = 0; bound < sizeof bounds_ns / sizeof *bounds_ns; bound++) {
+        while (has_more && bucket.last <= bounds_ns[bound]) {
+            count += bucket.count;
+            has_more = histogram_next(times, &cursor, &bucket);
+        }
+        put_bucket(writer, bounds_ns[bound], count);
+    }
+    put_totals(writer, times->count, times->sum);
+}
+
+/* Write every second bucket of @timing, so that the bounds are powers of 4 microseconds. */
+static void put_timing(const struct writer *writer, const struct usage_timing *timing)
+{
+    uint64_t count = 0;
+    for (size_t bucket = 0; bucket < USAGE_BUCKETS; bucket++) {
+        count += timing->buckets[bucket];
+        if (bucket % 2 == 0 && bucket + 1 < USAGE_BUCKETS) {
+            put_bucket(writer, NS_PER_US << bucket, count);
+        }
+    }
+    put_totals(writer, count, timing->total_ns);
+}
+
+static void put_sample(struct metric_walk *walk, const void *row, const struct bytes *labels)
+{
+    struct writer *writer = (struct writer *)walk;
+    const struct metric *metric = writer->metric;
+    const void *value = (const char *)row + metric->offset;
+    if (writer->is_first) {
+        (void)fprintf(writer->out, "# HELP %s %s\n# TYPE %s %s\n", metric->name, metric->help,
+                      metric->name, metric_type(metric));
+    }
+    writer->is_first = false;
+    writer->labels = labels;
+    if (metric->storage == METRIC_HISTOGRAM) {
+        put_histogram(writer, value);
+    } else if (metric->storage == METRIC_TIMING) {
+        put_timing(writer, value);
+    } else {
+        put_series(writer, "", NULL);
+        put_value(writer->out, metric->name, metric->storage, value);
+    }
+    (void)fputc('\n', writer->out);
+}
+
+/* The samples of a metric must be adjacent, so this visits the rows once for each metric. */
+static void put_metrics(struct writer *writer)
+{
+    writer->walk.visit = put_sample;
+    for (writer->family = metric_families; writer->family->each; writer->family++) {
+        for (const struct metric *metric = writer->family->metrics; metric->help; metric++) {
+            writer->metric = metric;
+            writer->is_first = true;
+            if (metric->name && !(metric->is_node_only && writer->walk.report->node.is_embedded)) {
+                writer->family->each(&writer->walk);
+            }
+        }
+    }
+}
+
+/* -- JSON -- */
+
+/* Begin a member of an object or, if @key is NULL, an element of an array. */
+static void put_key(struct writer *writer, const char *key)
+{
+    (void)fputs(writer->is_first ? "" : ",", writer->out);
+    if (key) {
+        (void)fprintf(writer->out, "\"%s\":", key);
+    }
+    writer->is_first = false;
+}
+
+static void put_open(struct writer *writer, const char *key, char bracket)
+{
+    put_key(writer, key);
+    (void)fputc(bracket, writer->out);
+    writer->is_first = true;
+}
+
+static void put_close(struct writer *writer, char bracket)
+{
+    (void)fputc(bracket, writer->out);
+    writer->is_first = false;
+}
+
+static void put_percentiles(struct writer *writer, const char *key, const struct histogram *times)
+{
+    static const char *const names[] = {"mean", "p50", "p99", "p999", "max"};
+    const uint64_t values_ns[] = {(uint64_t)histogram_mean(times), histogram_percentile(times, 50),
+                                  histogram_percentile(times, 99),
+                                  histogram_percentile(times, 99.9), times->max};
+    put_open(writer, key, '{');
+    for (size_t index = 0; index < sizeof names / sizeof *names; index++) {
+        put_key(writer, names[index]);
+        put_value(writer->out, key, METRIC_U64, &values_ns[index]);
+    }
+    put_close(writer, '}');
+}
+
+static void put_members(struct writer *writer, const struct metric *metrics, const void *row)
+{
+    for (const struct metric *metric = metrics; metric->help; metric++) {
+        const void *value = (const char *)row + metric->offset;
+        if (metric->key && metric->storage == METRIC_HISTOGRAM) {
+            put_percentiles(writer, metric->key, value);
+        } else if (metric->key && metric->storage == METRIC_BOOL) {
+            put_key(writer, metric->key);
+            (void)fputs(*(const bool *)value ? "true" : "false", writer->out);
+        } else if (metric->key) {
+            put_key(writer, metric->key);
+            put_value(writer->out, metric->key, metric->storage, value);
+        }
+    }
+}
+
+/* Write the members of a partition that the table cannot express. The epoch is formatted as in log
+ * messages: "7.3" is the leader epoch of node 3 in election round 7. */
+static void put_partition(struct writer *writer, const struct stats_partition *row)
+{
+    (void)fprintf(writer->out, ",\"epoch\":\"%" PRIu32 ".%" PRIu32 "\"", row->epoch / EPOCH_NODES,
+                  row->epoch % EPOCH_NODES);
+    if (row->digest_offset > 0) {
+        (void)fprintf(writer->out, ",\"digest_offset\":%" PRId64 ",\"digest\":\"%016" PRIx64 "\"",
+                      row->digest_offset, row->digest);
+    }
+    put_open(writer, "followers", '[');
+    for (uint32_t index = 0; index < row->follower_count; index++) {
+        put_open(writer, NULL, '{');
+        put_members(writer, metric_follower_table, &row->followers[index]);
+        put_close(writer, '}');
+    }
+    put_close(writer, ']');
+}
+
+/* Requests are an object with one member for each kind. All other families are arrays. */
+static bool is_keyed(const struct metric_family *family)
+{
+    return strcmp(family->key, "requests") == 0;
+}
+
+static void put_row(struct metric_walk *walk, const void *row, const struct bytes *labels)
+{
+    struct writer *writer = (struct writer *)walk;
+    const struct metric_family *family = writer->family;
+    if (family->key[0] == '\0') {
+        put_members(writer, family->metrics, row);
+        return;
+    }
+    put_open(writer, is_keyed(family) ? (const char *)labels[0].data : NULL, '{');
+    for (size_t index = 0; family->labels[index]; index++) {
+        put_key(writer, family->labels[index]);
+        if (strstr("shard node partition", family->labels[index])) { /* These are numbers. */
+            (void)fwrite(labels[index].data, 1, labels[index].count, writer->out);
+        } else {
+            put_string(writer->out, labels[index]);
+        }
+    }
+    put_members(writer, family->metrics, row);
+    if (strcmp(family->key, "partitions") == 0) {
+        put_partition(writer, row);
+    }
+    put_close(writer, '}');
+}
+
+static void put_status(struct writer *writer)
+{
+    writer->walk.visit = put_row;
+    writer->is_first = true;
+    put_open(writer, NULL, '{');
+    for (const struct metric_family *family = metric_families; family->each; family++) {
+        writer->family = family;
+        if (family->key && family->key[0] != '\0') {
+            put_open(writer, family->key, is_keyed(family) ? '{' : '[');
+            family->each(&writer->walk);
+            put_close(writer, is_keyed(family) ? '}' : ']');
+        } else if (family->key) {
+            family->each(&writer->walk);
+        }
+    }
+    (void)fputs("}\n", writer->out);
+}
+
+/* -- Entry points -- */
+
+static int compare_partitions(const void *left, const void *right)
+{
+    const struct stats_partition *one = *(const struct stats_partition *const *)left;
+    const struct stats_partition *other = *(const struct stats_partition *const *)right;
+    int order = strcmp(one->topic, other->topic);
+    return order != 0 ? order : (one->number > other->number) - (one->number < other->number);
+}
+
+static enum pyr_err write_report(const struct stats_report *report,
+                                 void (*put)(struct writer *writer),
+                                 FILE *out,
+                                 struct pyr_error *reterr)
+{
+    const size_t pointer_bytes = sizeof(const struct stats_partition *);
+    size_t count = 0;
+    ASSERT(report->shard_count > 0);
+    for (size_t shard = 0; shard < report->shard_count; shard++) {
+        count += report->shards[shard].rows->partition_count;
+    }
+    struct writer *writer =
+        io_alloc(report->io, sizeof *writer + count * pointer_bytes, _Alignof(struct writer));
+    if (!writer) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing statistics");
+    }
+    struct metric_walk *walk = &writer->walk;
+    writer->out = out;
+    walk->report = report;
+    walk->partitions = (const struct stats_partition **)(writer + 1);
+    for (size_t shard = 0; shard < report->shard_count; shard++) {
+        const struct stats_rows *rows = report->shards[shard].rows;
+        for (size_t index = 0; index < rows->partition_count; index++) {
+            walk->partitions[walk->partition_count++] = &rows->partitions[index];
+        }
+    }
+    qsort(walk->partitions, count, pointer_bytes, compare_partitions);
+    usage_read(report->io, &walk->usage);
+    put(writer);
+    io_free(report->io, writer);
+    return PYR_OK;
+}
+
+enum pyr_err stats_write_metrics(const struct stats_report *report,
+                                 FILE *out,
+                                 struct pyr_error *reterr)
+{
+    return write_report(report, put_metrics, out, reterr);
+}
+
+enum pyr_err stats_write_status(const struct stats_report *report,
+                                FILE *out,
+                                struct pyr_error *reterr)
+{
+    return write_report(report, put_status, out, reterr);
+}

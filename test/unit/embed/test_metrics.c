@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests pyr_store_write_metrics. Covers partition/collect_stats.c and io/process.c.
+ */
+#include <sys/statvfs.h>
+
+#include "embed_case.h"
+
+/* Return the value of @series in the metrics @text, or -1 if it is missing. */
+static double value_of(const char *text, const char *series)
+{
+    char line[128];
+    int bytes = snprintf(line, sizeof line, "\n%s ", series);
+    const char *found = strstr(text, line);
+    return found ? strtod(found + bytes, NULL) : -1;
+}
+
+TEST(embed_metrics, describe_the_store)
+{
+    char record[4000] = "";
+    struct pyr_store_options store_options;
+    struct pyr_log_options options;
+    struct pyr_store *store = NULL;
+    struct pyr_log *log = NULL;
+    struct pyr_error error = {0};
+    struct pyr_log_stat stat;
+    struct statvfs disk;
+    char *text = NULL;
+    size_t bytes = 0;
+    const char *dir = embed_path(case_dir(), "data");
+    memset(record, 'a', sizeof record - 1);
+    embed_store_options(&store_options);
+    embed_log_options(&options, PYR_SYNC_ALWAYS);
+    options.compression = PYR_COMPRESSION_LZ4;
+    CHECK_OK(pyr_store_open(dir, &store_options, &store, &error), error);
+    CHECK_OK(pyr_store_log(store, "my-topic", 12, &options, &log, &error), error);
+    for (int count = 0; count < 7; count++) {
+        (void)embed_append(log, record);
+    }
+
+    FILE *out = open_memstream(&text, &bytes);
+    CHECK_OK(pyr_store_write_metrics(store, out, &error), error);
+
+    pyr_log_stat(log, &stat);
+    CHECK_INT(statvfs(dir, &disk), 0);
+    CHECK_INT(
+        value_of(text, "pyralog_partition_commit_offset{topic=\"my-topic\",partition=\"12\"}"), 7);
+    CHECK_INT(value_of(text, "pyralog_topic_records{topic=\"my-topic\"}"), 7);
+    CHECK_INT(value_of(text, "wal_append_duration_seconds_count{shard=\"0\"}"), 7);
+    CHECK(stat.compress_input_bytes >= 7 * strlen(record));
+    CHECK_INT(value_of(text, "pyralog_compression_input_bytes_total{shard=\"0\"}"),
+              stat.compress_input_bytes);
+    CHECK_INT(value_of(text, "pyralog_compression_output_bytes_total{shard=\"0\"}"),
+              stat.compress_output_bytes);
+    CHECK_INT(value_of(text, "pyralog_disk_total_bytes"), disk.f_blocks * disk.f_frsize);
+    CHECK(value_of(text, "pyralog_cpu_seconds_total") > 0);
+    CHECK(value_of(text, "pyralog_resident_bytes") > 0);
+    CHECK_INT(value_of(text, "pyralog_ready"), -1);
+    CHECK_INT(fclose(out), 0);
+    free(text);
+
+    out = fopen("/dev/full", "we");
+    assert_non_null(out);
+    CHECK_INT(pyr_store_write_metrics(store, out, NULL), PYR_ERR_IO);
+    (void)fclose(out);
+    pyr_log_close(log);
+    pyr_store_close(store);
+}
