@@ -116,6 +116,11 @@ struct column {
     enum unit { LABEL, COUNT, PERCENT, BYTES, NANOSECONDS } unit;
 };
 
+struct row {
+    const char *labels[2]; /* For the LABEL columns, in order. */
+    double values[6];      /* For the other columns. */
+};
+
 static void put_number(FILE *out, double value, enum unit unit)
 {
     static const char *const names[][4] = {[PERCENT] = {"%"},
@@ -141,9 +146,10 @@ static void begin_table(struct run *run, const char *key, const struct column *c
     run->row_count = 0;
 }
 
-/* Write a row, whose LABEL columns take the @labels, and whose other columns take the @values. */
-static void put_row(struct run *run, const char *const *labels, const double *values)
+static void put_row(struct run *run, const struct row *row)
 {
+    const char *const *labels = row->labels;
+    const double *values = row->values;
     FILE *out = run->request->out;
     bool is_json = run->request->format == PYR_PROFILE_JSON;
     for (const struct column *at = run->columns; !is_json && run->row_count == 0 && at->key; at++) {
@@ -220,10 +226,10 @@ static void put_memory(struct run *run)
         double rate =
             ratio(CHANGE(run, memory[index].allocated_bytes) * NS_PER_S, (double)run->duration_ns);
         if (memory->allocations > 0) {
-            put_row(run, (const char *[]){usage_subsystem_name(index)},
-                    (double[]){(double)(memory->allocated_bytes - memory->freed_bytes),
-                               (double)memory->peak_bytes, CHANGE(run, memory[index].allocations),
-                               rate});
+            put_row(run, &(struct row){{usage_subsystem_name(index)},
+                                       {(double)(memory->allocated_bytes - memory->freed_bytes),
+                                        (double)memory->peak_bytes,
+                                        CHANGE(run, memory[index].allocations), rate}});
         }
     }
     begin_table(run, "growth", growth_columns);
@@ -235,8 +241,7 @@ static void put_memory(struct run *run)
                               : run->after.memory[index].growth_bytes_per_second;
         if (growth > 0) {
             name_growing_stack(run, index, &stack);
-            put_row(run, (const char *[]){usage_subsystem_name(index), data},
-                    (double[]){(double)growth});
+            put_row(run, &(struct row){{usage_subsystem_name(index), data}, {(double)growth}});
         }
     }
 }
@@ -260,10 +265,10 @@ static void put_locks(struct run *run)
         double count = CHANGE(run, sites[site].acquisitions);
         if (count > 0) {
             put_row(run,
-                    (const char *[]){usage_site_name(site),
-                                     site < USAGE_SITE_JOB_QUEUE ? "lock" : "queue"},
-                    (double[]){count, wait.count, 100 * ratio(wait.count, count),
-                               ratio(wait.total_ns, wait.count), wait.max_ns, wait.total_ns});
+                    &(struct row){
+                        {usage_site_name(site), site < USAGE_SITE_JOB_QUEUE ? "lock" : "queue"},
+                        {count, wait.count, 100 * ratio(wait.count, count),
+                         ratio(wait.total_ns, wait.count), wait.max_ns, wait.total_ns}});
         }
     }
 }
@@ -281,16 +286,16 @@ static void put_io(struct run *run)
                                             {0}};
 
     begin_table(run, "io", columns);
-    for (size_t file = 0; file < USAGE_FILE_COUNT; file++) {
-        for (size_t op = 0; op < USAGE_OP_COUNT; op++) {
-            struct summary ops = summarize(&run->before.files[file][op].latency,
-                                           &run->after.files[file][op].latency);
-            if (ops.count > 0) {
-                put_row(run, (const char *[]){usage_file_name(file), usage_op_name(op)},
-                        (double[]){ops.count, CHANGE(run, files[file][op].bytes),
-                                   CHANGE(run, files[file][op].errors), ops.total_ns / ops.count,
-                                   ops.p99_ns, ops.max_ns});
-            }
+    for (size_t index = 0; index < (size_t)USAGE_FILE_COUNT * USAGE_OP_COUNT; index++) {
+        size_t file = index / USAGE_OP_COUNT;
+        size_t op = index % USAGE_OP_COUNT;
+        struct summary ops =
+            summarize(&run->before.files[file][op].latency, &run->after.files[file][op].latency);
+        if (ops.count > 0) {
+            put_row(run, &(struct row){{usage_file_name(file), usage_op_name(op)},
+                                       {ops.count, CHANGE(run, files[file][op].bytes),
+                                        CHANGE(run, files[file][op].errors),
+                                        ops.total_ns / ops.count, ops.p99_ns, ops.max_ns}});
         }
     }
 }
@@ -308,22 +313,22 @@ static void put_caches(struct run *run)
 
     double misses[USAGE_CACHE_COUNT] = {0};
     begin_table(run, "misses", miss_columns);
-    for (size_t cache = 0; cache < USAGE_CACHE_COUNT; cache++) {
-        for (size_t reason = USAGE_OUTCOME_HIT + 1; reason < USAGE_OUTCOME_COUNT; reason++) {
-            double count = CHANGE(run, caches[cache].lookups[reason]);
+    for (size_t index = 0; index < (size_t)USAGE_CACHE_COUNT * USAGE_OUTCOME_COUNT; index++) {
+        size_t cache = index / USAGE_OUTCOME_COUNT;
+        size_t reason = index % USAGE_OUTCOME_COUNT;
+        double count = CHANGE(run, caches[cache].lookups[reason]);
+        if (reason != USAGE_OUTCOME_HIT && count > 0) {
             misses[cache] += count;
-            if (count > 0) {
-                put_row(run, (const char *[]){usage_cache_name(cache), usage_outcome_name(reason)},
-                        &count);
-            }
+            put_row(run,
+                    &(struct row){{usage_cache_name(cache), usage_outcome_name(reason)}, {count}});
         }
     }
     begin_table(run, "caches", columns);
     for (size_t cache = 0; cache < USAGE_CACHE_COUNT; cache++) {
         double hits = CHANGE(run, caches[cache].lookups[USAGE_OUTCOME_HIT]);
-        put_row(run, (const char *[]){usage_cache_name(cache)},
-                (double[]){hits, misses[cache], 100 * ratio(hits, hits + misses[cache]),
-                           CHANGE(run, caches[cache].evictions)});
+        put_row(run, &(struct row){{usage_cache_name(cache)},
+                                   {hits, misses[cache], 100 * ratio(hits, hits + misses[cache]),
+                                    CHANGE(run, caches[cache].evictions)}});
     }
 }
 
