@@ -280,6 +280,8 @@ static const struct metric memory_table[] = {
      "Most memory that the subsystem has held."},
     {"pyralog_memory_allocated_bytes_total", NULL, BOTH(memory.allocated_bytes),
      "Bytes that the subsystem has allocated, including those freed since."},
+    {"pyralog_memory_growth_bytes_per_second", NULL, BOTH(memory.growth_bytes_per_second),
+     "Steady growth of the subsystem's memory over the last 20 minutes, or 0."},
     {0},
 };
 
