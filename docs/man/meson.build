@@ -134,6 +134,7 @@ calls_of_pages = {
     'pyr_profile_start',
     'pyr_profile_stop',
     'pyr_profile_write',
+    'pyr_store_profile',
   ],
 }
 foreach page, calls : calls_of_pages
