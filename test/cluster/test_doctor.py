@@ -4,15 +4,57 @@
 Covers admin/doctor.c, cli/cluster/doctor.c and cli/cluster/bundle.c.
 """
 import contextlib
+import http.server
 import json
+import os
+import re
 import subprocess
 import tarfile
+import threading
 import unittest
 import urllib.request
 
 import harness
+import preload
 
 FINDINGS = 4  # Exit status if there are findings.
+MIB, GIB = 1 << 20, 1 << 30
+FSYNC, READ = "wal_fsync_duration_seconds", "pyralog_read_duration_seconds"
+LIVE = {"node_unreachable", "too_many_shards", "fsync_slow", "fsync_per_write", "fsync_spikes", "slow_writes", "cache_disabled",
+        "small_writes", "wal_rotation", "small_segments", "compaction_backlog", "cache_misses", "compression_cpu",
+        "large_records", "cpu_contended", "replication_lag", "write_errors"}
+# The other findings need a certain host or a certain share of its CPU. Each is provoked by editing a real reading: a number is
+# the value in both readings, and a list has the values in two readings that are one second apart.
+EDITS = {
+    "disk_space": {"pyralog_disk_free_bytes": GIB, "pyralog_disk_total_bytes": 20 * GIB},
+    "io_wait": {"machine_iowait_seconds": [0, 3]},
+    "slow_recovery": {"recovery_seconds": 42},
+    "compaction_heavy": {"pyralog_compaction_processed_bytes_total": [0, 100 * MIB], FSYNC + "_count": [0, 100],
+                         FSYNC + '_bucket{le="0.025"': [0, 80], FSYNC + '_bucket{le="0.25"': [0, 100]},
+    "job_queue": {'pyralog_waits_total{site="job_queue"': [0, 30], 'pyralog_wait_seconds_total{site="job_queue"': [0, 30]},
+    "cpu_saturated": {"pyralog_cpu_seconds_total": [0, 3.8]},
+    "shard_saturated": {"pyralog_shard_cpu_seconds_total": [5, 6], "pyralog_cpu_seconds_total": [0, 1.2]},
+    "cpu_quota": {"quota_periods": [0, 10], "quota_periods_throttled": [0, 5]},
+    "cpu_stolen": {"machine_steal_seconds": [0, 1]},
+    "cpu_overheated": {"thermal_throttles": [4, 6]},
+    "small_batches": {"pyralog_shard_cpu_seconds_total": [0, 0.8], "pyralog_writes_total": [0, 30000],
+                      "pyralog_written_records_total": [0, 30000]},
+    "lock_contention": {'pyralog_waits_total{site="transport"': [0, 3000], 'pyralog_wait_seconds_total{site="transport"': [0, 0.8],
+                        'pyralog_wait_acquisitions_total{site="transport"': [0, 10000]},
+    "memory_limit": {"anonymous_bytes": 900 * MIB, "memory_limit_bytes": GIB},
+    "swapping": {"swapped_bytes": 200 * MIB},
+    "out_of_memory": {"machine_available_bytes": 100 * MIB},
+    "memory_growth": {'pyralog_memory_bytes{subsystem="group"': [8 * GIB, 8 * GIB + MIB]},
+    "memory_fragmented": {"anonymous_bytes": 8 * GIB},
+    "page_cache_misses": {'pyralog_cache_misses_total{cache="page"': [0, 90], READ + "_count": [0, 90], READ + "_sum": [0, 3],
+                          READ + '_bucket{le="0.25"': [0, 90]},
+    "network_saturated": {"link_bytes_per_s": 125e6, "link_sent_bytes": [0, 1e6], "link_received_bytes": [0, 120e6]},
+    "packet_loss": {"tcp_segments_sent": [0, 10000], "tcp_segments_resent": [0, 500]},
+    "slow_reads": {READ + "_count": [0, 10], READ + "_sum": [0, 4], READ + '_bucket{le="0.25"': [0, 2]},
+}
+IDLE_HOST = {"time_ns": [0, 10**9], "cores": 4, "machine_cores": 4, "machine_idle_seconds": [0, 4], "swapped_bytes": 0,
+             "recovery_seconds": 0.1, "machine_memory_bytes": 32 * GIB, "machine_available_bytes": 16 * GIB,
+             "memory_limit_bytes": 32 * GIB, "anonymous_bytes": 20 * MIB, "pyralog_disk_free_bytes": 1024 * GIB}
 
 
 def page(node, path):
@@ -35,18 +77,184 @@ def server(cluster):
 
 
 @contextlib.contextmanager
+def background(words, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL):
+    with subprocess.Popen(words, stdin=stdin, stdout=stdout, stderr=subprocess.DEVNULL) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
 def load(cluster, *words):
-    """Run pyralog-load in the background."""
-    process = subprocess.Popen([harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[1].client}",
-                                "--duration=5m", *words], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    try:
-        yield process
-    finally:
-        process.kill()
-        process.wait()
+    return background([harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[1].client}", "--duration=5m", *words])
+
+
+def edit(pages, edits, turn):
+    """Return the reading @pages with the values that @edits has for reading number @turn."""
+    host, lines = json.loads(pages["/debug/host"]), pages["/metrics"].splitlines()
+    for key, values in edits.items():
+        value = values[turn] if isinstance(values, list) else values
+        if key in host:
+            host[key] = value
+            continue
+        name, _, label = key.partition("{")
+        found = [index for index, line in enumerate(lines) if re.match(name + "[{ ]", line) and label in line]
+        assert found, f"the node has no {key}"
+        lines[found[0]] = f"{lines[found[0]].split()[0]} {value}"
+    return {**pages, "/debug/host": json.dumps(host), "/metrics": "\n".join(lines) + "\n"}
+
+
+class Replay(http.server.BaseHTTPRequestHandler):
+    """Serves the server's `readings`, one after the other."""
+
+    def do_GET(self):
+        path = self.path.partition("?")[0]
+        body = (self.server.readings.pop(0) if path == "/metrics" else self.server.readings[0])[path].encode()
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_):
+        pass
 
 
 class Doctor(unittest.TestCase):
+    def start(self, settings, count=1):
+        cluster = harness.Cluster(count, {"storage.shards": 1, **settings}, with_proxy=False)
+        self.addCleanup(cluster.close)
+        return cluster
+
+    def create(self, cluster, *words):
+        done = cluster.type("topic", "create", *words)
+        self.assertEqual(done.returncode, 0, done.stderr)
+
+    def check_texts(self, finding):
+        for name in ("title", "evidence", "change", "effect"):
+            self.assertNotRegex(finding[name], r"^$|[{}]|unknown", finding)
+        self.assertRegex(finding["evidence"], r"\d")
+
+    def expect(self, cluster, *kinds, seconds=1):
+        """Run the doctor on node 1 until it has reported each of @kinds."""
+        missing = set(kinds)
+        self.assertLessEqual(missing, LIVE)
+
+        def examine():
+            for finding in doctor(f"--http={cluster.nodes[1].http}", f"--seconds={seconds}"):
+                if finding["kind"] in missing:
+                    self.check_texts(finding)
+                    missing.remove(finding["kind"])
+            return not missing
+        harness.wait_for(f"the findings {kinds}", examine, 60)
+
+    def test_every_rule_is_covered(self):
+        """doctor: every rule is tested and documented, and names real configuration keys and options"""
+        rules = (harness.ROOT / "src/admin/doctor_rules.def").read_text()
+        kinds = set(re.findall(r"^RULE\((\w+)", rules, re.M))
+        self.assertEqual(kinds, LIVE | set(EDITS))
+        guide = (harness.ROOT / "docs/guides/troubleshooting.md").read_text()
+        self.assertEqual(kinds, set(re.findall(r"\| `(\w+)` \|", guide)))
+        keys = (harness.ROOT / "src/config/keys.def").read_text()
+        for key in re.findall(r"\b(?:storage|limits|network|node)\.[a-z_.]*[a-z]", rules):
+            self.assertIn(f'"{key}"', keys)
+        for words, option in set(re.findall(r"pyralog ((?:[a-z]+ ){1,2})(--[a-z-]+)", re.sub(r'"\n +"', "", rules))):
+            usage = subprocess.run([harness.program(), *words.split(), "--help"], capture_output=True, text=True, check=False)
+            self.assertIn(option, usage.stdout, words)
+
+    def test_edited_readings(self):
+        """doctor: each edited reading yields its finding and no other"""
+        cluster = self.start({})
+        cluster.start()
+        pages = {path: page(cluster.nodes[1], path) for path in ("/debug/config", "/debug/host", "/metrics")}
+        cases = {kind: [edit(pages, {**IDLE_HOST, **edits}, turn) for turn in (0, 1)] for kind, edits in {**EDITS, None: {}}.items()}
+        cases["node_unreachable"] = [{**pages, "/debug/host": "[1"}] * 2
+        expected = {}
+        for kind, readings in cases.items():
+            replay = http.server.HTTPServer((harness.HOST, 0), Replay)
+            replay.readings = readings
+            threading.Thread(target=replay.serve_forever, args=(0.02,), daemon=True).start()
+            self.addCleanup(replay.server_close)
+            self.addCleanup(replay.shutdown)
+            expected[f"{harness.HOST}:{replay.server_port}"] = kind
+        findings = doctor(*[f"--http={address}" for address in expected])
+        self.assertCountEqual([(expected[one["address"]], one["kind"]) for one in findings], [(kind, kind) for kind in cases if kind])
+        evidence = {one["kind"]: one["evidence"] for one in findings}
+        self.assertIn("The subsystem group grows by 1.0 MiB/s", evidence["memory_growth"])
+        self.assertIn("30% of 10,000 lock acquisitions", evidence["lock_contention"])
+        for finding in findings:
+            if finding["kind"] in EDITS:
+                self.check_texts(finding)
+
+    def test_slow_disk(self):
+        """doctor: finds slow and stalling fsyncs"""
+        cluster = self.start({"storage.backend": "posix"})
+        preload.give(cluster.nodes[1], preload.DELAYED)
+        cluster.start()
+        self.create(cluster, "load")
+        delay = cluster.nodes[1].directory / "delay"
+        with load(cluster):
+            delay.write_text("40 1")
+            self.expect(cluster, "fsync_slow", "fsync_per_write")
+            delay.write_text("270 4")
+            self.expect(cluster, "fsync_spikes")
+        with load(cluster, "--threads=8"):
+            delay.write_text("270 1")
+            self.expect(cluster, "slow_writes")
+
+    def test_small_buffers(self):
+        """doctor: finds files, buffers and limits that are too small"""
+        cluster = self.start({"storage.wal.file_bytes": "256KiB", "storage.cache_config.max_size": "1MiB",
+                              "storage.cache_config.max_buffer_time_ms": 1, "storage.compaction.bytes_per_s": "1KiB"})
+        cluster.start()
+        self.create(cluster, "--segment-size=4KiB", "--compact", "load")
+        with load(cluster, "--size=3KiB", "--keys=100", "--rate=1000", "--async=8"):
+            self.expect(cluster, "wal_rotation", "small_writes", "small_segments", "compaction_backlog")
+            with load(cluster, "--mode=read", "--order=random"):
+                self.expect(cluster, "cache_misses")
+
+    def test_costly_records(self):
+        """doctor: finds slow compression, large records and a disabled cache"""
+        cluster = self.start({"storage.cache_config.enabled": False, "topics.defaults.retention_bytes": "16MiB",
+                              "storage.segment_config.max_size": "16MiB"})
+        cluster.start()
+        self.create(cluster, "--compression=gzip", "packed")
+        with load(cluster, "--rate=500"):
+            self.expect(cluster, "cache_disabled")
+        with background(["basenc", "--base16", "--wrap=4000", "/dev/urandom"], stdout=subprocess.PIPE) as text, \
+                background(["kcat", "-P", "-b", cluster.kafka_bootstrap, "-t", "packed", "-X", "queue.buffering.max.kbytes=16384"],
+                           stdin=text.stdout):
+            self.expect(cluster, "compression_cpu")
+        with load(cluster, "--size=2MiB", "--rate=5"):
+            self.expect(cluster, "large_records")
+
+    def test_crowded_machine(self):
+        """doctor: finds more shards than cores, and other processes that take the CPU"""
+        cluster, cores = self.start({"storage.shards": 2}), os.sched_getaffinity(0)
+        os.sched_setaffinity(0, {min(cores)})
+        try:
+            cluster.start()
+        finally:
+            os.sched_setaffinity(0, cores)
+        self.expect(cluster, "too_many_shards")
+        if len(cores) == os.cpu_count():  # Otherwise the test cannot keep the whole machine busy.
+            for _ in cores:
+                spinner = subprocess.Popen(["nice", "timeout", "70", "sh", "-c", "while :; do :; done"])
+                self.addCleanup(spinner.wait)
+                self.addCleanup(spinner.terminate)
+            self.expect(cluster, "cpu_contended")
+
+    def test_lost_follower(self):
+        """doctor: finds replication lag and failing writes"""
+        cluster = self.start({}, 3)
+        cluster.start()
+        self.create(cluster, "--partitions=3", "load")
+        self.create(cluster, "--partitions=3", "--write-quorum=3", "strict")
+        with load(cluster, "--rate=100"):
+            cluster.kill(3)
+            self.expect(cluster, "replication_lag")
+        with load(cluster, "--topic=strict", "--threads=12", "--async=4"):
+            self.expect(cluster, "write_errors")
+
     def test_healthy_cluster_and_bundle(self):
         """doctor: a healthy cluster has no findings, and the archive is written while nodes are down"""
         with harness.Cluster(3, {"storage.shards": 1, "tracing.otlp_url": "http://127.0.0.1:1/?key=SECRET"},
@@ -61,18 +269,20 @@ class Doctor(unittest.TestCase):
 
             self.assertEqual(cluster.type("topic", "create", "private").returncode, 0)
             self.assertEqual(cluster.type("produce", "--key=SECRET", "private", lines="SECRET\n").returncode, 0)
-            cluster.kill(2, 3)
+            cluster.kill(3)
             archive = cluster.directory / "one.tar.gz"
             findings = doctor(server(cluster), f"--output={archive}")
-            self.assertEqual([one["node"] for one in findings if one["kind"] == "node_unreachable"], [2, 3])
+            self.assertEqual([one["node"] for one in findings if one["kind"] == "node_unreachable"], [3])
             with tarfile.open(archive) as tar:
                 files = {one.name.removeprefix("pyralog-bundle/"): tar.extractfile(one).read() for one in tar}
             self.assertEqual(json.loads(files["doctor.json"])["findings"], findings)
             self.assertEqual(json.loads(files["node1/config.json"])["storage.wal.file_bytes"], 64 << 20)
+            self.assertEqual([name for name in files if name.endswith(".error")], [])
+            self.assertTrue(files["node2/cpu.pprof"].startswith(b"\x1f\x8b"))
             self.assertIn(b"pyralog_writes_total", files["node1/metrics.txt"])
             self.assertEqual([name for name, data in files.items() if b"SECRET" in data], [])
 
-            cluster.kill(1)
+            cluster.kill(1, 2)
             again = cluster.type("doctor", "--seconds=1", f"--output={archive}")
             self.assertEqual(again.returncode, 1, "an existing file is not overwritten")
             self.assertIn("no node can be reached", again.stdout)

@@ -84,6 +84,27 @@ ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off_t position
     return real(fd, parts, count, position, flags);
 }
 """
+# If a file named "delay" in the node's directory holds "MS N", every Nth synchronous write takes MS milliseconds longer.
+DELAYED = """#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdio.h>
+#include <sys/uio.h>
+#include <unistd.h>
+static _Atomic int writes;
+ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off_t position, int flags)
+{
+    ssize_t (*real)(int, const struct iovec *, int, off_t, int) = dlsym(RTLD_NEXT, "pwritev64v2");
+    FILE *file = flags & RWF_DSYNC ? fopen("delay", "r") : NULL;
+    int ms, every;
+    if (file && fscanf(file, "%d %d", &ms, &every) == 2 && ++writes % every == 0) {
+        usleep(ms * 1000);
+    }
+    if (file) {
+        fclose(file);
+    }
+    return real(fd, parts, count, position, flags);
+}
+"""
 
 
 def give(node, source):
