@@ -9,6 +9,7 @@ import json
 import os
 import subprocess
 import unittest
+import urllib.error
 import urllib.parse
 import urllib.request
 from pathlib import Path
@@ -252,10 +253,15 @@ class Console(unittest.TestCase):
 
     def test_profiler(self):
         """a CPU profile becomes a flame graph that zooms and highlights"""
+        def take_profile():
+            browser.click("button", "Take profile")
+            browser.wait_text("button.primary:enabled")
+            return browser.texts(".flame button")
+
         browser = self.open("profiler?node=2")
         with self.load():
             browser.fill("main form", seconds="1", hz="249")
-            browser.wait("a profile with samples", lambda: browser.texts(".flame button") or browser.click("button", "Take profile"))
+            browser.wait("a profile with samples", take_profile)
         self.capture("profiler")
         browser.press("ArrowDown", "ArrowDown", "Enter")
         self.assertEqual(browser.evaluate("[document.activeElement.style.top, document.activeElement.style.width]"), ["44px", "100%"])
@@ -305,7 +311,10 @@ class Console(unittest.TestCase):
         """10,000 partitions are listed, sorted and filtered with one page of rows in the document"""
         with harness.Cluster(1) as cluster:
             cluster.start()
-            api(cluster.nodes[1], "topics", {"topic": "wide", "partition_count": 10_000, "replication_factor": 1})
+            try:
+                api(cluster.nodes[1], "topics", {"topic": "wide", "partition_count": 10_000, "replication_factor": 1})
+            except urllib.error.HTTPError as error:
+                self.assertEqual(error.code, 504)  # On a busy machine, the creation outlasts the request.
             browser = self.open("topics/wide/partitions", cluster.nodes[1])
             browser.wait_text("footer", "1–50 of 10,000")
             self.assertLess(browser.evaluate("document.querySelectorAll('*').length"), 1500)
