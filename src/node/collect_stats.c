@@ -156,14 +156,14 @@ static bool collect_groups(struct broker_shard *broker, struct stats_rows *rows)
     uint32_t count = 0;
     for (struct groups *groups = broker->groups; groups; groups = groups->next) {
         struct bytes name = {groups->lag_cursor, groups->lag_cursor_bytes};
-        while (!groups->is_lag_measured && groups->epoch != 0 &&
+        while (count < LAG_OFFSETS_PER_CALL && !groups->is_lag_measured && groups->epoch != 0 &&
                offsets_group_next(groups->offsets, &name)) {
             count += 1 + collect_group(groups, name, rows);
-            if (count >= LAG_OFFSETS_PER_CALL) {
-                memcpy(groups->lag_cursor, name.data, name.count);
-                groups->lag_cursor_bytes = name.count;
-                return false;
-            }
+        }
+        if (count >= LAG_OFFSETS_PER_CALL) {
+            memcpy(groups->lag_cursor, name.data, name.count);
+            groups->lag_cursor_bytes = name.count;
+            return false;
         }
         groups->is_lag_measured = true;
     }

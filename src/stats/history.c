@@ -120,11 +120,26 @@ void history_add(struct history *history, const struct stats_report *report)
         } else if (column->kind >= COLUMN_RATE) {
             uint64_t growth = total_of(report, column) - history->totals[index];
             history->totals[index] += growth;
-            *value = (double)growth / step_ns * (column->kind == COLUMN_RATE ? NS_PER_S : 1);
+            *value =
+                (double)growth / step_ns * (column->kind == COLUMN_RATE ? (double)NS_PER_S : 1);
         } else {
             *value = (double)total_of(report, column);
         }
     }
+}
+
+static void put_sample(const struct history_sample *sample, FILE *out)
+{
+    (void)fprintf(out, "{\"time_ms\":%" PRId64, sample->time_ms);
+    for (size_t index = 0; index < HISTORY_COLUMNS; index++) {
+        double value = sample->values[index];
+        if (value < 0) {
+            (void)fprintf(out, ",\"%s\":null", columns[index].key);
+        } else {
+            (void)fprintf(out, ",\"%s\":%.*f", columns[index].key, value < 100 ? 3 : 0, value);
+        }
+    }
+    (void)fputc('}', out);
 }
 
 void history_write(const struct history *history, int64_t since_ms, FILE *out)
@@ -138,16 +153,8 @@ void history_write(const struct history *history, int64_t since_ms, FILE *out)
         if (sample->time_ms <= since_ms) {
             continue;
         }
-        (void)fprintf(out, "%s{\"time_ms\":%" PRId64, separator, sample->time_ms);
-        for (size_t index = 0; index < HISTORY_COLUMNS; index++) {
-            double value = sample->values[index];
-            if (value < 0) {
-                (void)fprintf(out, ",\"%s\":null", columns[index].key);
-            } else {
-                (void)fprintf(out, ",\"%s\":%.*f", columns[index].key, value < 100 ? 3 : 0, value);
-            }
-        }
-        (void)fputc('}', out);
+        (void)fputs(separator, out);
+        put_sample(sample, out);
         separator = ",";
     }
     (void)fputc(']', out);

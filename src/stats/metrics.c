@@ -381,11 +381,13 @@ static void each_peer(struct metric_walk *walk)
     const struct stats_cluster *cluster = &walk->report->shards[0].counters->cluster;
     for (size_t index = 0; index < node->peer_count; index++) {
         struct stats_peer peer = node->peers[index];
-        for (uint32_t link = 0; link < cluster->link_count; link++) {
-            if (cluster->links[link].node == peer.node) {
-                peer.is_live = peer.is_up && cluster->links[link].is_live;
-                peer.round_trip_ns = cluster->links[link].round_trip_ns;
-            }
+        uint32_t link = 0;
+        while (link < cluster->link_count && cluster->links[link].node != peer.node) {
+            link++;
+        }
+        if (link < cluster->link_count) {
+            peer.is_live = peer.is_up && cluster->links[link].is_live;
+            peer.round_trip_ns = cluster->links[link].round_trip_ns;
         }
         visit(walk, &peer, number(peer.node).text, "", "");
     }
@@ -471,13 +473,13 @@ static void each_follower(struct metric_walk *walk)
 
 static void each_io(struct metric_walk *walk)
 {
-    for (size_t file = 0; file < USAGE_FILE_COUNT; file++) {
-        for (size_t op = 0; op < USAGE_OP_COUNT; op++) {
-            struct usage_row row = {.ops = walk->usage.files[file][op]};
-            row.count = usage_timing_count(&row.ops.latency);
-            if (row.count > 0 || row.ops.errors > 0) {
-                visit(walk, &row, usage_file_name(file), usage_op_name(op), "");
-            }
+    for (size_t index = 0; index < (size_t)USAGE_FILE_COUNT * USAGE_OP_COUNT; index++) {
+        size_t file = index / USAGE_OP_COUNT;
+        size_t op = index % USAGE_OP_COUNT;
+        struct usage_row row = {.ops = walk->usage.files[file][op]};
+        row.count = usage_timing_count(&row.ops.latency);
+        if (row.count > 0 || row.ops.errors > 0) {
+            visit(walk, &row, usage_file_name(file), usage_op_name(op), "");
         }
     }
 }

@@ -133,7 +133,7 @@ static void put_timing(const struct writer *writer, const struct usage_timing *t
     for (size_t bucket = 0; bucket < USAGE_BUCKETS; bucket++) {
         count += timing->buckets[bucket];
         if (bucket % 2 == 0 && bucket + 1 < USAGE_BUCKETS) {
-            put_bucket(writer, NS_PER_US << bucket, count);
+            put_bucket(writer, (uint64_t)NS_PER_US << bucket, count);
         }
     }
     put_totals(writer, count, timing->total_ns);
@@ -162,17 +162,22 @@ static void put_sample(struct metric_walk *walk, const void *row, const struct b
 }
 
 /* The samples of a metric must be adjacent, so this visits the rows once for each metric. */
+static void put_family(struct writer *writer)
+{
+    for (const struct metric *metric = writer->family->metrics; metric->help; metric++) {
+        writer->metric = metric;
+        writer->is_first = true;
+        if (metric->name && !(metric->is_node_only && writer->walk.report->node.is_embedded)) {
+            writer->family->each(&writer->walk);
+        }
+    }
+}
+
 static void put_metrics(struct writer *writer)
 {
     writer->walk.visit = put_sample;
     for (writer->family = metric_families; writer->family->each; writer->family++) {
-        for (const struct metric *metric = writer->family->metrics; metric->help; metric++) {
-            writer->metric = metric;
-            writer->is_first = true;
-            if (metric->name && !(metric->is_node_only && writer->walk.report->node.is_embedded)) {
-                writer->family->each(&writer->walk);
-            }
-        }
+        put_family(writer);
     }
 }
 
