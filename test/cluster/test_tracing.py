@@ -84,7 +84,7 @@ class Tracing(unittest.TestCase):
     @contextlib.contextmanager
     def slow_disk(self, node):
         path = self.cluster.nodes[node].directory / "delay"
-        path.write_text(str(DELAY_MS))
+        path.write_text(f"{DELAY_MS} 1")
         try:
             yield
         finally:

@@ -66,24 +66,6 @@ int sem_clockwait(sem_t *semaphore, clockid_t clock, const struct timespec *unti
     return 0;
 }
 """
-# While a file named "delay" exists in the node's directory, each synchronous write takes the milliseconds that it contains.
-DELAYED = """#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <stdio.h>
-#include <sys/uio.h>
-#include <unistd.h>
-ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off_t position, int flags)
-{
-    ssize_t (*real)(int, const struct iovec *, int, off_t, int) = dlsym(RTLD_NEXT, "pwritev64v2");
-    FILE *file = flags & RWF_DSYNC ? fopen("delay", "r") : NULL;
-    int ms = 0;
-    if (file) {
-        usleep(fscanf(file, "%d", &ms) == 1 ? ms * 1000 : 0);
-        fclose(file);
-    }
-    return real(fd, parts, count, position, flags);
-}
-"""
 # If a file named "delay" in the node's directory holds "MS N", every Nth synchronous write takes MS milliseconds longer.
 DELAYED = """#define _GNU_SOURCE
 #include <dlfcn.h>
