@@ -114,7 +114,7 @@ def logs_clients(cluster):
 @key("tracing.slow_request_ms", 1, beside={"tracing.slow_request_ms": 0, "storage.backend": "posix"})
 def logs_slow_requests(cluster):
     preload.give(cluster.nodes[1], preload.DELAYED)
-    (cluster.nodes[1].directory / "delay").write_text("5")
+    (cluster.nodes[1].directory / "delay").write_text("5 1")
     begin(cluster)
     return lambda: typed(cluster, "slow")["latest"]
 
