@@ -19,11 +19,11 @@ extern "C" {
  * the application with -fno-omit-frame-pointer, and do not strip it.
  *
  *     struct pyr_profile *profile;
- *     if (pyr_profile_start(NULL, &profile, &error) == PYR_OK) {
- *         run_workload();
- *         err = pyr_profile_write(profile, PYR_PROFILE_SVG, file, &error);
- *         pyr_profile_stop(profile);
- *     }
+ *     if (pyr_profile_start(NULL, &profile, NULL) != PYR_OK) return 1;
+ *     for (volatile long work = 0; work < 100000000; work++) {}
+ *     enum pyr_err err = pyr_profile_write(profile, PYR_PROFILE_SVG, stdout, NULL);
+ *     pyr_profile_stop(profile);
+ *     if (err != PYR_OK) return 1;
  *
  * While a profiler runs, the library handles SIGPROF, with SA_RESTART. Calls that Linux never
  * restarts, such as poll() and nanosleep(), may then fail with EINTR. Threads that block SIGPROF

@@ -126,7 +126,8 @@ class Header(Case):
         """header: the example of each section compiles as C99 and as C++, and runs"""
         expected = {"Errors": "PYR_ERR_", "Version": "0.", "Records": "ann: 5 apples\n",
                     "Embedded log": "on stable storage: 1\n", "Tables": "1815\n",
-                    "Transactions": "there are apples\n", "Watching": "ada was updated\n"}
+                    "Transactions": "there are apples\n", "Watching": "ada was updated\n",
+                    "CPU profiles": "<svg"}
         examples = section_examples()
         self.assertEqual(sorted(examples), sorted([*expected, *CLUSTER_SECTIONS]))
         for section, lines in examples.items():
