@@ -20,7 +20,7 @@ extern "C" {
  *
  *     struct pyr_profile *profile;
  *     if (pyr_profile_start(NULL, &profile, NULL) != PYR_OK) return 1;
- *     for (volatile long work = 0; work < 100000000; work++) {}
+ *     for (volatile long work = 0; work < 100000000;) work = work + 1;
  *     enum pyr_err err = pyr_profile_write(profile, PYR_PROFILE_SVG, stdout, NULL);
  *     pyr_profile_stop(profile);
  *     if (err != PYR_OK) return 1;
