@@ -4,6 +4,8 @@ and short scheduler time slices.
 
 bench/failover.py measures their effect.
 """
+import ctypes
+import mmap
 import os
 import re
 import subprocess
@@ -21,17 +23,13 @@ SHORT_NS = 1000000
 
 def cached(path, bytes_count):
     """Estimate the fraction of the first @bytes_count bytes of @path that is in the page cache."""
-    positions, found = range(MIB, bytes_count, MIB), 0
-    with open(path, "rb", buffering=0) as file:
-        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
-        for position in positions:
-            try:
-                found += os.preadv(file.fileno(), [bytearray(1)], position, os.RWF_NOWAIT)
-            except BlockingIOError:
-                pass
-            except OSError:  # Some file systems, such as tmpfs, do not support RWF_NOWAIT.
-                found += 1
-    return found / len(positions)
+    # A read with RWF_NOWAIT would not do: it starts the I/O, and a fast device can finish it in time.
+    pages = (ctypes.c_ubyte * (bytes_count // mmap.PAGESIZE))()
+    with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY) as mapping:
+        address = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(mapping)))
+        assert ctypes.CDLL(None).mincore(address, ctypes.c_size_t(len(pages) * mmap.PAGESIZE), pages) == 0
+    found = pages[MIB // mmap.PAGESIZE:]
+    return sum(page & 1 for page in found) / len(found)
 
 
 def forget(path):
