@@ -75,6 +75,9 @@ static bool has_handler(void)
 
 TEST(cpu, planted_function_is_on_top_at_each_rate)
 {
+#ifdef __SANITIZE_THREAD__
+    case_skip("the thread sanitizer delays a signal until the next library call");
+#endif
     struct pyr_profile *slow = start(100);
     struct pyr_profile *fast = start(1000); /* Faster than most kernels' tick. */
     planted_hot_function(600);
