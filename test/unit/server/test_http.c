@@ -225,8 +225,8 @@ TEST(http, serves_prometheus_metrics)
         "\npyralog_write_duration_seconds_bucket{shard=\"0\",le=\"+Inf\"} 100\n",
         "\nepoch_number{topic=\"orders\",partition=\"7\"} 3074\n",
         "\nisr_count{topic=\"orders\",partition=\"7\"} 2\n",
-        "\npyralog_replication_lag_seconds{topic=\"orders\",partition=\"7\",node=\"3\"} "
-        "0.001500000\n",
+        ("\npyralog_replication_lag_seconds{topic=\"orders\",partition=\"7\",node=\"3\"} "
+         "0.001500000\n"),
         "\npyralog_peer_up{node=\"3\"} 1\n",
     };
     struct http_case c;
