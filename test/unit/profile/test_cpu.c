@@ -16,6 +16,12 @@
 #include "lib/case.h"
 #include "pyralog/profile.h"
 
+#ifdef __SANITIZE_THREAD__
+#define SIGNALS_ARE_DELAYED true
+#else
+#define SIGNALS_ARE_DELAYED false
+#endif
+
 static int64_t cpu_ms(void)
 {
     struct timespec now;
@@ -75,9 +81,9 @@ static bool has_handler(void)
 
 TEST(cpu, planted_function_is_on_top_at_each_rate)
 {
-#ifdef __SANITIZE_THREAD__
-    case_skip("the thread sanitizer delays a signal until the next library call");
-#endif
+    if (SIGNALS_ARE_DELAYED) {
+        case_skip("the thread sanitizer delays a signal until the next library call");
+    }
     struct pyr_profile *slow = start(100);
     struct pyr_profile *fast = start(1000); /* Faster than most kernels' tick. */
     planted_hot_function(600);
