@@ -138,7 +138,7 @@ struct broker_tracing {
     uint64_t slow_ns;       /* Report every request that takes this long; 0 for none. */
     uint32_t sample_one_in; /* Sample one in this many requests; 0 for none. */
     uint32_t traces_per_s;  /* The limit on sampled requests; 0 turns sampling off. */
-    /** Called on the shard's thread. It must not block. */
+    /** Receives each slow or sampled request, on the shard's thread. It must not block. */
     void (*record)(void *ctx, const struct trace *trace);
     void *ctx;
 };
