@@ -28,8 +28,17 @@
 #include "base/strbuf.h"
 #include "wire/frame.h"
 
-/* Consistency levels of FETCH. */
+/* Consistency levels of FETCH and of table reads. */
 enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
+
+/* Kinds of change in TABLE_WRITE. */
+enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT };
+
+/* Limits of the table messages: the keys or entries of a read, the changes of a write, and the size
+ * of a scan position, which may consist of an indexed field and a key. */
+#define WIRE_TABLE_ROWS_MAX     4096
+#define WIRE_TABLE_CHANGES_MAX  32768
+#define WIRE_POSITION_BYTES_MAX (KV_FIELD_BYTES_MAX + KV_KEY_BYTES_MAX)
 
 /* Supported protocol versions. */
 #define WIRE_VERSION_MIN 1
