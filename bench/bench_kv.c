@@ -122,7 +122,8 @@ static void ours_reader_close(void *reader)
 static const uint8_t *ours_get(void *reader, const uint8_t *key)
 {
     struct pyr_kv_entry entry;
-    return pyr_kv_get(reader, key, CONTENDER_KEY_BYTES, &entry) ? entry.value : NULL;
+    return pyr_kv_get(reader, key, CONTENDER_KEY_BYTES, &entry, NULL) == PYR_OK ? entry.value
+                                                                                : NULL;
 }
 
 static uint64_t ours_get_batch(void *reader, const uint8_t (*keys)[CONTENDER_KEY_BYTES])
@@ -132,8 +133,8 @@ static uint64_t ours_get_batch(void *reader, const uint8_t (*keys)[CONTENDER_KEY
     for (size_t index = 0; index < CONTENDER_BATCH; index++) {
         wanted[index] = (struct pyr_kv_key){keys[index], CONTENDER_KEY_BYTES};
     }
-    if (pyr_kv_get_many(reader, wanted, CONTENDER_BATCH, entries) != CONTENDER_BATCH) {
-        bench_fail("a stored key was not found");
+    if (pyr_kv_get_many(reader, wanted, CONTENDER_BATCH, entries, NULL) != PYR_OK) {
+        bench_fail("cannot look up a batch of keys");
     }
     uint64_t sum = 0;
     for (size_t index = 0; index < CONTENDER_BATCH; index++) {

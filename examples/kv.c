@@ -91,8 +91,12 @@ static enum pyr_err run_command(struct pyr_kv *kv,
         err = changes(kv, strtoll(key, NULL, 10), error);
     } else if (strcmp(verb, "list") == 0) {
         err = list(reader, key, error);
-    } else if (pyr_kv_get(reader, key, key_bytes, &entry)) {
-        printf("%.*s\n", (int)entry.value_bytes, (const char *)entry.value);
+    } else {
+        err = pyr_kv_get(reader, key, key_bytes, &entry, error);
+        if (err == PYR_OK) {
+            printf("%.*s\n", (int)entry.value_bytes, (const char *)entry.value);
+        }
+        err = err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
     }
     return err;
 }

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Embedded key-value tables, each backed by a compacted log.
+ * Key-value tables, each backed by a compacted log: embedded in a program, or served by a cluster.
  */
 #ifndef PYRALOG_KV_H
 #define PYRALOG_KV_H
 
+#include <pyralog/consumer.h>
 #include <pyralog/log.h>
 
 #ifdef __cplusplus
@@ -30,7 +31,7 @@ extern "C" {
  *         return 1;
  *     }
  *     struct pyr_kv_entry entry;
- *     if (pyr_kv_get(reader, "ada", 3, &entry)) {
+ *     if (pyr_kv_get(reader, "ada", 3, &entry, &error) == PYR_OK) {
  *         printf("%.*s\n", (int)entry.value_bytes, (const char *)entry.value);
  *     }
  *     pyr_kv_reader_close(reader);
@@ -83,6 +84,8 @@ struct pyr_kv_options {
     /* Secondary indexes, at most 8. Built when the table is opened. */
     const struct pyr_kv_index *indexes;
     size_t index_count;
+    /* pyr_kv_connect only: the read level of transactions, of watches and of new readers. */
+    enum pyr_level level;
 };
 
 /* A key and its value. The pointers refer to the table's memory; see pyr_kv_get for how long they
@@ -133,6 +136,27 @@ struct pyr_kv_range {
     /* Name of a secondary index to scan, or NULL. With an index, prefix, first and end refer to the
      * indexed field: a string, a JSON number such as "17.5", or raw bytes. */
     const char *index;
+    uint64_t limit;    /* Stop after this many entries; 0 means no limit. */
+    bool is_keys_only; /* Return every value as empty, which saves reading and sending it. */
+};
+
+/* How a reader reads a served table; see pyr_kv_reader_set_options. */
+struct pyr_kv_read_options {
+    enum pyr_level level;
+    /* Writes that the reads must see even at PYR_LEVEL_LOCAL, such as those of another process.
+     * Only `partition` and `offset_end` are used. A handle always sees its own writes. */
+    const struct pyr_receipt *min_versions;
+    size_t min_version_count;
+    const char *label; /* Identifies the reads in the nodes' slow log, or NULL. */
+};
+
+/* The definition of a table. The pointers are valid until the table is closed. */
+struct pyr_kv_info {
+    bool is_served;
+    bool is_ordered;
+    uint32_t partitions; /* An embedded table has one partition. */
+    const struct pyr_kv_index *indexes;
+    size_t index_count;
 };
 
 /* Statistics of a table. */
@@ -199,6 +223,36 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
                                                       const struct pyr_kv_options *options,
                                                       struct pyr_kv **ret_view,
                                                       struct pyr_error *reterr);
+
+/**
+ * Connect to the table @name that the cluster of @client serves. Create the table first, with
+ * pyr_topic_create and the option table.is_enabled. Thread-safe. Blocks.
+ *
+ * @options may be NULL; only `level` is used. The caller must close the table with pyr_kv_close
+ * before closing @client. The calls in this header work as on an embedded table, except that:
+ *
+ *   - Keys are spread over partitions, and a version is an offset in its key's partition. A write
+ *     or transaction must stay within one partition, or it fails with PYR_ERR_INVALID. By default,
+ *     keys that contain the same {tag} share a partition.
+ *   - Calls wait for the network, and can fail with the errors described in client.h. A write is
+ *     applied at most once, however often the library resends it. After PYR_ERR_TIMEOUT, its
+ *     outcome is unknown.
+ *   - pyr_kv_open_as_of, pyr_kv_snapshot and pyr_kv_events_done return PYR_ERR_UNSUPPORTED,
+ *     pyr_kv_log returns NULL, and pyr_kv_pin has no effect and returns -1.
+ *
+ * Errors: PYR_ERR_NOT_FOUND if there is no such topic; PYR_ERR_INVALID if it is not a table.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_connect(struct pyr_client *client,
+                                                   const char *name,
+                                                   const struct pyr_kv_options *options,
+                                                   struct pyr_kv **ret_kv,
+                                                   struct pyr_error *reterr);
+
+/** Fill @ret_info with the definition that @kv had when it was opened. Thread-safe. */
+PYR_API void pyr_kv_describe(const struct pyr_kv *kv, struct pyr_kv_info *ret_info);
+
+/** Return the partition of @kv that holds @key. Thread-safe. */
+PYR_API uint32_t pyr_kv_partition(const struct pyr_kv *kv, const void *key, size_t key_bytes);
 
 /** Close @kv, as pyr_log_close closes a log. Does nothing if @kv is NULL. All readers must be
  * closed first, and no other call on @kv may be in progress. */
@@ -274,8 +328,16 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_add(struct pyr_kv *kv,
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr);
 
-/** Fill @ret_stat with the statistics of @kv. Thread-safe. */
+/** Fill @ret_stat with the statistics of the embedded table @kv, or with zeros if @kv is served.
+ * Thread-safe. */
 PYR_API void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat);
+
+/** Fill @ret_stat with the statistics of @partition of @kv; for a served table, as its leader
+ * reports them. Thread-safe. Returns PYR_ERR_INVALID if there is no such partition. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
+                                                          uint32_t partition,
+                                                          struct pyr_kv_stat *ret_stat,
+                                                          struct pyr_error *reterr);
 
 /** Open a reader of @kv. The caller must close it with pyr_kv_reader_close. A reader is not
  * thread-safe, so each reading thread needs its own. Returns PYR_ERR_BUSY if 256 readers are
@@ -288,34 +350,41 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
  * NULL. */
 PYR_API void pyr_kv_reader_close(struct pyr_kv_reader *reader);
 
+/** Apply @options to the later reads of @reader. The memory that @options points to must stay valid
+ * during those reads. Has no effect on an embedded table, whose reads always see every write. */
+PYR_API void pyr_kv_reader_set_options(struct pyr_kv_reader *reader,
+                                       const struct pyr_kv_read_options *options);
+
 /**
- * Look up @key and return whether it exists.
+ * Look up @key. Returns PYR_ERR_NOT_FOUND if it does not exist.
  *
  * @ret_entry may be NULL. The entry points into the table's memory. It stays valid and unchanged,
  * even if the key is overwritten or deleted, until the next pyr_kv_get, pyr_kv_get_many or
  * pyr_kv_release on this reader. @key may point into the previous entry.
  */
-PYR_API bool pyr_kv_get(struct pyr_kv_reader *reader,
-                        const void *key,
-                        size_t key_bytes,
-                        struct pyr_kv_entry *ret_entry);
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
+                                               const void *key,
+                                               size_t key_bytes,
+                                               struct pyr_kv_entry *ret_entry,
+                                               struct pyr_error *reterr);
 
 /**
- * Look up @count @keys and return how many exist. This is about twice as fast as separate
- * pyr_kv_get calls.
+ * Look up @count @keys, which is faster than separate pyr_kv_get calls. The keys may be in
+ * different partitions. Use a transaction if they must all be read at the same moment.
  *
- * For a missing key, the value in @ret_entries is NULL. The entries are valid for as long as those
+ * A missing key is not an error: its value in @ret_entries is NULL. The entries are valid for as long as those
  * of pyr_kv_get.
  */
-PYR_API size_t pyr_kv_get_many(struct pyr_kv_reader *reader,
-                               const struct pyr_kv_key *keys,
-                               size_t count,
-                               struct pyr_kv_entry *ret_entries);
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
+                                                    const struct pyr_kv_key *keys,
+                                                    size_t count,
+                                                    struct pyr_kv_entry *ret_entries,
+                                                    struct pyr_error *reterr);
 
 /**
  * Start a scan of @range (NULL for all keys). Keys are returned in byte order. An index scan is
  * ordered by the indexed field and then by key, and reads a snapshot of the table taken by this
- * call.
+ * call. A served table is read in pages without a snapshot, so an index scan can miss or repeat a key whose indexed field changes during the scan.
  *
  * The memory that @range points to must stay valid until the scan ends or another scan starts.
  *
@@ -328,12 +397,29 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
 
 /**
  * Advance the scan and return whether there is another key. Regardless of concurrent writes, each
- * key that exists for the whole scan is returned exactly once, with its value at the time of this
- * call.
+ * key that exists for the whole scan is returned exactly once, with a value that it had during the scan. After false, check pyr_kv_scan_error.
  *
  * @ret_entry is valid until the next pyr_kv_next, pyr_kv_scan or pyr_kv_release on this reader.
  */
 PYR_API bool pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry);
+
+/** Return the error that ended the last scan of @reader early, or PYR_OK if there was none. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_scan_error(const struct pyr_kv_reader *reader,
+                                                      struct pyr_error *reterr);
+
+/** Estimate the number of entries in @range (NULL for all keys), ignoring its limit. Ends any scan
+ * on @reader. Errors: those of pyr_kv_scan. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_estimate(struct pyr_kv_reader *reader,
+                                                    const struct pyr_kv_range *range,
+                                                    uint64_t *ret_count,
+                                                    struct pyr_error *reterr);
+
+/** Store in @ret_versions, which needs one element per partition, the version below which @reader
+ * sees all changes from now on. If two calls give the same result, the table did not change between
+ * them, except that keys may have expired. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_versions(struct pyr_kv_reader *reader,
+                                                    int64_t *ret_versions,
+                                                    struct pyr_error *reterr);
 
 /** Return the current position of the scan, for use as `after` in the range of a later scan that
  * resumes from here. The position is the current key, or the index key in an index scan. It is
@@ -392,6 +478,8 @@ struct pyr_kv_watch;
  * snapshot of the table and then follow all later changes, take the snapshot with pyr_kv_pin and
  * pass the version that it returns.
  *
+ * If the table has several partitions, changes are ordered within each, and a @version above 0 needs pyr_kv_watch_resume.
+ *
  * The table need not be ordered. A watcher is not thread-safe. The caller must close it with
  * pyr_kv_watch_close before closing the table.
  *
@@ -403,6 +491,24 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
                                                       int64_t version,
                                                       struct pyr_kv_watch **ret_watch,
                                                       struct pyr_error *reterr);
+
+/** Like pyr_kv_watch_open, with a separate version for each partition, as returned by
+ * pyr_kv_versions or pyr_kv_watch_position. To follow a served table without missing a change, call
+ * pyr_kv_versions, scan the table, and then watch from those versions. Returns PYR_ERR_INVALID if
+ * @version_count is not the number of partitions. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_resume(struct pyr_kv *kv,
+                                                        const struct pyr_kv_range *range,
+                                                        const int64_t *versions,
+                                                        size_t version_count,
+                                                        struct pyr_kv_watch **ret_watch,
+                                                        struct pyr_error *reterr);
+
+/** Return, for each partition, the version from which pyr_kv_watch_resume would continue after the
+ * changes that @watch has returned. The array is valid until the next call on @watch. */
+PYR_API const int64_t *pyr_kv_watch_position(const struct pyr_kv_watch *watch);
+
+/** Return the partition of the change that @watch returned last. */
+PYR_API uint32_t pyr_kv_watch_partition(const struct pyr_kv_watch *watch);
 
 /** Close @watch. Does nothing if @watch is NULL. */
 PYR_API void pyr_kv_watch_close(struct pyr_kv_watch *watch);

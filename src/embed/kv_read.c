@@ -68,40 +68,42 @@ static inline void export_or_null(const struct kv_entry *entry, struct pyr_kv_en
     }
 }
 
-bool pyr_kv_get(struct pyr_kv_reader *reader,
-                const void *key,
-                size_t key_bytes,
-                struct pyr_kv_entry *ret_entry)
+enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
+                        const void *key,
+                        size_t key_bytes,
+                        struct pyr_kv_entry *ret_entry,
+                        struct pyr_error *reterr)
 {
     const struct kv_entry *entry =
         kv_table_get(reader->table, reader->slot, (struct bytes){key, key_bytes});
     if (entry && ret_entry) {
         kv_entry_export(entry, ret_entry);
     }
-    return entry;
+    return entry ? PYR_OK : err_set(reterr, PYR_ERR_NOT_FOUND, "the key does not exist");
 }
 
-size_t pyr_kv_get_many(struct pyr_kv_reader *reader,
-                       const struct pyr_kv_key *keys,
-                       size_t count,
-                       struct pyr_kv_entry *ret_entries)
+enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
+                             const struct pyr_kv_key *keys,
+                             size_t count,
+                             struct pyr_kv_entry *ret_entries,
+                             struct pyr_error *reterr)
 {
+    (void)reterr;
     const struct kv_entry *entries[KV_GROUP];
     struct bytes wanted[KV_GROUP];
-    size_t found = 0;
     uint64_t epoch = kv_table_read_begin(reader->table, reader->slot);
     for (size_t first = 0; first < count; first += KV_GROUP) {
         size_t group = count - first < KV_GROUP ? count - first : KV_GROUP;
         for (size_t index = 0; index < group; index++) {
             wanted[index] = (struct bytes){keys[first + index].data, keys[first + index].bytes};
         }
-        found += kv_table_get_group(reader->table, reader->slot, wanted, group, entries);
+        (void)kv_table_get_group(reader->table, reader->slot, wanted, group, entries);
         for (size_t index = 0; index < group; index++) {
             export_or_null(entries[index], &ret_entries[first + index]);
         }
     }
     kv_table_read_end(reader->slot, epoch);
-    return found;
+    return PYR_OK;
 }
 
 /* -- Pinning and releasing -- */

@@ -195,7 +195,7 @@ bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
             return false;
         }
     }
-    return pyr_kv_get(txn->reader, key, key_bytes, ret_entry);
+    return pyr_kv_get(txn->reader, key, key_bytes, ret_entry, NULL) == PYR_OK;
 }
 
 /* Return a copy of @value. If over the memory limit or out of memory, fail @txn and return NULL. */

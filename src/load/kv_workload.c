@@ -151,7 +151,8 @@ static enum pyr_err run_op(struct worker *worker, enum load_op op)
     switch (op) {
     case LOAD_OP_GET:
         load_key_put(number, key);
-        if (pyr_kv_get(worker->reader, key, sizeof key, NULL) || !workload->is_cache) {
+        if (pyr_kv_get(worker->reader, key, sizeof key, NULL, NULL) == PYR_OK ||
+            !workload->is_cache) {
             return PYR_OK;
         }
         write = write_of(workload, &worker->draw.prng, number, key);

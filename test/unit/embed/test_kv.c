@@ -68,7 +68,7 @@ static void put(struct fixture *fixture, const char *key, const char *value)
 static void expect(struct fixture *fixture, const char *key, const char *value)
 {
     struct pyr_kv_entry entry = {.version = -1};
-    CHECK_INT(pyr_kv_get(fixture->reader, key, strlen(key), &entry), value != NULL);
+    CHECK_INT(pyr_kv_get(fixture->reader, key, strlen(key), &entry, NULL) == PYR_OK, value != NULL);
     if (value) {
         CHECK_INT(entry.value_bytes, strlen(value));
         CHECK_BYTES(entry.value, value, entry.value_bytes);
@@ -242,7 +242,8 @@ TEST(kv, hides_expired_values)
     writes[0].ttl_ms = 1;
     writes[1].ttl_ms = 3600000;
     CHECK_OK(pyr_kv_write(fixture.kv, writes, 2, NULL, &fixture.error), fixture.error);
-    for (int turn = 0; turn < 10000 && pyr_kv_get(fixture.reader, "short", 5, NULL); turn++) {
+    for (int turn = 0; turn < 10000 && pyr_kv_get(fixture.reader, "short", 5, NULL, NULL) == PYR_OK;
+         turn++) {
         (void)usleep(1000);
     }
     for (int start = 0; start < 2; start++) {
@@ -303,7 +304,7 @@ TEST(kv, reclaims_expired_values_when_full)
     }
     CHECK_INT(err, PYR_ERR_NO_MEMORY);
     int last = count - 2;
-    while (pyr_kv_get(fixture.reader, &last, sizeof last, NULL)) {
+    while (pyr_kv_get(fixture.reader, &last, sizeof last, NULL, NULL) == PYR_OK) {
         (void)usleep(1000);
     }
     pyr_kv_release(fixture.reader);
@@ -423,7 +424,7 @@ TEST(kv, gets_many_keys_at_once)
             put(&fixture, names[index], names[index]);
         }
     }
-    CHECK_INT(pyr_kv_get_many(fixture.reader, keys, MANY, entries), MANY - MANY / 3 - 1);
+    CHECK_INT(pyr_kv_get_many(fixture.reader, keys, MANY, entries, NULL), PYR_OK);
     for (int index = 0; index < MANY; index++) {
         put(&fixture, names[index], "new");
         CHECK_INT(entries[index].value != NULL, index % 3 != 0);
@@ -690,7 +691,9 @@ static void transfer_forever(void *ctx)
         for (int side = 0; side < 2; side++) {
             struct pyr_kv_entry entry = {.value = NULL};
             account_key(accounts[side], keys[side]);
-            (void)pyr_kv_get(fixture.reader, keys[side], strlen(keys[side]), &entry);
+            CHECK(pyr_kv_get(fixture.reader, keys[side], strlen(keys[side]), &entry, NULL) ==
+                      PYR_OK ||
+                  !entry.value);
             char text[TEXT_BYTES] = {0};
             memcpy(text, entry.value ? entry.value : "100", entry.value ? entry.value_bytes : 3);
             long amount = strtol(text, NULL, 10) + (side == 0 ? -1 : 1);
@@ -711,7 +714,7 @@ static long amount_of(struct fixture *fixture, int account)
     char text[TEXT_BYTES] = {0};
     struct pyr_kv_entry entry;
     account_key(account, key);
-    if (!pyr_kv_get(fixture->reader, key, strlen(key), &entry)) {
+    if (pyr_kv_get(fixture->reader, key, strlen(key), &entry, NULL) == PYR_ERR_NOT_FOUND) {
         return START_SUM / ACCOUNTS;
     }
     memcpy(text, entry.value, entry.value_bytes);

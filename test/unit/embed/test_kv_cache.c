@@ -62,7 +62,7 @@ static bool has_key(struct fixture *fixture, int number)
 {
     char key[KEY_BYTES + 1];
     key_of(number, key);
-    return pyr_kv_get(fixture->reader, key, KEY_BYTES, NULL);
+    return pyr_kv_get(fixture->reader, key, KEY_BYTES, NULL, NULL) == PYR_OK;
 }
 
 /* Write three times the cache's capacity, and periodically read the hot keys. */

@@ -47,7 +47,8 @@ static void *read_loop(void *ctx)
         const struct pyr_kv_key keys[2] = {{"x", 1}, {"y", 1}};
         struct pyr_kv_entry entries[2];
         (void)pyr_kv_pin(reader);
-        size_t found = pyr_kv_get_many(reader, keys, 2, entries);
+        CHECK_INT(pyr_kv_get_many(reader, keys, 2, entries, NULL), PYR_OK);
+        int found = (entries[0].value != NULL) + (entries[1].value != NULL);
         bool is_good =
             found == 0 || (found == 2 && memcmp(entries[0].value, entries[1].value, 4) == 0);
         atomic_fetch_add(&shared->errors, !is_good);
@@ -118,7 +119,7 @@ TEST(kv, makes_watched_changes_visible_to_readers)
         struct pyr_kv_entry entry;
         CHECK_OK(pyr_kv_watch_next(watch, HANG_TIMEOUT_MS, &change, &error), error);
         CHECK_INT(change.offset, version);
-        CHECK(pyr_kv_get(reader, "sum", 3, &entry));
+        CHECK(pyr_kv_get(reader, "sum", 3, &entry, NULL) == PYR_OK);
         CHECK(entry.version >= version);
     }
     CHECK_INT(pthread_join(adder, NULL), 0);
@@ -204,7 +205,7 @@ static void *cache_read_loop(void *ctx)
         uint8_t wanted[CACHED_BYTES];
         memset(wanted, (int)(key % 251), sizeof wanted);
         bool is_good =
-            !pyr_kv_get(reader, &key, sizeof key, &entry) ||
+            pyr_kv_get(reader, &key, sizeof key, &entry, NULL) == PYR_ERR_NOT_FOUND ||
             (entry.value_bytes == sizeof wanted && memcmp(entry.value, wanted, sizeof wanted) == 0);
         atomic_fetch_add(&shared->errors, !is_good);
     }

@@ -205,8 +205,8 @@ static bool look_up_keys(void *ctx, uint32_t ms)
 {
     struct fixture *fixture = ctx;
     if (fixture->steps == 0) {
-        CHECK(pyr_kv_get(fixture->reader, "kept", 4, NULL));
-        CHECK(!pyr_kv_get(fixture->reader, "never", 5, NULL));
+        CHECK(pyr_kv_get(fixture->reader, "kept", 4, NULL, NULL) == PYR_OK);
+        CHECK(pyr_kv_get(fixture->reader, "never", 5, NULL, NULL) == PYR_ERR_NOT_FOUND);
         CHECK_INT(
             pyr_store_profile(fixture->store, PYR_PROFILE_CACHE, PYR_PROFILE_CSV, 1, stdout, NULL),
             PYR_ERR_BUSY);
@@ -224,7 +224,7 @@ TEST(store_profile, explains_the_misses_of_a_table)
     }
     int64_t missed = 0;
     for (int key = 0; key < 1000; key++) {
-        missed += !pyr_kv_get(fixture.reader, &key, sizeof key, NULL);
+        missed += pyr_kv_get(fixture.reader, &key, sizeof key, NULL, NULL) == PYR_ERR_NOT_FOUND;
     }
     pyr_kv_release(fixture.reader);
     profile(&fixture, PYR_PROFILE_CACHE, PYR_PROFILE_JSON, NULL);
@@ -235,7 +235,7 @@ TEST(store_profile, explains_the_misses_of_a_table)
     const struct pyr_kv_write write = {"brief", 5, "v", 1, .ttl_ms = 1};
     CHECK_INT(pyr_kv_write(fixture.kv, &write, 1, NULL, NULL), PYR_OK);
     CHECK_INT(pyr_kv_put(fixture.kv, "kept", 4, "value", 5, NULL), PYR_OK);
-    while (pyr_kv_get(fixture.reader, "brief", 5, NULL)) {
+    while (pyr_kv_get(fixture.reader, "brief", 5, NULL, NULL) == PYR_OK) {
         (void)usleep(1000);
     }
     const char *trace = profile(&fixture, PYR_PROFILE_CACHE, PYR_PROFILE_CSV, look_up_keys);
