@@ -372,8 +372,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
  * Look up @count @keys, which is faster than separate pyr_kv_get calls. The keys may be in
  * different partitions. Use a transaction if they must all be read at the same moment.
  *
- * A missing key is not an error: its value in @ret_entries is NULL. The entries are valid for as long as those
- * of pyr_kv_get.
+ * A missing key is not an error: its value in @ret_entries is NULL. The entries are valid for as
+ * long as those of pyr_kv_get.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
                                                     const struct pyr_kv_key *keys,
@@ -384,7 +384,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader
 /**
  * Start a scan of @range (NULL for all keys). Keys are returned in byte order. An index scan is
  * ordered by the indexed field and then by key, and reads a snapshot of the table taken by this
- * call. A served table is read in pages without a snapshot, so an index scan can miss or repeat a key whose indexed field changes during the scan.
+ * call. A served table is read in pages without a snapshot, so an index scan can miss or repeat a
+ * key whose indexed field changes during the scan.
  *
  * The memory that @range points to must stay valid until the scan ends or another scan starts.
  *
@@ -397,7 +398,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
 
 /**
  * Advance the scan and return whether there is another key. Regardless of concurrent writes, each
- * key that exists for the whole scan is returned exactly once, with a value that it had during the scan. After false, check pyr_kv_scan_error.
+ * key that exists for the whole scan is returned exactly once, with a value that it had during the
+ * scan. After false, check pyr_kv_scan_error.
  *
  * @ret_entry is valid until the next pyr_kv_next, pyr_kv_scan or pyr_kv_release on this reader.
  */
@@ -478,7 +480,8 @@ struct pyr_kv_watch;
  * snapshot of the table and then follow all later changes, take the snapshot with pyr_kv_pin and
  * pass the version that it returns.
  *
- * If the table has several partitions, changes are ordered within each, and a @version above 0 needs pyr_kv_watch_resume.
+ * If the table has several partitions, changes are ordered within each, and a @version above 0
+ * needs pyr_kv_watch_resume.
  *
  * The table need not be ordered. A watcher is not thread-safe. The caller must close it with
  * pyr_kv_watch_close before closing the table.
