@@ -92,6 +92,27 @@ PYR_API void pyr_client_close(struct pyr_client *client);
  *     }
  */
 
+/* How a table maps keys to partitions. Producers that write to the table must do the same. */
+enum pyr_table_partitioner {
+    /* Like PYR_TABLE_MURMUR2, but if a key contains a {tag}, only the tag is hashed. Keys with the
+     * same tag therefore share a partition, and can be written atomically. */
+    PYR_TABLE_TAGGED = 0,
+    PYR_TABLE_MURMUR2 = 1, /* The murmur2 hash of the key, as in Kafka's Java producer. */
+    PYR_TABLE_CRC32 = 2,   /* The CRC-32 of the key, as in librdkafka and kcat. */
+};
+
+/* The options that make a compacted topic a table, which the nodes serve by key. */
+struct pyr_table_options {
+    /* Serve the topic as a table. Its cleanup policy must be PYR_CLEANUP_COMPACT, which is the
+     * default for a new table. Its partition count and partitioner cannot change. */
+    bool is_enabled;
+    enum pyr_table_partitioner partitioner;
+    uint64_t memory_bytes; /* Memory limit of each replica of a partition; 0: the node decides. */
+    /* Up to 8 secondary indexes, separated by commas, or NULL. Each is NAME:text[:FIELD],
+     * NAME:number[:FIELD] or NAME:bytes:FIRST:COUNT, as in "city:text:address.city,age:number". */
+    const char *indexes;
+};
+
 /* Topic options. Initialize them with pyr_topic_options_init, then change what you need. */
 struct pyr_topic_options {
     uint32_t partitions;   /* Can be increased later, which remaps some keys. */
@@ -114,6 +135,7 @@ struct pyr_topic_options {
     uint64_t retention_bytes;
     enum pyr_cleanup cleanup_policy; /* PYR_CLEANUP_COMPACT allows no retention limits. */
     struct pyr_compaction compaction;
+    struct pyr_table_options table;
     /* Set by pyr_cluster_read. pyr_topic_alter fails if the topic has changed since. */
     uint64_t version;
 };

@@ -5,6 +5,7 @@
 
 #include "admin/format.h"
 #include "admin/json.h"
+#include "record/partitioner.h"
 
 /* -- Topics -- */
 
@@ -49,6 +50,13 @@ void topic_put_json(FILE *out, const struct wire_topic *topic)
     uint8_t policy = (uint8_t)(settings->cleanup_policy - PYR_CLEANUP_DELETE);
     json_field_to(out, true, "cleanup_policy",
                   policy < TOPIC_CLEANUP_COUNT ? topic_cleanup_names[policy] : "unknown");
+    if (settings->table == WIRE_TABLE_ON) {
+        (void)fprintf(
+            out, ",\"table\":{\"partitioner\":\"%s\",\"memory_bytes\":%" PRIu64 ",\"indexes\":",
+            partitioner_name(settings->table_partitioner), settings->table_memory_bytes);
+        json_string_to(out, settings->table_indexes);
+        (void)fprintf(out, "}");
+    }
 }
 
 /* -- Partitions -- */

@@ -35,6 +35,7 @@
 
 #include <pthread.h>
 
+#include "pyralog/client.h"
 #include "transport/transport.h"
 #include "wire/messages.h"
 
@@ -122,6 +123,10 @@ const char *client_topic_name(const struct client_topic *topic);
 
 /** Return the number of partitions of @topic, which may grow. */
 uint32_t client_topic_partitions(struct client *client, struct client_topic *topic);
+
+/** Return how @topic maps keys to partitions: PYR_TABLE_MURMUR2 unless it is a table. Takes no
+ * lock. */
+enum pyr_table_partitioner client_topic_partitioner(const struct client_topic *topic);
 
 /** Return partition @number of @topic, which must exist. It is valid while @topic is open. */
 struct client_partition *client_topic_partition(struct client *client,

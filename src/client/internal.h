@@ -72,7 +72,8 @@ struct client_topic {
     /* Send time of the latest metadata request for this topic that the controller answered. */
     uint64_t confirmed_ns;
     uint32_t partition_count;
-    uint32_t capacity; /* Capacity of `partitions`. */
+    uint32_t capacity;                              /* Capacity of `partitions`. */
+    _Atomic enum pyr_table_partitioner partitioner; /* Read without the lock. */
     struct partition_slot *partitions;
     char name[TOPIC_NAME_BYTES_MAX + 1];
 };

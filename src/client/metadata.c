@@ -92,6 +92,9 @@ static void topic_update(struct client *client,
     /* The partition count only grows unless the topic was recreated; a lower count is stale. */
     if (is_complete && (is_new || row->partition_count > topic->partition_count)) {
         topic->partition_count = row->partition_count;
+        topic->partitioner = row->settings.table == WIRE_TABLE_ON
+                                 ? (enum pyr_table_partitioner)row->settings.table_partitioner
+                                 : PYR_TABLE_MURMUR2;
     }
     topic->is_known = is_complete;
     topic->is_missing = false;
@@ -477,6 +480,11 @@ uint32_t client_topic_partitions(struct client *client, struct client_topic *top
     ASSERT(count > 0);
     client_unlock(client);
     return count;
+}
+
+enum pyr_table_partitioner client_topic_partitioner(const struct client_topic *topic)
+{
+    return topic->partitioner;
 }
 
 struct client_partition *client_topic_partition(struct client *client,

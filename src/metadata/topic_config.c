@@ -11,6 +11,9 @@
 /* Of an unknown name or an invalid value, an error message quotes at most this many bytes. */
 enum { QUOTED_BYTES_MAX = 80 };
 
+/* The maximum length of a value, except that of pyralog.table.indexes. */
+enum { VALUE_BYTES_MAX = 63 };
+
 #define FROM(least, most) .range = {(int64_t)(least), (int64_t)(most)}
 #define ONE_OF(words)     .choices = (words)
 #define ANY               .choices = NULL
@@ -365,6 +368,20 @@ int32_t topic_config_quorum_min(const struct cluster_topic *topic)
     return least < topic->rules.voter_count ? (int32_t)least : topic->rules.voter_count;
 }
 
+struct pyr_table_options topic_config_table(const struct cluster_topic *topic)
+{
+    const char *indexes = topic_config_override(topic, TOPIC_CONFIG_TABLE_INDEXES);
+    if (topic->overrides.bytes == 0) {
+        return (struct pyr_table_options){.indexes = ""};
+    }
+    return (struct pyr_table_options){
+        .is_enabled = topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0,
+        .partitioner =
+            (enum pyr_table_partitioner)topic_config_number(topic, TOPIC_CONFIG_TABLE_PARTITIONER),
+        .memory_bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_TABLE_MEMORY),
+        .indexes = indexes ? indexes : ""};
+}
+
 /* -- Changes by name -- */
 
 /* Write into @text, which must be empty, the value that the setting @key of @topic will have once
@@ -402,7 +419,10 @@ static enum pyr_err change_override(struct cluster_topic *topic,
                                     struct pyr_error *reterr)
 {
     struct topic_config_value value;
-    struct strbuf text = strbuf_of(value.text, sizeof value.text);
+    bool is_indexes = key == TOPIC_CONFIG_TABLE_INDEXES;
+    struct strbuf text =
+        strbuf_of(value.text, is_indexes ? sizeof value.text : VALUE_BYTES_MAX + 1);
+    struct table_indexes indexes;
     int64_t number = 0;
 
     if (change->action == TOPIC_CONFIG_ACTION_DELETE) {
@@ -415,10 +435,11 @@ static enum pyr_err change_override(struct cluster_topic *topic,
     }
     put_changed_text(topic, key, change, &text);
     if (text.is_truncated || strlen(value.text) != text.count) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' is too long or contains a NUL byte",
-                       value.text);
+        return err_set(reterr, PYR_ERR_INVALID, "'%.*s' is too long or contains a NUL byte",
+                       QUOTED_BYTES_MAX, value.text);
     }
-    enum pyr_err err = parse_value(&infos[key], value.text, &number, reterr);
+    enum pyr_err err = is_indexes ? table_indexes_parse(bytes_of_text(value.text), &indexes, reterr)
+                                  : parse_value(&infos[key], value.text, &number, reterr);
     return err == PYR_OK ? put_override(topic, key, value.text, reterr) : err;
 }
 

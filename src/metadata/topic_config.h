@@ -10,7 +10,7 @@
  *     Kafka client    sets an override     topic_configs_change() updates the setting
  *     native client   changes a setting    topic_configs_record() updates the override
  *
- * topic_config.def lists the configuration names.
+ * topic_config.def lists the configuration names. A table's options exist only as overrides.
  *
  * Invariants:
  *   TCF-1  A topic's overrides and its settings agree, whichever of the two was changed last.
@@ -23,6 +23,8 @@
 
 #include "base/parse.h"
 #include "metadata/records.h"
+#include "pyralog/client.h"
+#include "record/table_indexes.h"
 
 enum topic_config {
 
@@ -63,7 +65,7 @@ struct topic_config_info {
 
 /* A value as text. It is returned by value, so that its `text` can be a printf argument. */
 struct topic_config_value {
-    char text[64];
+    char text[TABLE_INDEXES_BYTES_MAX + 1];
 };
 
 /* The numbers are those of Kafka's IncrementalAlterConfigs. */
@@ -122,5 +124,8 @@ MUST_CHECK enum pyr_err topic_configs_record(struct cluster_topic *topic,
 
 /** Return the smallest write quorum that min.insync.replicas allows on @topic; 1 if it is unset. */
 int32_t topic_config_quorum_min(const struct cluster_topic *topic);
+
+/** Return the table options of @topic. Their `indexes` is never NULL, and may point into @topic. */
+struct pyr_table_options topic_config_table(const struct cluster_topic *topic);
 
 #endif /* METADATA_TOPIC_CONFIG_H */

@@ -242,6 +242,27 @@ static enum pyr_err check_quorums_and_settings(const struct cluster_topic *topic
     return err == PYR_OK ? check_settings(&topic->settings, reterr) : err;
 }
 
+/* Check the table options of @topic, which were @before until now. */
+static enum pyr_err check_table(const struct cluster_topic *topic,
+                                const struct pyr_table_options *before,
+                                struct pyr_error *reterr)
+{
+    const struct pyr_table_options table = topic_config_table(topic);
+
+    /* Each replica applies retention limits at its own time, so the tables would diverge. */
+    if (table.is_enabled && topic->settings.cleanup != PYR_CLEANUP_COMPACT) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a table must have the cleanup policy 'compact' and no retention limit; "
+                       "to expire keys, write them with a TTL");
+    }
+    if (table.is_enabled && before->is_enabled && table.partitioner != before->partitioner) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the partitioner of a table cannot change, because its keys would no "
+                       "longer be found; export it and import it into a new table");
+    }
+    return PYR_OK;
+}
+
 /* Apply the config @changes to @topic and validate the result. First, record each quorum size or
  * setting in which @topic differs from @before as a per-topic override, so that Kafka clients see
  * it. @before is the topic's previous state, or NULL for a new topic, which is compared with the
@@ -253,6 +274,7 @@ static enum pyr_err configure(const struct controller_ctx *ctx,
                               struct pyr_error *reterr)
 {
     const struct cluster_topic defaults = default_topic(ctx, topic->rules.voter_count);
+    const struct pyr_table_options table = topic_config_table(topic);
     enum pyr_err err = check_quorums_and_settings(topic, reterr);
     before = before ? before : &defaults;
     if (err == PYR_OK && before != topic) {
@@ -260,6 +282,9 @@ static enum pyr_err configure(const struct controller_ctx *ctx,
     }
     if (err == PYR_OK) {
         err = topic_configs_change(topic, &defaults, changes, reterr);
+    }
+    if (err == PYR_OK) {
+        err = check_table(topic, &table, reterr);
     }
     return blame(ctx, REQUEST_PART_CONFIG,
                  err == PYR_OK ? check_quorums_and_settings(topic, reterr) : err);
@@ -500,6 +525,11 @@ static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "it has %" PRId32 " partitions, and the partition count cannot be reduced",
                        before);
+    }
+    if (topic_config_table(topic).is_enabled) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "the partition count of a table cannot change, because its keys would no "
+                       "longer be found; export it and import it into a new table");
     }
     topic->partition_count = wanted;
     return check_partitions(ctx, topic, wanted - before, reterr);

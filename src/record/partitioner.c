@@ -4,6 +4,8 @@
  */
 #include "record/partitioner.h"
 
+#include <zlib.h>
+
 #include "base/assert.h"
 #include "base/endian.h"
 
@@ -11,6 +13,8 @@
 #define MURMUR_FACTOR UINT32_C(0x5bd1e995)
 
 enum { WORD_BYTES = 4, WORD_SHIFT = 24, END_SHIFT_FIRST = 13, END_SHIFT_SECOND = 15 };
+
+const char *const partitioner_names[PARTITIONER_COUNT] = {"tagged", "murmur2", "crc32"};
 
 uint32_t partitioner_murmur2(struct bytes key)
 {
@@ -44,4 +48,23 @@ int32_t partitioner_partition(struct bytes key, int32_t partition_count)
     int32_t partition = (int32_t)(partitioner_murmur2(key) & INT32_MAX) % partition_count;
     ASSERT(partition >= 0);
     return partition;
+}
+
+/* Return the tag of @key, or the whole key if it has none. */
+static struct bytes tag_or_key(struct bytes key)
+{
+    const uint8_t *open = key.count > 0 ? memchr(key.data, '{', key.count) : NULL;
+    const uint8_t *close = open ? memchr(open, '}', key.count - (size_t)(open - key.data)) : NULL;
+    return close && close > open + 1 ? (struct bytes){open + 1, (size_t)(close - open - 1)} : key;
+}
+
+int32_t partitioner_table_partition(enum pyr_table_partitioner partitioner,
+                                    struct bytes key,
+                                    int32_t partition_count)
+{
+    if (partitioner == PYR_TABLE_CRC32) {
+        return (int32_t)(crc32_z(0, key.data, key.count) % (uint32_t)partition_count);
+    }
+    return partitioner_partition(partitioner == PYR_TABLE_TAGGED ? tag_or_key(key) : key,
+                                 partition_count);
 }

@@ -11,15 +11,31 @@
  */
 #ifndef RECORD_PARTITIONER_H
 #define RECORD_PARTITIONER_H
-
 #include <stdint.h>
 
 #include "base/bytes.h"
+#include "pyralog/client.h"
 
 /** Return the 32-bit murmur2 hash of @key, with Kafka's seed. */
 uint32_t partitioner_murmur2(struct bytes key);
 
 /** Return the partition for @key. @partition_count must be at least 1. */
 int32_t partitioner_partition(struct bytes key, int32_t partition_count);
+
+/* The names of the table partitioners, indexed by enum pyr_table_partitioner. */
+#define PARTITIONER_COUNT 3
+extern const char *const partitioner_names[PARTITIONER_COUNT];
+
+/** Return the name of the untrusted @partitioner, or "unknown". */
+static inline const char *partitioner_name(uint32_t partitioner)
+{
+    return partitioner < PARTITIONER_COUNT ? partitioner_names[partitioner] : "unknown";
+}
+
+/** Return the partition for @key in a table that uses @partitioner. A key's tag is the text between
+ * its first '{' and the next '}', if that is not empty, as in Redis Cluster. */
+int32_t partitioner_table_partition(enum pyr_table_partitioner partitioner,
+                                    struct bytes key,
+                                    int32_t partition_count);
 
 #endif /* RECORD_PARTITIONER_H */

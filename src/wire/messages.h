@@ -26,7 +26,11 @@
 #include "base/limits.h"
 #include "base/log_id.h"
 #include "base/strbuf.h"
+#include "record/table_indexes.h"
 #include "wire/frame.h"
+
+/* Whether a topic is a table. */
+enum { WIRE_TABLE_UNCHANGED = 0, WIRE_TABLE_OFF = 1, WIRE_TABLE_ON = 2 };
 
 /* Consistency levels of FETCH and of table reads. */
 enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
@@ -42,7 +46,7 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 
 /* Supported protocol versions. */
 #define WIRE_VERSION_MIN 1
-#define WIRE_VERSION     2
+#define WIRE_VERSION     3
 
 /* Until the cluster is formed, nodes reject requests with PYR_ERR_BUSY and a message that starts
  * with this text. */

@@ -9,6 +9,7 @@
 #include "cli/log/datadir.h"
 #include "metadata/topics.h"
 #include "record/batch.h"
+#include "record/partitioner.h"
 
 /* Print how durable a record is when it is acknowledged, such as "on stable storage". */
 static void put_durability(const struct wire_settings *settings)
@@ -74,6 +75,20 @@ static void put_retention(const struct wire_settings *settings)
     (void)printf("%s\n", is_compacted ? ", compacted" : "");
 }
 
+static void put_table(const struct wire_settings *settings)
+{
+    (void)printf("  table         yes, with the partitioner %s\n",
+                 partitioner_name(settings->table_partitioner));
+    if (settings->table_memory_bytes > 0) {
+        (void)printf("  table memory  %s per partition\n",
+                     format_bytes(settings->table_memory_bytes).text);
+    }
+    if (settings->table_indexes.count > 0) {
+        (void)printf("  indexes       %.*s\n", (int)settings->table_indexes.count,
+                     (const char *)settings->table_indexes.data);
+    }
+}
+
 void topic_put_text(const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
@@ -92,6 +107,9 @@ void topic_put_text(const struct wire_topic *topic)
     }
     if (settings->cleanup_policy >= PYR_CLEANUP_COMPACT) {
         put_compaction(settings);
+    }
+    if (settings->table == WIRE_TABLE_ON) {
+        put_table(settings);
     }
 }
 

@@ -344,7 +344,9 @@ static enum pyr_err add_line(struct produce_state *produce_state,
     if (produce_state->options.partition != PARTITION_ANY) {
         number = (uint32_t)produce_state->options.partition;
     } else if (record.key.data) {
-        number = (uint32_t)partitioner_partition(record.key, (int32_t)produce_state->queue_count);
+        number =
+            (uint32_t)partitioner_table_partition(client_topic_partitioner(produce_state->topic),
+                                                  record.key, (int32_t)produce_state->queue_count);
     }
     ASSERT(number < produce_state->queue_count);
     struct partition_queue *partition_queue = &produce_state->queues[number];

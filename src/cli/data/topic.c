@@ -16,6 +16,7 @@
 #include "cli/common/json.h"
 #include "cli/common/topic_print.h"
 #include "quorum/sizes.h"
+#include "record/partitioner.h"
 
 /* Retries after a concurrent change to the topic, and the pause before each. */
 enum { ALTER_RETRIES = 250, PAUSE_NS = 20000000 };
@@ -37,6 +38,11 @@ struct topic_options {
     int64_t max_lag_ns; /* Likewise. */
     int64_t tombstone_retention_ns;
     int64_t dirty_percent;
+    int64_t partitioner;        /* An enum pyr_table_partitioner, or -1. */
+    int64_t table_memory_bytes; /* -1 if the option is not given. */
+    const char *indexes;
+    bool is_table;
+    bool drops_table;
     bool keeps_all;
     bool is_compacted;
     bool is_unclean;
@@ -64,10 +70,18 @@ static int change_begin(const struct args_command *command,
                                               .compression = -1,
                                               .cleanup = -1,
                                               .min_lag_ns = -1,
-                                              .max_lag_ns = -1}};
+                                              .max_lag_ns = -1,
+                                              .partitioner = -1,
+                                              .table_memory_bytes = -1}};
     int status = args_parse_or_help(command, argc, argv, &ret_change->options, &found);
     if (status >= 0) {
         return status;
+    }
+    struct table_indexes parsed;
+    struct pyr_error error;
+    const char *indexes = ret_change->options.indexes;
+    if (indexes && table_indexes_parse(bytes_of_text(indexes), &parsed, &error) != PYR_OK) {
+        return args_fail(command, &error);
     }
     ret_change->name = found.operands[0];
     return connect_open(command, &ret_change->options.reach, &ret_change->reach);
@@ -169,6 +183,28 @@ static void cleanup_apply(const struct topic_options *options, struct wire_setti
     }
 }
 
+static bool wants_table(const struct topic_options *options)
+{
+    return options->is_table || options->indexes || options->partitioner >= 0 ||
+           options->table_memory_bytes >= 0;
+}
+
+static void table_apply(const struct topic_options *options, struct wire_settings *settings)
+{
+    if (options->drops_table || wants_table(options)) {
+        settings->table = options->drops_table ? WIRE_TABLE_OFF : WIRE_TABLE_ON;
+    }
+    if (options->partitioner >= 0) {
+        settings->table_partitioner = (uint8_t)options->partitioner;
+    }
+    if (options->table_memory_bytes >= 0) {
+        settings->table_memory_bytes = (uint64_t)options->table_memory_bytes;
+    }
+    if (options->indexes) {
+        settings->table_indexes = bytes_of_text(options->indexes);
+    }
+}
+
 /* -- Commands -- */
 
 static int create_run(const struct args_command *command, int argc, char **argv)
@@ -203,6 +239,7 @@ static int create_run(const struct args_command *command, int argc, char **argv)
                                                 : (uint64_t)options->retention_bytes},
             .timeout_ms = change.reach.timeout_ms}};
     cleanup_apply(options, &change.message.as.topic_create.settings);
+    table_apply(options, &change.message.as.topic_create.settings);
     enum pyr_err err = client_call_controller(change.reach.client, &change.message, &error);
     if (err == PYR_OK || (err == PYR_ERR_EXISTS && options->if_not_exists)) {
         err = client_topic_await_leaders(change.reach.client, change.name, &error);
@@ -245,6 +282,7 @@ static void settings_alter(const struct topic_options *options, struct wire_sett
         settings->retention_bytes = (uint64_t)options->retention_bytes;
     }
     cleanup_apply(options, settings);
+    table_apply(options, settings);
 }
 
 static bool has_change(const struct topic_options *options)
@@ -255,7 +293,7 @@ static bool has_change(const struct topic_options *options)
            options->read_quorum > 0 || options->retention_ns > 0 || options->retention_bytes > 0 ||
            options->compression >= 0 || options->cleanup >= 0 || options->min_lag_ns >= 0 ||
            options->max_lag_ns >= 0 || options->tombstone_retention_ns > 0 ||
-           options->dirty_percent > 0;
+           options->dirty_percent > 0 || options->drops_table || wants_table(options);
 }
 
 /* Read the current settings and request the change, conditional on their version. */
@@ -365,6 +403,19 @@ static int restore_run(const struct args_command *command, int argc, char **argv
     {.name = "dirty-percent", .value = "N", .kind = ARGS_NUMBER, FIELD(dirty_percent),            \
      .range = {1, 100},                                                                           \
      .help = "compact a partition once this percentage of its bytes has not been compacted yet"}
+#define TABLE_ROWS                                                                                \
+    {.name = "table", .kind = ARGS_FLAG, FIELD(is_table),                                         \
+     .help = "serve the topic as a table; implied by the next three options"},                    \
+    {.name = "indexes", .value = "LIST", .kind = ARGS_TEXT, FIELD(indexes),                       \
+     .help = "the table's secondary indexes, separated by commas: NAME:text[:FIELD], "            \
+             "NAME:number[:FIELD] or NAME:bytes:FIRST:COUNT"},                                    \
+    {.name = "table-memory", .value = "BYTES", .kind = ARGS_BYTES, FIELD(table_memory_bytes),     \
+     .range = {0, INT64_MAX},                                                                     \
+     .help = "memory limit of each replica of a table's partition; with 0, the node decides"},    \
+    {.name = "partitioner", .value = "NAME", .kind = ARGS_CHOICE, FIELD(partitioner),             \
+     .names = partitioner_names, .name_count = PARTITIONER_COUNT,                                 \
+     .help = "how the table maps keys to partitions: murmur2 (as Java producers do), crc32 (as "  \
+             "librdkafka does), or tagged (the default: murmur2 of the key's {tag}, if any)"}
 /* clang-format on */
 
 static const struct args_option create_table[] = {
@@ -443,6 +494,7 @@ static const struct args_option create_table[] = {
      .range = {1, INT64_MAX},
      .help = "delete the oldest segments when a partition exceeds this size"},
     CLEANUP_ROWS,
+    TABLE_ROWS,
     {.name = "keep-all",
      .kind = ARGS_FLAG,
      FIELD(keeps_all),
@@ -546,6 +598,11 @@ static const struct args_option alter_table[] = {
      .range = {1, INT64_MAX},
      .help = "delete the oldest segments when a partition exceeds this size (default: unchanged)"},
     CLEANUP_ROWS,
+    TABLE_ROWS,
+    {.name = "no-table",
+     .kind = ARGS_FLAG,
+     FIELD(drops_table),
+     .help = "stop serving the topic as a table; its records are kept"},
     {.name = "keep-all",
      .kind = ARGS_FLAG,
      FIELD(keeps_all),

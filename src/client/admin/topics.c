@@ -28,7 +28,8 @@ static size_t cluster_bytes(const struct wire_metadata_response *response)
     }
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *topic = &response->topics[index];
-        bytes += sizeof(struct pyr_topic) + topic->name.count + 1;
+        bytes += sizeof(struct pyr_topic) + topic->name.count + 1 +
+                 topic->settings.table_indexes.count + 1;
         for (uint32_t number = 0; number < topic->partition_count; number++) {
             bytes += sizeof(struct pyr_partition) +
                      (topic->partitions[number].replica_count * sizeof(int32_t));
@@ -37,7 +38,8 @@ static size_t cluster_bytes(const struct wire_metadata_response *response)
     return bytes;
 }
 
-static struct pyr_topic_options options_of(const struct wire_topic *topic)
+static struct pyr_topic_options options_of(struct result_arena *arena,
+                                           const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
 
@@ -55,6 +57,10 @@ static struct pyr_topic_options options_of(const struct wire_topic *topic)
         .cleanup_policy = (enum pyr_cleanup)settings->cleanup_policy,
         .compaction = {settings->min_compaction_lag_ms, settings->max_compaction_lag_ms,
                        settings->tombstone_retention_ms, settings->dirty_percent},
+        .table = {settings->table == WIRE_TABLE_ON,
+                  (enum pyr_table_partitioner)settings->table_partitioner,
+                  settings->table_memory_bytes,
+                  result_arena_string(arena, settings->table_indexes)},
         .version = topic->version};
 }
 
@@ -108,7 +114,7 @@ static struct pyr_cluster *cluster_of(const struct wire_metadata_response *respo
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *row = &response->topics[index];
         topics[index] = (struct pyr_topic){.name = result_arena_string(&arena, row->name),
-                                           .options = options_of(row),
+                                           .options = options_of(&arena, row),
                                            .partitions = partitions_copy(&rows, row, &replicas)};
     }
     for (uint32_t index = 0; index < response->node_count; index++) {
@@ -188,21 +194,26 @@ void pyr_topic_options_init(struct pyr_topic_options *options)
 
 static struct wire_settings settings_of(const struct pyr_topic_options *options)
 {
-    return (struct wire_settings){.replication_factor = options->replicas,
-                                  .write_quorum = options->write_quorum,
-                                  .read_quorum = options->read_quorum,
-                                  .unclean_election = options->unclean_election,
-                                  .sync = (uint8_t)options->sync,
-                                  .sync_interval_ms = options->sync_interval_ms,
-                                  .segment_bytes = options->segment_bytes,
-                                  .retention_ms = options->retention_ms,
-                                  .retention_bytes = options->retention_bytes,
-                                  .cleanup_policy = (uint8_t)options->cleanup_policy,
-                                  .min_compaction_lag_ms = options->compaction.min_lag_ms,
-                                  .max_compaction_lag_ms = options->compaction.max_lag_ms,
-                                  .tombstone_retention_ms =
-                                      options->compaction.tombstone_retention_ms,
-                                  .dirty_percent = options->compaction.dirty_percent};
+    const struct pyr_table_options *table = &options->table;
+    return (struct wire_settings){
+        .replication_factor = options->replicas,
+        .write_quorum = options->write_quorum,
+        .read_quorum = options->read_quorum,
+        .unclean_election = options->unclean_election,
+        .sync = (uint8_t)options->sync,
+        .sync_interval_ms = options->sync_interval_ms,
+        .segment_bytes = options->segment_bytes,
+        .retention_ms = options->retention_ms,
+        .retention_bytes = options->retention_bytes,
+        .cleanup_policy = (uint8_t)options->cleanup_policy,
+        .min_compaction_lag_ms = options->compaction.min_lag_ms,
+        .max_compaction_lag_ms = options->compaction.max_lag_ms,
+        .tombstone_retention_ms = options->compaction.tombstone_retention_ms,
+        .dirty_percent = options->compaction.dirty_percent,
+        .table = table->is_enabled ? WIRE_TABLE_ON : WIRE_TABLE_OFF,
+        .table_partitioner = (uint8_t)table->partitioner,
+        .table_memory_bytes = table->memory_bytes,
+        .table_indexes = bytes_of_text(table->indexes ? table->indexes : "")};
 }
 
 /* Send the change @message for topic @name to the controller and wait. If @adds_partitions, also

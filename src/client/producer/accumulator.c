@@ -284,7 +284,8 @@ static uint32_t choose_partition(struct pyr_producer *producer, const struct app
     }
     if (partitioner == PYR_PARTITIONER_KEY && record->key) {
         const struct bytes key = {record->key, record->key_bytes};
-        return (uint32_t)partitioner_partition(key, (int32_t)count);
+        return (uint32_t)partitioner_table_partition(client_topic_partitioner(producer->topic), key,
+                                                     (int32_t)count);
     }
     if (partitioner == PYR_PARTITIONER_ROUND_ROBIN) {
         producer->next_partition = (number + 1) % count;

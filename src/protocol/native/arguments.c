@@ -3,9 +3,11 @@
  * Turns a decoded request into the arguments of its operation. Strings keep pointing into the
  * frame.
  */
+#include <inttypes.h>
 #include <string.h>
 
 #include "protocol/native/request.h"
+#include "record/partitioner.h"
 
 ASSERT_STATIC((int)READ_LEADER == WIRE_LEVEL_LEADER && (int)READ_QUORUM == WIRE_LEVEL_QUORUM,
               "read levels have their numbers on the wire");
@@ -192,6 +194,35 @@ static void group_request_in(struct group_op *group, const struct wire_message *
 
 /* -- Administration -- */
 
+/* Translate the table options in @settings into configuration changes, which @topic owns. */
+static void table_in(struct topic_op *topic, const struct wire_settings *settings)
+{
+    struct {
+        struct topic_config_change items[TOPIC_CONFIG_TABLE_INDEXES - TOPIC_CONFIG_TABLE + 1];
+        char memory[sizeof "18446744073709551615"];
+    } *changes = region_alloc(&topic->op.results, 1, sizeof *changes);
+
+    if (!changes) {
+        return;
+    }
+    struct strbuf memory = strbuf_of(changes->memory, sizeof changes->memory);
+    strbuf_format(&memory, "%" PRIu64, settings->table_memory_bytes);
+    const struct bytes values[] = {
+        bytes_of_text(settings->table == WIRE_TABLE_ON ? "true" : "false"),
+        bytes_of_text(partitioner_name(settings->table_partitioner)),
+        bytes_of_text(changes->memory), settings->table_indexes};
+
+    topic->configs =
+        (struct topic_config_changes){changes->items, sizeof values / sizeof *values, false};
+    for (uint32_t index = 0; index < topic->configs.count; index++) {
+        const struct topic_config_info *info = topic_config_info(TOPIC_CONFIG_TABLE + index);
+        bool is_default = bytes_equal(values[index], bytes_of_text(info->standard));
+        changes->items[index] = (struct topic_config_change){
+            bytes_of_text(info->name), values[index],
+            is_default ? TOPIC_CONFIG_ACTION_DELETE : TOPIC_CONFIG_ACTION_SET};
+    }
+}
+
 static void settings_in(struct topic_op *topic, const struct wire_settings *settings)
 {
     topic->rules = (struct quorum_rules){.voter_count = (int32_t)settings->replication_factor,
@@ -210,6 +241,9 @@ static void settings_in(struct topic_op *topic, const struct wire_settings *sett
         .segment_bytes = settings->segment_bytes,
         .retention_ms = settings->retention_ms,
         .retention_bytes = settings->retention_bytes};
+    if (settings->table != WIRE_TABLE_UNCHANGED) {
+        table_in(topic, settings);
+    }
 }
 
 static void topic_in(struct topic_op *topic, const struct wire_message *message)
@@ -225,6 +259,9 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
         topic->name = create->name;
         topic->partition_count = (int32_t)create->partition_count;
         settings_in(topic, &create->settings);
+        if (create->settings.table == WIRE_TABLE_ON && create->settings.cleanup_policy == 0) {
+            topic->settings.cleanup = PYR_CLEANUP_COMPACT;
+        }
     } else if (message->kind == WIRE_TOPIC_ALTER) {
         address(&topic->op, OP_TOPIC_ALTER, NULL, alter->timeout_ms);
         memcpy(topic->request.value, alter->request.value, REQUEST_ID_BYTES);

@@ -11,6 +11,7 @@ ASSERT_STATIC(sizeof(struct wire_replica_node) == sizeof(struct node_id), "layou
 static struct wire_settings settings_out(const struct cluster_topic *topic)
 {
     const struct pyr_compaction *compaction = &topic->settings.compaction;
+    const struct pyr_table_options table = topic_config_table(topic);
     return (struct wire_settings){.replication_factor = (uint32_t)topic->rules.voter_count,
                                   .write_quorum = (uint32_t)topic->rules.write_quorum,
                                   .read_quorum = (uint32_t)topic->rules.read_quorum,
@@ -25,7 +26,11 @@ static struct wire_settings settings_out(const struct cluster_topic *topic)
                                   .min_compaction_lag_ms = compaction->min_lag_ms,
                                   .max_compaction_lag_ms = compaction->max_lag_ms,
                                   .tombstone_retention_ms = compaction->tombstone_retention_ms,
-                                  .dirty_percent = compaction->dirty_percent};
+                                  .dirty_percent = compaction->dirty_percent,
+                                  .table = table.is_enabled ? WIRE_TABLE_ON : WIRE_TABLE_OFF,
+                                  .table_partitioner = (uint8_t)table.partitioner,
+                                  .table_memory_bytes = table.memory_bytes,
+                                  .table_indexes = bytes_of_text(table.indexes)};
 }
 
 static void topic_fill(struct region *rows, const struct view_topic *topic, struct wire_topic *row)

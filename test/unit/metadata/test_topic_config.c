@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests of topic configurations (metadata/topic_config.c), through the controller's operations.
+ * Also covers record/table_indexes.c.
  */
 #include <stdio.h>
 
@@ -85,7 +86,7 @@ static enum pyr_err change(struct config_case *test, struct topic_config_change 
 TEST(topic_config, accepts_the_values_that_it_reports)
 {
     struct config_case test;
-    struct topic_config_value values[TOPIC_CONFIG_COUNT];
+    static struct topic_config_value values[TOPIC_CONFIG_COUNT];
     struct topic_config_change items[TOPIC_CONFIG_COUNT];
     case_begin(&test);
     CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
@@ -112,6 +113,69 @@ TEST(topic_config, accepts_the_values_that_it_reports)
     all.configs.count = 0;
     CHECK_INT(alter(&test, all), PYR_OK);
     CHECK_INT(test.topic.overrides.bytes, 0);
+    fixture_destroy(test.fixture);
+}
+
+TEST(topic_config, a_table_is_compacted_and_keeps_its_keys_in_place)
+{
+    struct config_case test;
+    case_begin(&test);
+    CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
+    CHECK_INT(change(&test, set("pyralog.table", "true")), PYR_ERR_INVALID);
+    CHECK_INT(change(&test, set("cleanup.policy", "compact")), PYR_OK);
+    CHECK_INT(change(&test, set("pyralog.table.partitioner", "crc32")), PYR_OK);
+    CHECK(!topic_config_table(&test.topic).is_enabled);
+    CHECK_INT(change(&test, set("pyralog.table", "true")), PYR_OK);
+    CHECK_INT(change(&test, set("pyralog.table.memory.bytes", "4096")), PYR_OK);
+
+    const struct cluster_alter_request growth = {.is_incremental = true, .partition_count = 2};
+    CHECK_INT(alter(&test, growth), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(change(&test, unset("pyralog.table.partitioner")), PYR_ERR_INVALID);
+    CHECK_INT(change(&test, set("cleanup.policy", "compact,delete")), PYR_ERR_INVALID);
+    const struct pyr_table_options table = topic_config_table(&test.topic);
+    CHECK(table.is_enabled && table.partitioner == PYR_TABLE_CRC32 && table.memory_bytes == 4096);
+
+    CHECK_INT(change(&test, unset("pyralog.table")), PYR_OK);
+    CHECK_INT(alter(&test, growth), PYR_OK);
+    fixture_destroy(test.fixture);
+}
+
+TEST(topic_config, validates_the_indexes_of_a_table)
+{
+    static const char *const malformed[] = {
+        "a",
+        "a:",
+        ":text",
+        "a b:text",
+        "a:float",
+        "a:bytes",
+        "a:bytes:0",
+        "a:bytes:0:0",
+        "a:bytes:-1:1",
+        "a:bytes:0:1025",
+        "a:bytes:0:1:2",
+        ",a:text",
+        "a:text,a:number",
+        "a:text,b:text,c:text,d:text,e:text,f:text,g:text,h:text,i:text"};
+    const char *valid = "city:text:customer.shipping_address.city, age:number,head:bytes:2:8";
+    struct config_case test;
+    struct table_indexes indexes;
+    case_begin(&test);
+    CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
+    for (size_t index = 0; index < sizeof malformed / sizeof *malformed; index++) {
+        CHECK_INT(change(&test, set("pyralog.table.indexes", malformed[index])), PYR_ERR_INVALID);
+    }
+
+    CHECK_INT(change(&test, set("pyralog.table.indexes", valid)), PYR_OK);
+
+    const char *stored = topic_config_table(&test.topic).indexes;
+    CHECK_INT(table_indexes_parse(bytes_of_text(stored), &indexes, NULL), PYR_OK);
+    CHECK_INT(indexes.count, 3);
+    CHECK_TEXT(indexes.items[0].name, "city");
+    CHECK_TEXT(indexes.items[0].field, "customer.shipping_address.city");
+    CHECK_INT(indexes.items[1].kind, PYR_KV_INDEX_NUMBER);
+    CHECK_TEXT(indexes.items[1].field, "age");
+    CHECK(indexes.items[2].first == 2 && indexes.items[2].bytes == 8);
     fixture_destroy(test.fixture);
 }
 

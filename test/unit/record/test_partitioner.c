@@ -36,3 +36,18 @@ TEST(partitioner_partition, is_the_positive_hash_modulo_the_count)
     CHECK_INT(partitioner_partition(key, 1000), (-973932308 & INT32_MAX) % 1000);
     CHECK_INT(partitioner_partition(key, INT32_MAX), -973932308 & INT32_MAX);
 }
+
+TEST(partitioner_table_partition, hashes_only_the_tag)
+{
+    static const char *const hashed[][2] = {
+        {"{ada}", "ada"},   {"cart:{ada}:1", "ada"}, {"{a}{b}", "a"},  {"}{{a}}", "{a"},
+        {"{}{a}", "{}{a}"}, {"a{b", "a{b"},          {"a}b{", "a}b{"}, {"", ""}};
+
+    for (size_t index = 0; index < sizeof hashed / sizeof *hashed; index++) {
+        const struct bytes key = bytes_of_text(hashed[index][0]);
+        CHECK_INT(partitioner_table_partition(PYR_TABLE_TAGGED, key, INT32_MAX),
+                  partitioner_partition(bytes_of_text(hashed[index][1]), INT32_MAX));
+        CHECK_INT(partitioner_table_partition(PYR_TABLE_MURMUR2, key, INT32_MAX),
+                  partitioner_partition(key, INT32_MAX));
+    }
+}

@@ -332,3 +332,18 @@ TEST(partitioner, agrees_with_librdkafka)
                   rd_kafka_msg_partitioner_murmur2(NULL, key, count, partition_count, NULL, NULL));
     }
 }
+
+TEST(partitioner, crc32_agrees_with_librdkafka)
+{
+    struct prng prng = prng_of(4, 0);
+    for (int round = 0; round < 2000; round++) {
+        uint8_t key[64];
+        size_t count = prng_below(&prng, sizeof key + 1);
+        prng_fill(&prng, (struct bytes_mut){key, count});
+        int32_t partitions = (int32_t)prng_between(&prng, 1, 5000);
+
+        CHECK_INT(
+            partitioner_table_partition(PYR_TABLE_CRC32, (struct bytes){key, count}, partitions),
+            rd_kafka_msg_partitioner_consistent(NULL, key, count, partitions, NULL, NULL));
+    }
+}
