@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Internals of an embedded table, which combines a log with an in-memory kv_table.
+ * Internals of an embedded table, which combines a log with an engine (kv/engine.h).
  *
  * Writers are serialized by the table lock. A writer checks its conditions against the newest
  * state, even if uncommitted. It stages its changes (adds them, hidden from readers), starts the
@@ -26,12 +26,11 @@
 
 #include "embed/log.h"
 #include "io/mutex.h"
-#include "kv/secondary_index.h"
-#include "kv/table.h"
+#include "kv/engine.h"
 
 struct pyr_kv {
     struct pyr_log *log;
-    struct kv_table *table;
+    struct kv_table *table; /* Same as engine.table. */
     bool is_cache;
     uint64_t memory_max; /* Memory limit of the table. */
     bool is_historical;  /* This is a read-only view of a table at a past version. */
@@ -42,11 +41,7 @@ struct pyr_kv {
     uint64_t rejected;
     struct io_mutex lock; /* Guards writes to the table, and the registration of its readers. */
 
-    /* Secondary indexes; see kv_secondary.c. */
-    struct kv_secondary secondaries[KV_FIELDS_MAX];
-    const char *names[KV_FIELDS_MAX];
-    uint32_t secondary_count;
-    char *index_strings; /* Storage for the index names and field paths. */
+    struct kv_engine engine;
 
     /* Snapshots; see kv_snapshot.c. The counters are guarded by `lock`. */
     pthread_mutex_t snapshot_lock; /* Allows one snapshot at a time. */
@@ -68,22 +63,7 @@ struct pyr_kv_reader {
     struct pyr_kv *kv;
     struct kv_reader_slot *slot; /* Keeps the entries that point lookups return from being freed. */
     struct kv_reader_slot *scan_slot; /* Keeps the entries that scans return from being freed. */
-    bool is_pinned;
-
-    /* Scan state; see kv_scan.c. */
-    struct kv_cursor cursor;
-    struct pyr_kv_range range;
-    bool has_started; /* The scan has already returned the entry at its cursor. */
-    bool is_scanning;
-    uint8_t *prefix_end; /* Smallest key above all keys with the prefix, or NULL. */
-    size_t prefix_end_bytes;
-    const struct kv_secondary *secondary; /* The secondary index being scanned, or NULL. */
-    /* Keeps the entries of the secondary index from being freed during the scan. */
-    struct kv_reader_slot *secondary_slot;
-    uint8_t *secondary_range; /* The range's bounds, encoded as index keys. */
-    /* True if the secondary index scan took its own snapshot of the table, because the reader did
-     * not already hold one. */
-    bool is_scan_pinned;
+    struct kv_scan scan;
 };
 
 /* The read set of a transaction; see kv_txn.h. */
@@ -95,16 +75,6 @@ struct kv_read_set;
 /** Release the table lock. */
 #define kv_unlock(kv) io_mutex_unlock(&(kv)->lock)
 
-/** Account for an append of about @bytes to the table's log, at the offsets given in @receipt, and
- * start a snapshot if one is due. The caller holds the table lock. */
-void kv_on_append(struct pyr_kv *kv, const struct pyr_receipt *receipt, uint64_t bytes);
-
-/** Check the next few keys and delete those that have expired, or evict cold keys from a full
- * cache. Returns whether any tombstones were appended; they take effect once the log has committed
- * up to kv->offset_end. The caller holds the table lock, and must not be in the middle of a write
- * to the table. */
-bool kv_expire_or_evict(struct pyr_kv *kv);
-
 /** Convert @entry to the public struct pyr_kv_entry. */
 static inline void kv_entry_export(const struct kv_entry *entry, struct pyr_kv_entry *ret_entry)
 {
@@ -115,56 +85,14 @@ static inline void kv_entry_export(const struct kv_entry *entry, struct pyr_kv_e
     ret_entry->version = kv_entry_version(entry);
 }
 
-/** Make all writes with log offsets below @offset_end visible to readers of the table and its
- * indexes. Thread-safe. */
-void kv_publish(struct pyr_kv *kv, int64_t offset_end);
-
-/** Free the old versions of keys that no reader can still need, in the table and its indexes. The
- * caller must hold the table lock. Every tentative write (kv_table_stage) must already have been
- * confirmed or rolled back. */
-void kv_prune(struct pyr_kv *kv);
-
-/* -- Secondary indexes (the caller holds the table lock) -- */
-
-/** Build the indexes listed in @options from the table's current contents. The caller must call
- * kv_indexes_close, even after an error. Returns PYR_ERR_INVALID for a bad index definition, or
- * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kv_indexes_open(struct pyr_kv *kv,
-                                        const struct pyr_kv_options *options,
-                                        struct pyr_error *reterr);
-
-/** Free the indexes. Call this before destroying the table. */
-void kv_indexes_close(struct pyr_kv *kv);
-
-/** Tentatively apply @change to all secondary indexes. @older is the key's newest entry before the
- * change, or NULL. @ret_staged has one element per index, and must be rolled back even after an
- * error. */
-MUST_CHECK enum pyr_err kv_indexes_stage(struct pyr_kv *kv,
-                                         const struct kv_entry *older,
-                                         const struct kv_change *change,
-                                         struct kv_secondary_staged *ret_staged,
-                                         struct pyr_error *reterr);
-
-/** Give the pending secondary index entries in @staged their @version, the log offset of the
- * write. */
-void kv_indexes_confirm(struct pyr_kv *kv,
-                        const struct kv_secondary_staged *staged,
-                        int64_t version);
-
-/** Roll back the index entries in @staged, which must be the most recently staged ones. */
-void kv_indexes_rollback(struct pyr_kv *kv, const struct kv_secondary_staged *staged);
-
-/* -- Scans -- */
-
 /** End the current scan of @reader, if any. The caller must not hold the table lock. */
-void kv_scan_end(struct pyr_kv_reader *reader);
+void kv_reader_end_scan(struct pyr_kv_reader *reader);
 
-/** Return the inclusive lower bound of the current scan. */
-struct bytes kv_range_first(const struct pyr_kv_reader *reader);
-
-/** Return the key at which the current scan ends (exclusive). An empty key means that the scan has
- * no upper bound. */
-struct bytes kv_range_end(const struct pyr_kv_reader *reader);
+/** Check the read set @reads against @engine, which has begun a write. Fails with PYR_ERR_CONDITION
+ * if anything in it has changed. The caller holds the table lock. */
+MUST_CHECK enum pyr_err kv_read_set_check(struct kv_engine *engine,
+                                          const struct kv_read_set *reads,
+                                          struct pyr_error *reterr);
 
 /** Write like pyr_kv_write, but also fail with PYR_ERR_CONDITION if anything in the read set @reads
  * (which may be NULL) has changed. */
@@ -175,8 +103,11 @@ MUST_CHECK enum pyr_err kv_write_checked(struct pyr_kv *kv,
                                          struct pyr_receipt *ret_receipt,
                                          struct pyr_error *reterr);
 
-/** Load the table from its snapshot. Returns false if there is no usable snapshot. */
-bool kv_load_snapshot(struct pyr_kv *kv, const struct kv_table_options *options);
+/** Initialize the engine from the table's snapshot, with the indexes that @options lists. Returns
+ * false, and leaves the engine zeroed, if there is no usable snapshot. */
+bool kv_load_snapshot(struct pyr_kv *kv,
+                      const struct kv_table_options *table_options,
+                      const struct pyr_kv_options *options);
 
 /** Start a background snapshot if enough has been written since the last one. The caller holds the
  * table lock. */

@@ -47,8 +47,8 @@ static enum pyr_err replay_log(struct pyr_kv *kv, struct replay *replay, struct 
         if (err == PYR_OK) {
             struct bytes batches = {data, bytes};
             check_for_gaps(replay, batches);
-            err = kv_table_replay_below(kv->table, batches, replay->version, &replay->offset_end,
-                                        reterr);
+            err = kv_engine_replay(&kv->engine, batches, replay->version, &replay->offset_end,
+                                   reterr);
         }
     }
     pyr_reader_close(reader);
@@ -124,21 +124,20 @@ enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
     view->is_historical = true;
     io_mutex_init(&view->lock, io, USAGE_SITE_TABLE);
     (void)pthread_mutex_init(&view->snapshot_lock, NULL);
-    err = kv_table_create(&table_options, &view->table, reterr);
+    err = kv_engine_init(&view->engine, &table_options, effective->indexes, effective->index_count,
+                         reterr);
+    view->table = view->engine.table;
     if (err == PYR_OK) {
         err = replay_log(view, &replay, reterr);
     }
     if (err == PYR_OK) {
         err = check_not_compacted(kv, &replay, reterr);
     }
-    if (err == PYR_OK) {
-        view->offset_end = replay.offset_end;
-        err = kv_indexes_open(view, effective, reterr);
-    }
     if (err != PYR_OK) {
         pyr_kv_close(view);
         return err;
     }
+    view->offset_end = replay.offset_end;
     *ret_view = view;
     return PYR_OK;
 }

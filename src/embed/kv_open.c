@@ -28,7 +28,8 @@ static enum pyr_err replay_log(struct pyr_kv *kv, int64_t offset_end, struct pyr
         size_t bytes = 0;
         err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
         if (err == PYR_OK) {
-            err = kv_table_replay(kv->table, (struct bytes){data, bytes}, &offset_end, reterr);
+            err = kv_engine_replay(&kv->engine, (struct bytes){data, bytes}, INT64_MAX, &offset_end,
+                                   reterr);
             kv->bytes_since_snapshot += bytes;
         }
     }
@@ -55,10 +56,11 @@ static enum pyr_err load_table(struct pyr_kv *kv,
     kv->offset_start = kv->log->partition->offset_start;
     store_unlock(store);
     kv->is_complete = true;
-    if (kv_load_snapshot(kv, &options)) {
+    if (kv_load_snapshot(kv, &options, effective)) {
         return replay_log(kv, kv->snapshot_version, reterr);
     }
-    enum pyr_err err = kv_table_create(&options, &kv->table, reterr);
+    enum pyr_err err =
+        kv_engine_init(&kv->engine, &options, effective->indexes, effective->index_count, reterr);
     return err == PYR_OK ? replay_log(kv, kv->offset_start, reterr) : err;
 }
 
@@ -69,8 +71,7 @@ static enum pyr_err empty_cache(struct pyr_kv *kv,
                                 struct pyr_error *reterr)
 {
     ASSERT(effective->is_cache);
-    kv_table_destroy(kv->table);
-    kv->table = NULL;
+    kv_engine_deinit(&kv->engine);
     struct pyr_log_stat stat;
     pyr_log_stat(kv->log, &stat);
     enum pyr_err err = pyr_log_delete_before(kv->log, stat.offset_committed, reterr);
@@ -140,12 +141,10 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     if (err == PYR_ERR_NO_MEMORY && effective->is_cache) {
         err = empty_cache(kv, effective, reterr);
     }
-    if (err == PYR_OK) {
-        err = kv_indexes_open(kv, effective, reterr);
-    }
     if (err != PYR_OK) {
         goto fail_close;
     }
+    kv->table = kv->engine.table;
     if (effective->memory_warm_bytes > 0) {
         kv_table_prefault(kv->table, effective->memory_warm_bytes);
     }
@@ -160,8 +159,7 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     return PYR_OK;
 
 fail_close:
-    kv_indexes_close(kv);
-    kv_table_destroy(kv->table);
+    kv_engine_deinit(&kv->engine);
     pyr_log_close(kv->log);
 fail_free:
     io_free(store->io, kv);
@@ -178,8 +176,7 @@ void pyr_kv_close(struct pyr_kv *kv)
     if (!kv->is_historical) {
         kv_snapshot_on_close(kv);
     }
-    kv_indexes_close(kv);
-    kv_table_destroy(kv->table);
+    kv_engine_deinit(&kv->engine);
     if (!kv->is_historical) {
         pyr_log_close(kv->log);
     }
@@ -197,7 +194,7 @@ void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat)
 {
     struct kv_table_stat stat;
     kv_lock(kv);
-    kv_prune(kv);
+    kv_engine_prune(&kv->engine);
     kv_table_stat(kv->table, &stat);
     *ret_stat = (struct pyr_kv_stat){
         .keys = stat.keys,

@@ -47,13 +47,11 @@ void pyr_kv_reader_close(struct pyr_kv_reader *reader)
         return;
     }
     struct pyr_kv *kv = reader->kv;
-    kv_scan_end(reader);
+    kv_reader_end_scan(reader);
     kv_lock(kv);
     kv_table_remove_reader(kv->table, reader->slot);
     kv_table_remove_reader(kv->table, reader->scan_slot);
     kv_unlock(kv);
-    io_free(kv->log->store->io, reader->prefix_end);
-    io_free(kv->log->store->io, reader->secondary_range);
     io_free(kv->log->store->io, reader);
 }
 
@@ -112,15 +110,14 @@ enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
  * release. */
 static void end_index_scan(struct pyr_kv_reader *reader)
 {
-    if (reader->secondary) {
-        kv_scan_end(reader);
+    if (reader->scan.index) {
+        kv_reader_end_scan(reader);
     }
 }
 
 int64_t pyr_kv_pin(struct pyr_kv_reader *reader)
 {
     end_index_scan(reader);
-    reader->is_pinned = true;
     kv_lock(reader->kv);
     int64_t visible_end = kv_table_pin(reader->kv->table, reader->slot);
     kv_table_pin_same(reader->kv->table, reader->scan_slot, reader->slot);
@@ -131,7 +128,6 @@ int64_t pyr_kv_pin(struct pyr_kv_reader *reader)
 void pyr_kv_unpin(struct pyr_kv_reader *reader)
 {
     end_index_scan(reader);
-    reader->is_pinned = false;
     kv_lock(reader->kv);
     kv_table_unpin(reader->kv->table, reader->slot);
     kv_table_unpin(reader->kv->table, reader->scan_slot);
@@ -140,7 +136,7 @@ void pyr_kv_unpin(struct pyr_kv_reader *reader)
 
 void pyr_kv_release(struct pyr_kv_reader *reader)
 {
-    kv_scan_end(reader);
+    kv_reader_end_scan(reader);
     kv_table_release(reader->scan_slot);
     kv_table_release(reader->slot);
 }

@@ -6,119 +6,51 @@
  * which take precedence. Each scanned range is added to the read set, along with how far it was
  * read, so that the commit can validate it.
  */
-#include "base/assert.h"
-#include "base/mutant.h"
 #include "embed/kv_txn.h"
 
 /* -- Conflict detection -- */
 
-/* Return whether @key is in the part of @span that was actually read. */
-static bool span_contains(const struct kv_span *span, struct bytes key)
+/* Check the part of @span that was actually read. */
+static enum pyr_err check_span(struct kv_engine *engine,
+                               const struct kv_span *span,
+                               int64_t version,
+                               struct pyr_error *reterr)
 {
-    if (!span->is_finished && !span->last_key.data) {
-        return false; /* The scan never advanced. */
+    if ((!span->is_finished && !span->last_key.data) || (span->has_end && span->end.count == 0)) {
+        return PYR_OK; /* The scan never advanced, or its range is empty. */
     }
-    bool is_above_first = kv_compare(key, span->first) >= 0;
-    bool is_below_end = !span->has_end || kv_compare(key, span->end) < 0;
+    struct kv_seen_range seen = {span->first, span->end, span->key_count, version};
+    uint8_t *next_key = NULL;
     if (!span->is_finished && span->is_backward) {
-        is_above_first = kv_compare(key, span->last_key) >= 0;
+        seen.first = span->last_key;
     } else if (!span->is_finished) {
-        is_below_end = kv_compare(key, span->last_key) <= 0;
-    }
-    return is_above_first && is_below_end;
-}
-
-static bool read_set_contains(const struct kv_read_set *reads, struct bytes key)
-{
-    struct kv_view view;
-    if (!MUTANT(kv_commits_unchecked_keys) && kv_map_get(&reads->keys, key, &view)) {
-        return true;
-    }
-    const struct kv_span *span = MUTANT(kv_commits_unchecked_ranges) ? NULL : reads->spans;
-    while (span && !span_contains(span, key)) {
-        span = span->next;
-    }
-    return span;
-}
-
-/* Find a conflict by checking each change made since the transaction began against @reads. */
-static const struct kv_entry *conflict_from_changes(const struct kv_table *table,
-                                                    const struct kv_read_set *reads)
-{
-    ASSERT(kv_table_tracks_changes(table, reads->version));
-    struct kv_queue_cursor cursor = {.block = NULL};
-    const struct kv_entry *entry = kv_table_prev_change(table, &cursor);
-    while (entry && kv_entry_version(entry) >= reads->version) {
-        if (read_set_contains(reads, kv_entry_key(entry))) { /* EMB-8 */
-            return entry;
+        /* The range ends at the next possible key: the last one, followed by a zero byte. */
+        next_key = io_alloc(engine->io, span->last_key.count + 1, 1);
+        if (!next_key) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory in a transaction");
         }
-        entry = kv_table_prev_change(table, &cursor);
+        memcpy(next_key, span->last_key.data, span->last_key.count);
+        seen.end = (struct bytes){next_key, span->last_key.count + 1};
     }
-    return NULL;
+    enum pyr_err err = kv_engine_check_range(engine, &seen, reterr);
+    io_free(engine->io, next_key);
+    return err;
 }
 
-/* Return the newest entry of a key in @span that was written at or after @version, or NULL. */
-static const struct kv_entry *find_span_conflict(const struct kv_table *table,
-                                                 const struct kv_span *span,
-                                                 int64_t version)
+enum pyr_err kv_read_set_check(struct kv_engine *engine,
+                               const struct kv_read_set *reads,
+                               struct pyr_error *reterr)
 {
-    struct bytes first = span->first;
-    struct bytes end = span->has_end ? span->end : (struct bytes){NULL, 0};
-    if (!span->is_finished && !span->last_key.data) {
-        return NULL;
-    }
-    if (!span->is_finished && span->is_backward) {
-        first = span->last_key;
-    } else if (!span->is_finished) {
-        end = span->last_key;
-    }
-    const struct kv_entry *entry = NULL;
-    bool has_end = span->has_end || (!span->is_finished && !span->is_backward);
-    if (!has_end || kv_compare(first, end) < 0) {
-        entry = kv_table_find_newer(table, first, end, version);
-    }
-    /* The range searched above excludes its end, which can be the last key that the scan returned.
-     * Check that key for a conflicting write separately. */
-    if (!entry && span->last_key.data) {
-        const struct kv_entry *last = kv_table_newest(table, span->last_key);
-        entry = last && kv_entry_version(last) >= version ? last : NULL;
-    }
-    return entry;
-}
-
-/* Find a conflict by looking up each key and range of @reads in the table. */
-static const struct kv_entry *conflict_from_reads(const struct kv_table *table,
-                                                  const struct kv_read_set *reads)
-{
+    enum pyr_err err = PYR_OK;
     struct kv_view key;
-    bool is_found = !MUTANT(kv_commits_unchecked_keys) &&
-                    kv_map_seek(&reads->keys, (struct bytes){(const uint8_t *)"", 0}, &key);
-    for (; is_found; is_found = kv_map_next(&reads->keys, &key)) {
-        const struct kv_entry *entry = kv_table_newest(table, key.key);
-        if (entry && kv_entry_version(entry) >= reads->version) { /* EMB-8 */
-            return entry;
-        }
+    bool is_found = kv_map_seek(&reads->keys, (struct bytes){(const uint8_t *)"", 0}, &key);
+    for (; is_found && err == PYR_OK; is_found = kv_map_next(&reads->keys, &key)) {
+        err = kv_engine_check_key(engine, key.key, key.version, reterr);
     }
-    const struct kv_span *span = MUTANT(kv_commits_unchecked_ranges) ? NULL : reads->spans;
-    for (; span; span = span->next) {
-        const struct kv_entry *entry = find_span_conflict(table, span, reads->version); /* EMB-8 */
-        if (entry) {
-            return entry;
-        }
+    for (const struct kv_span *span = reads->spans; span && err == PYR_OK; span = span->next) {
+        err = check_span(engine, span, reads->version, reterr);
     }
-    return NULL;
-}
-
-const struct kv_entry *kv_read_set_conflict(const struct pyr_kv *kv,
-                                            const struct kv_read_set *reads)
-{
-    ASSERT(kv->offset_end >= reads->version);
-    uint64_t change_count = (uint64_t)(kv->offset_end - reads->version);
-    bool has_fewer_changes =
-        change_count * (1 + reads->span_count) < reads->keys.count + reads->steps;
-    return has_fewer_changes && kv_table_tracks_changes(kv->table, reads->version)
-               ? conflict_from_changes(kv->table, reads)
-               : conflict_from_reads(kv->table, reads);
+    return err;
 }
 
 /* -- Scans -- */
@@ -130,9 +62,9 @@ static void scan_bounds(const struct pyr_kv_reader *reader,
                         struct bytes *ret_end,
                         bool *ret_is_exclusive)
 {
-    struct bytes after = {reader->range.after.data, reader->range.after.bytes};
-    *ret_first = kv_range_first(reader);
-    *ret_end = kv_range_end(reader);
+    struct bytes after = reader->scan.after;
+    *ret_first = reader->scan.first;
+    *ret_end = reader->scan.end;
     if (ret_end->count == 0) {
         ret_end->data = NULL;
     }
@@ -140,10 +72,10 @@ static void scan_bounds(const struct pyr_kv_reader *reader,
     if (!after.data) {
         return;
     }
-    if (!reader->range.is_backward && kv_compare(after, *ret_first) >= 0) {
+    if (!reader->scan.is_backward && kv_compare(after, *ret_first) >= 0) {
         *ret_first = after;
         *ret_is_exclusive = true;
-    } else if (reader->range.is_backward && (!ret_end->data || kv_compare(after, *ret_end) < 0)) {
+    } else if (reader->scan.is_backward && (!ret_end->data || kv_compare(after, *ret_end) < 0)) {
         *ret_end = after;
     }
 }
@@ -176,10 +108,9 @@ static struct kv_span *span_add(struct pyr_kv_txn *txn)
     span->first = (struct bytes){span->data, first.count + is_exclusive};
     span->end = (struct bytes){span->data + span->first.count, end.count};
     span->has_end = end.data;
-    span->is_backward = txn->reader->range.is_backward;
+    span->is_backward = txn->reader->scan.is_backward;
     span->next = txn->reads.spans;
     txn->reads.spans = span;
-    txn->reads.span_count++;
     return span;
 }
 
@@ -237,11 +168,13 @@ static bool merge_next(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_
     if (!has_own || order > 0) {
         span->is_finished = !txn->has_lookahead;
         span->last_key = span->is_finished ? span->last_key : ahead;
+        span->key_count += txn->has_lookahead;
         *ret_entry = txn->lookahead;
         txn->has_lookahead = false;
         return !span->is_finished;
     }
     /* The transaction's write shadows the table's entry for the same key. */
+    span->key_count += txn->has_lookahead && order == 0;
     txn->has_lookahead = txn->has_lookahead && order != 0;
     span->last_key = own.key;
     const struct kv_txn_write *written = kv_txn_write_of(&own);
@@ -260,7 +193,6 @@ bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_entry)
     bool is_found = false;
     while (span && !span->is_finished && !is_found && txn->failed.code == PYR_OK) {
         is_found = merge_next(txn, span, &entry);
-        txn->reads.steps++;
     }
     if (is_found && ret_entry) {
         *ret_entry = entry;

@@ -87,26 +87,28 @@ static bool snapshot_matches_log(const struct pyr_kv *kv,
            actual.epoch == position->epoch && actual.crc == position->crc;
 }
 
-bool kv_load_snapshot(struct pyr_kv *kv, const struct kv_table_options *options)
+bool kv_load_snapshot(struct pyr_kv *kv,
+                      const struct kv_table_options *table_options,
+                      const struct pyr_kv_options *options)
 {
-    ASSERT(!kv->table);
     char path[PATH_BYTES_MAX];
     struct kv_snapshot_reader reader;
     if (!snapshot_path(kv, path) ||
-        kv_snapshot_reader_open(&reader, options->io, path, NULL) != PYR_OK) {
+        kv_snapshot_reader_open(&reader, table_options->io, path, NULL) != PYR_OK) {
         return false;
     }
-    struct kv_table_options seeded = *options;
+    struct kv_table_options seeded = *table_options;
     seeded.seed = reader.header.seed;
     bool is_loaded = snapshot_matches_log(kv, &reader.header.position) &&
-                     kv_table_create(&seeded, &kv->table, NULL) == PYR_OK &&
-                     kv_snapshot_reader_load(&reader, kv->table, NULL) == PYR_OK;
+                     kv_engine_init(&kv->engine, &seeded, options->indexes, options->index_count,
+                                    NULL) == PYR_OK &&
+                     kv_snapshot_reader_load(&reader, kv->engine.table, NULL) == PYR_OK &&
+                     kv_engine_build_indexes(&kv->engine, NULL) == PYR_OK;
     if (is_loaded) {
         kv->snapshot_version = reader.header.position.offset;
         kv->snapshot_bytes = (uint64_t)reader.header.bytes;
     } else {
-        kv_table_destroy(kv->table);
-        kv->table = NULL;
+        kv_engine_deinit(&kv->engine);
     }
     kv_snapshot_reader_close(&reader);
     return is_loaded;

@@ -186,16 +186,21 @@ bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
     }
     struct pyr_error error = {0};
     struct bytes nothing = {(const uint8_t *)"", 0};
+    struct pyr_kv_entry entry = {.version = -1};
+    bool is_found = pyr_kv_get(txn->reader, key, key_bytes, &entry, NULL) == PYR_OK;
     if (!kv_map_get(&txn->reads.keys, wanted, &view)) {
         if (!kv_txn_charge(txn, 0)) {
             return false;
         }
-        if (kv_map_put(&txn->reads.keys, wanted, nothing, 0, &error) != PYR_OK) {
+        if (kv_map_put(&txn->reads.keys, wanted, nothing, entry.version, &error) != PYR_OK) {
             kv_txn_fail(txn, &error);
             return false;
         }
     }
-    return pyr_kv_get(txn->reader, key, key_bytes, ret_entry, NULL) == PYR_OK;
+    if (is_found && ret_entry) {
+        *ret_entry = entry;
+    }
+    return is_found;
 }
 
 /* Return a copy of @value. If over the memory limit or out of memory, fail @txn and return NULL. */

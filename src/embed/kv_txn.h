@@ -5,24 +5,16 @@
  * this example, the transaction begins when the next write would get version 70:
  *
  *     begin                                   commit
- *       | pin: reads see versions below 70      | lock; does anything in the read set have a
- *       |                                       | version >= 70? If not, append the writes.
+ *       | pin: reads see versions below 70      | lock; is everything in the read set
+ *       |                                       | unchanged? If so, append the writes.
  *
- * While a pin is held, the table keeps all later versions, including tombstones (kv/table.h).
- * A commit can therefore detect conflicts by checking the newest entry of each key and range that
- * was read or, if that is cheaper, by checking each recent change against the read set. Validation
- * and the writes happen under the table lock, so transactions are serialized in log order. This
- * prevents lost updates, write skew and phantoms.
+ * The engine validates the read set (KV-18).
  *
- * The pin also keeps every entry that the transaction has read valid until it ends. The
+ * The pin keeps every entry that the transaction has read valid until it ends. The
  * transaction's own writes are buffered in a map, which lookups check first and scans merge with
  * the table.
  *
  * A transaction is used by one thread. Its read and write sets are limited to KV_TXN_BYTES_MAX.
- *
- * Invariants:
- *   EMB-8  A transaction's writes are appended to the log only if nothing that the transaction read
- *          has changed since it was read.
  */
 #ifndef EMBED_KV_TXN_H
 #define EMBED_KV_TXN_H
@@ -40,16 +32,16 @@ struct kv_span {
     bool is_finished; /* The scan reached the end of the range. */
     /* The last key read; its data is NULL if none was. Valid until the transaction ends. */
     struct bytes last_key;
+    uint64_t key_count; /* Number of keys read from the table. */
     uint8_t data[];
 };
 
 /* The read set of a transaction. */
 struct kv_read_set {
-    int64_t version;    /* The transaction sees versions below this one. */
-    struct kv_map keys; /* Keys looked up. The values are empty. */
+    int64_t version; /* The transaction sees versions below this one. */
+    struct kv_map
+        keys; /* Keys looked up, each with the version found or -1. The values are empty. */
     struct kv_span *spans;
-    uint64_t span_count;
-    uint64_t steps; /* Number of keys visited by scans. */
 };
 
 /* A buffered put, delete or event of a transaction. */
@@ -91,10 +83,5 @@ void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error);
 
 /** Return the buffered write that the map entry @view points to. */
 struct kv_txn_write *kv_txn_write_of(const struct kv_view *view);
-
-/** Return the newest entry of a key in @reads that has changed since it was read, or NULL if there
- * is no conflict. The caller holds the table lock. */
-const struct kv_entry *kv_read_set_conflict(const struct pyr_kv *kv,
-                                            const struct kv_read_set *reads);
 
 #endif /* EMBED_KV_TXN_H */

@@ -121,7 +121,7 @@ static void publish_committed(struct pyr_kv *kv)
     store_lock(kv->log->store);
     int64_t committed = kv->log->partition->offset_committed;
     store_unlock(kv->log->store);
-    kv_publish(kv, committed < kv->offset_end ? committed : kv->offset_end);
+    kv_engine_publish(&kv->engine, committed < kv->offset_end ? committed : kv->offset_end);
     kv_unlock(kv);
 }
 

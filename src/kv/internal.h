@@ -42,11 +42,9 @@ struct kv_table {
     struct kv_pages pages;
     /* Entries whose older versions have yet to be freed, in version order. */
     struct kv_queue prune_queue;
-    /* Every write at or after this log offset is queued in `prune_queue`, where a reader that holds
-     * a snapshot can look up what has changed since the snapshot was taken. */
-    int64_t tracked_from;
-    uint32_t staged; /* Number of writes that are in the table but not yet accepted by the log. */
-    uint32_t pinned; /* Number of pinned readers. */
+    bool can_discard; /* `prune_queue` also holds all other entries that are not visible yet. */
+    uint32_t staged;  /* Number of writes that are in the table but not yet accepted by the log. */
+    uint32_t pinned;  /* Number of pinned readers. */
     uint64_t expiring_count;          /* Number of entries with an expiry time. */
     struct kv_index_iter expiry_iter; /* Position of the scan for expired entries. */
     uint64_t evicted;                 /* Keys chosen for eviction. */

@@ -88,29 +88,19 @@ void kv_queue_pop(struct kv_queue *queue)
     block->end = 0;
 }
 
-const struct kv_queue_item *kv_queue_last(const struct kv_queue *queue,
-                                          struct kv_queue_cursor *ret_cursor)
+const struct kv_queue_item *kv_queue_last(const struct kv_queue *queue)
 {
-    if (queue->count == 0) {
-        return NULL;
-    }
-    ASSERT(queue->last->first < queue->last->end);
-    *ret_cursor = (struct kv_queue_cursor){queue->last, queue->last->end - 1};
-    return &queue->last->rows[ret_cursor->row];
+    return queue->count > 0 ? &queue->last->rows[queue->last->end - 1] : NULL;
 }
 
-const struct kv_queue_item *kv_queue_prev(struct kv_queue_cursor *cursor)
+void kv_queue_pop_last(struct kv_queue *queue)
 {
-    ASSERT(cursor->row >= cursor->block->first);
-    if (cursor->row > cursor->block->first) {
-        cursor->row--;
-        return &cursor->block->rows[cursor->row];
+    ASSERT(queue->count > 0);
+    struct kv_queue_block *block = queue->last;
+    queue->count--;
+    queue->space++;
+    block->end--;
+    if (block->end == 0 && block->prev) {
+        queue->last = block->prev; /* The empty block becomes a spare. */
     }
-    cursor->block = cursor->block->prev;
-    if (!cursor->block) {
-        return NULL;
-    }
-    ASSERT(cursor->block->first < cursor->block->end);
-    cursor->row = cursor->block->end - 1;
-    return &cursor->block->rows[cursor->row];
 }

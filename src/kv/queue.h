@@ -20,12 +20,6 @@ struct kv_queue_item {
     int64_t number;
 };
 
-/* A position in the queue. */
-struct kv_queue_cursor {
-    const struct kv_queue_block *block;
-    uint32_t row;
-};
-
 /* To initialize, zero the struct and set `pool`. All other fields except count are private. */
 struct kv_queue {
     struct kv_pool *pool;
@@ -49,12 +43,10 @@ const struct kv_queue_item *kv_queue_first(const struct kv_queue *queue);
 /** Remove the first item. The queue must not be empty. */
 void kv_queue_pop(struct kv_queue *queue);
 
-/** Return the last item and store its position in @ret_cursor, or return NULL. The item is valid
- * until the next pop. */
-const struct kv_queue_item *kv_queue_last(const struct kv_queue *queue,
-                                          struct kv_queue_cursor *ret_cursor);
+/** Return the last item, or NULL. It is valid until the next pop. */
+const struct kv_queue_item *kv_queue_last(const struct kv_queue *queue);
 
-/** Move @cursor to the previous item and return it, or return NULL at the front of the queue. */
-const struct kv_queue_item *kv_queue_prev(struct kv_queue_cursor *cursor);
+/** Remove the last item. The queue must not be empty. */
+void kv_queue_pop_last(struct kv_queue *queue);
 
 #endif /* KV_QUEUE_H */

@@ -67,20 +67,3 @@ const struct kv_entry *kv_table_step(const struct kv_table *table,
     kv_epochs_read_end(slot, epoch);
     return entry;
 }
-
-const struct kv_entry *kv_table_find_newer(const struct kv_table *table,
-                                           struct bytes first,
-                                           struct bytes end,
-                                           int64_t version)
-{
-    ASSERT(table->is_ordered);
-    struct kv_cursor cursor;
-    kv_order_seek(&table->order, first, KV_SEEK_AT_OR_AFTER, &cursor);
-    while (cursor.entry && (end.count == 0 || kv_compare(kv_entry_key(cursor.entry), end) < 0)) {
-        if (kv_entry_version(cursor.entry) >= version) {
-            return cursor.entry;
-        }
-        kv_order_step(&table->order, &cursor, false);
-    }
-    return NULL;
-}

@@ -106,9 +106,9 @@ static enum pyr_err index_entry(struct kv_secondary *secondary,
     return err;
 }
 
-static enum pyr_err index_all_entries(struct kv_secondary *secondary,
-                                      const struct kv_table *table,
-                                      struct pyr_error *reterr)
+enum pyr_err kv_secondary_build(struct kv_secondary *secondary,
+                                const struct kv_table *table,
+                                struct pyr_error *reterr)
 {
     ASSERT(table->staged == 0);
     struct kv_index_iter walk = {.is_done = false};
@@ -141,8 +141,7 @@ enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
     if (!secondary->scratch) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a secondary index");
     }
-    enum pyr_err err = kv_table_create(&options, &secondary->table, reterr);
-    return err == PYR_OK ? index_all_entries(secondary, table, reterr) : err;
+    return kv_table_create(&options, &secondary->table, reterr);
 }
 
 void kv_secondary_deinit(struct kv_secondary *secondary, struct io *io)

@@ -36,7 +36,7 @@ struct kv_secondary_staged {
     struct kv_entry *added;
 };
 
-/** Build the index of @table on @secondary->field. @table must have no readers yet. The caller must
+/** Create an empty index of @table on @secondary->field. The caller must
  * call kv_secondary_deinit, even after an error. Can fail with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
                                           struct io *io,
@@ -44,6 +44,12 @@ MUST_CHECK enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
                                           uint64_t seed,
                                           uint64_t bytes_max,
                                           struct pyr_error *reterr);
+
+/** Fill the empty index from the keys of its primary @table, which must all be visible. Can fail
+ * with PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err kv_secondary_build(struct kv_secondary *secondary,
+                                           const struct kv_table *table,
+                                           struct pyr_error *reterr);
 
 /** Free @secondary. Call this before destroying the primary table. Safe on a zeroed struct. */
 void kv_secondary_deinit(struct kv_secondary *secondary, struct io *io);

@@ -26,6 +26,7 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
     table->io = options->io;
     table->seed = options->seed;
     table->is_ordered = options->is_ordered;
+    table->can_discard = options->can_discard;
     table->primary = options->primary;
     kv_pool_init(&table->pool, options->io, options->bytes_max);
     if (options->primary) {
@@ -282,30 +283,54 @@ void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t ve
     if (MUTANT(kv_shows_confirmed)) {
         kv_table_publish(table, version + 1);
     }
-    /* While a reader holds a snapshot, queue every write, so that kv_table_prev_change can list
-     * what changed since the snapshot. */
-    bool is_tracked = table->is_ordered && table->pinned > 0;
-    if (entry->is_deleted || entry->has_older || is_tracked) {
+    const struct kv_table *primary = table->primary ? table->primary : table;
+    bool is_discardable = primary->can_discard && version >= kv_table_visible_end(primary);
+    if (entry->is_deleted || entry->has_older || is_discardable) {
         kv_queue_push(&table->prune_queue, entry, version);
-    } else {
-        table->tracked_from = version + 1;
     }
+}
+
+/* Remove @entry, the newest version of its key, and make the previous version the newest again. */
+static void unlink_newest(struct kv_table *table, struct kv_entry *entry)
+{
+    struct kv_entry *older = kv_entry_previous(entry);
+    if (older) {
+        kv_table_replace(table, kv_hash(table->seed, kv_entry_key(entry)), entry, older);
+    } else {
+        remove_from_indexes(table, entry);
+    }
+    kv_table_retire(table, entry);
 }
 
 void kv_table_rollback(struct kv_table *table, struct kv_entry *entry)
 {
     ASSERT(table->staged > 0);
     ASSERT(kv_entry_version(entry) == KV_VERSION_NONE);
-
-    uint64_t hash = kv_hash(table->seed, kv_entry_key(entry));
-    struct kv_entry *older = kv_entry_previous(entry);
-    if (older) {
-        kv_table_replace(table, hash, entry, older);
-    } else {
-        remove_from_indexes(table, entry);
-    }
-    kv_table_retire(table, entry);
+    unlink_newest(table, entry);
     table->staged--;
+}
+
+bool kv_table_discard(struct kv_table *table)
+{
+    ASSERT(table->staged == 0);
+    ASSERT((table->primary ? table->primary : table)->can_discard);
+    const struct kv_queue_item *item = kv_queue_last(&table->prune_queue);
+    while (item && item->number >= kv_table_visible_end(table)) {
+        kv_epochs_collect(&table->epochs, false);
+        if (!kv_epochs_reserve(&table->epochs, 2 * KV_RETIRED_PER_CHANGE)) {
+            return false;
+        }
+        struct kv_entry *older = kv_entry_previous(item->pointer);
+        unlink_newest(table, item->pointer);
+        /* Pruning has passed over a tombstone that was not the newest version at the time. */
+        if (older && older->is_deleted &&
+            kv_entry_version(older) < kv_queue_first(&table->prune_queue)->number) {
+            unlink_newest(table, older);
+        }
+        kv_queue_pop_last(&table->prune_queue);
+        item = kv_queue_last(&table->prune_queue);
+    }
+    return true;
 }
 
 int64_t kv_table_visible_end(const struct kv_table *table)
@@ -378,21 +403,6 @@ void kv_table_prune(struct kv_table *table)
         prune_entry(table, entry);
         item = kv_queue_first(&table->prune_queue);
     }
-}
-
-bool kv_table_tracks_changes(const struct kv_table *table, int64_t version)
-{
-    ASSERT(table->pinned > 0);
-    return version >= table->tracked_from;
-}
-
-const struct kv_entry *kv_table_prev_change(const struct kv_table *table,
-                                            struct kv_queue_cursor *cursor)
-{
-    ASSERT(table->pinned > 0);
-    const struct kv_queue_item *item =
-        cursor->block ? kv_queue_prev(cursor) : kv_queue_last(&table->prune_queue, cursor);
-    return item ? item->pointer : NULL;
 }
 
 void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)

@@ -48,6 +48,7 @@ struct kv_table_options {
     uint64_t bytes_max; /* Memory limit for the whole table. */
     bool is_ordered;    /* Also maintain an ordered index. */
     bool is_cache;      /* Allow eviction; see kv_table_find_cold. */
+    bool can_discard;   /* Allow kv_table_discard. */
     const char *name;   /* Names a cache in traces, and must outlive it. May be NULL. */
     /* For a secondary index, its primary table; otherwise NULL. The index shares the primary's
      * memory limit and must be destroyed before the primary. It keeps old versions of its entries
@@ -132,43 +133,12 @@ int64_t kv_table_visible_end(const struct kv_table *table);
 /** Return whether @table has an ordered index. Thread-safe. */
 bool kv_table_is_ordered(const struct kv_table *table);
 
-/**
- * Apply @batches from the table's log, starting at *@offset_end, make them visible, and advance
- * *@offset_end past them. Used when opening a table.
- *
- * Returns the errors of kv_table_stage and kv_replay_end, after which the table must be discarded.
- */
-MUST_CHECK enum pyr_err kv_table_replay(struct kv_table *table,
-                                        struct bytes batches,
-                                        int64_t *offset_end,
-                                        struct pyr_error *reterr);
-
-/** Replay like kv_table_replay, but stop at log offset @limit, which may be inside a batch. */
-MUST_CHECK enum pyr_err kv_table_replay_below(struct kv_table *table,
-                                              struct bytes batches,
-                                              int64_t limit,
-                                              int64_t *offset_end,
-                                              struct pyr_error *reterr);
-
 /** Make all versions below @offset_end visible. The visible offset never decreases. Thread-safe. */
 void kv_table_publish(struct kv_table *table, int64_t offset_end);
 
-/** Find the first key in [@first, @end) that was written at or after @version, and return its
- * newest entry, or NULL. An empty @end is unbounded. The table must be ordered, and a reader must
- * still hold a snapshot at @version. */
-const struct kv_entry *kv_table_find_newer(const struct kv_table *table,
-                                           struct bytes first,
-                                           struct bytes end,
-                                           int64_t version);
-
-/** Return whether kv_table_prev_change can list all changes at or after @version. The table must
- * keep its keys sorted, and a reader must still hold a snapshot at @version. */
-bool kv_table_tracks_changes(const struct kv_table *table, int64_t version);
-
-/** Iterate over the table's recently written entries, newest first; return NULL at the end. Zero
- * @cursor before the first call. Writer only; the table must not be modified between calls. */
-const struct kv_entry *kv_table_prev_change(const struct kv_table *table,
-                                            struct kv_queue_cursor *cursor);
+/** Undo all confirmed writes that are not visible yet, newest first. Returns false if it runs out
+ * of memory before it is done. The table, or its primary, must have the option can_discard. */
+MUST_CHECK bool kv_table_discard(struct kv_table *table);
 
 /** Check the next few keys for expiry. Stores up to KV_SWEEP_MAX expired entries in @ret_entries
  * and returns their number. Repeated calls cycle through all keys. The entries are valid until the

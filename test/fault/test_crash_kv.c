@@ -14,6 +14,7 @@
 
 #include "base/limits.h"
 #include "fault/shard_case.h"
+#include "kv/engine.h"
 #include "kv/replay.h"
 #include "kv/snapshot_format.h"
 #include "lib/case.h"
@@ -99,7 +100,9 @@ static void apply_batches(struct bytes run,
         struct bytes batch = {run.data, header.bytes};
         bool is_new = batch_offset_end(&header) > owner->offset;
         if (is_new) {
-            assert_int_equal(kv_table_replay(owner->table, batch, &owner->offset, &error), PYR_OK);
+            struct kv_engine engine = {.table = owner->table};
+            assert_int_equal(kv_engine_replay(&engine, batch, INT64_MAX, &owner->offset, &error),
+                             PYR_OK);
         }
         if (map) {
             assert_int_equal(kv_map_replay(map, batch, map_offset, &error), PYR_OK);

@@ -30,9 +30,9 @@
 #include <stdlib.h>
 
 #include "base/checksum.h"
+#include "kv/engine.h"
 #include "kv/replay.h"
 #include "kv/snapshot_format.h"
-#include "kv/table.h"
 #include "record/iterator.h"
 
 #define TABLE_PATH      "/table"
@@ -306,7 +306,8 @@ static bool apply_batch(void *ctx, const struct batch_header *header, struct byt
     struct world *world = apply_ctx->world;
     struct replica_table *table = apply_ctx->table;
     struct pyr_error error = {0};
-    enum pyr_err err = kv_table_replay(table->table, batch, &table->offset_end, &error);
+    struct kv_engine engine = {.table = table->table};
+    enum pyr_err err = kv_engine_replay(&engine, batch, INT64_MAX, &table->offset_end, &error);
     if (err != PYR_OK || table->offset_end != batch_offset_end(header)) {
         world_violate(world, "node %d log %u: its table at %" PRId64 ": %s",
                       table->replica->node + 1, table->replica->log, table->offset_end,

@@ -4,7 +4,7 @@
  * the log.
  *
  * Covers embed/kv_open.c, embed/kv_write.c, embed/kv_read.c, embed/kv_snapshot.c,
- * embed/kv_expire.c, embed/kv_watch.c, embed/kv_scan.c, embed/kv_secondary.c and embed/kv_as_of.c.
+ * kv/engine_write.c, embed/kv_watch.c, embed/kv_scan.c, kv/engine_scan.c and embed/kv_as_of.c.
  */
 #include <inttypes.h>
 #include <pyralog/kv.h>

@@ -2,7 +2,7 @@
 /*
  * Tests tables in cache mode: eviction, hit counters, resizing, and reopening from the log.
  *
- * Covers the cache paths of embed/kv_expire.c, embed/kv_open.c and embed/kv_write.c.
+ * Covers the cache paths of kv/engine_write.c, embed/kv_open.c and embed/kv_write.c.
  */
 #include <inttypes.h>
 #include <pyralog/kv.h>

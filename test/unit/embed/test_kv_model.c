@@ -4,11 +4,11 @@
  * allocation failures. The model is a plain array of keys.
  *
  * Everything that a transaction reads is recorded. A committed transaction is replayed alone
- * against the model at commit time, and must read the same values (EMB-8). An aborted one must have
+ * against the model at commit time, and must read the same values (KV-18). An aborted one must have
  * read a key that was written after it began. A failing run is shrunk to a minimal sequence of
  * steps.
  *
- * Covers embed/kv_txn.c, embed/kv_read_set.c, embed/kv_watch.c, embed/kv_secondary.c,
+ * Covers embed/kv_txn.c, embed/kv_read_set.c, embed/kv_watch.c, kv/engine_scan.c,
  * embed/kv_scan.c and kv/secondary_index.c.
  */
 #include <inttypes.h>

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests that transactions prevent the standard isolation anomalies (EMB-8): dirty reads,
+ * Tests that transactions prevent the standard isolation anomalies (KV-18): dirty reads,
  * non-repeatable reads, lost updates, write skew and phantoms. Also tests events and concurrent
  * transfers.
  *
- * Covers embed/kv_txn.c and embed/kv_read_set.c.
+ * Covers embed/kv_txn.c, embed/kv_read_set.c and kv/engine.c.
  */
 #include <pthread.h>
 #include <pyralog/kv.h>

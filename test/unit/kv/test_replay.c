@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests replaying batches into a map and, for kv/apply.c, into a table.
+ * Tests replaying batches into a map and, for kv_engine_replay, into a table.
  */
 #include <stdio.h>
 
 #include "base/prng.h"
+#include "kv/engine.h"
 #include "kv/replay.h"
-#include "kv/table.h"
 #include "lib/case.h"
 #include "record/compress.h"
 #include "unit/kv/kv_case.h"
@@ -195,7 +195,8 @@ TEST(kv_replay, builds_the_same_table_and_map)
     int64_t map_end = 0;
     int64_t table_end = 0;
     CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &map_end, NULL), PYR_OK);
-    CHECK_INT(kv_table_replay(table, tape_bytes(tape), &table_end, NULL), PYR_OK);
+    struct kv_engine engine = {.table = table};
+    CHECK_INT(kv_engine_replay(&engine, tape_bytes(tape), INT64_MAX, &table_end, NULL), PYR_OK);
 
     CHECK_INT(table_end, map_end);
     struct kv_reader_slot *seat = kv_table_add_reader(table);

@@ -378,44 +378,6 @@ TEST(kv_table, survives_every_allocation_failure)
     io_destroy(suite.io);
 }
 
-/* Return the version of the next older tracked change, or -1. */
-static int64_t prev_change_version(const struct kv_table *table, struct kv_queue_cursor *cursor)
-{
-    const struct kv_entry *entry = kv_table_prev_change(table, cursor);
-    return entry ? kv_entry_version(entry) : -1;
-}
-
-TEST(kv_table, tracks_changes_while_a_reader_is_pinned)
-{
-    enum { CHANGES = 600 };
-
-    struct io *io = make_io();
-    struct kv_table *table = make_table(io, TABLE_BYTES);
-    struct kv_reader_slot *slot = kv_table_add_reader(table);
-    struct kv_entry *entry = NULL;
-    uint8_t data[64];
-    for (int64_t version = 0; version < CHANGES; version++) {
-        const struct kv_change change = {.key = key_of((uint32_t)version, data)};
-        CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
-        kv_table_confirm(table, entry, version);
-        /* These two changes are invisible to the reader, but predate its pin. */
-        if (version == 1) {
-            CHECK_INT(kv_table_pin(table, slot), 0);
-            CHECK(!kv_table_tracks_changes(table, 0));
-            kv_table_publish(table, 2);
-            CHECK_INT(kv_table_pin(table, slot), 2);
-        }
-    }
-    CHECK(kv_table_tracks_changes(table, 2));
-    struct kv_queue_cursor cursor = {.block = NULL};
-    for (int64_t version = CHANGES - 1; version >= 2; version--) {
-        CHECK_INT(prev_change_version(table, &cursor), version);
-    }
-    CHECK_INT(prev_change_version(table, &cursor), -1);
-    kv_table_destroy(table);
-    io_destroy(io);
-}
-
 /* -- Many keys -- */
 
 /* Put @key with a value of @bytes, and publish it. */

@@ -1,0 +1,474 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Changes an engine's contents: by a write, by a sweep for expired keys, or by a record of the log.
+ *
+ * Readers skip a value as soon as it expires. A sweep later deletes it with an ordinary tombstone,
+ * so that replay and watchers see the same state, and compaction needs no clock.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/endian.h"
+#include "base/mutant.h"
+#include "kv/engine.h"
+#include "kv/internal.h"
+#include "kv/replay.h"
+
+enum {
+    TTL_TEXT_BYTES = 24,
+    KEY_PRINT_BYTES_MAX = 40,
+    RECORD_OVERHEAD_BYTES = 16, /* Approximate encoding overhead of a record. */
+    CAPACITY_KEPT_MAX = 256,    /* The buffers of a write with more changes are freed at its end. */
+    PRUNE_INTERVAL = 256,       /* A replay frees overwritten versions after this many records. */
+};
+
+/* A longer TTL means that the key never expires. */
+#define TTL_MS_MAX INT64_C(999999999999999999)
+
+/* A staged change, and the memory that its record points to. */
+struct kv_staged {
+    struct kv_entry *entry; /* NULL for an event. */
+    struct pyr_header ttl;
+    char ttl_text[TTL_TEXT_BYTES];
+    uint8_t counter[sizeof(int64_t)];
+    struct kv_secondary_staged updates[KV_FIELDS_MAX];
+};
+
+/* -- One change to the table and its indexes -- */
+
+/* Undo @staged in the table and in its first @index_count indexes. */
+static void rollback_change(struct kv_engine *engine,
+                            const struct kv_staged *staged,
+                            uint32_t index_count)
+{
+    for (uint32_t index = 0; index < index_count; index++) {
+        kv_secondary_rollback(&engine->indexes[index], &staged->updates[index]);
+    }
+    kv_table_rollback(engine->table, staged->entry);
+}
+
+/* Stage @change in the table and all indexes, or in none of them. */
+static enum pyr_err stage_change(struct kv_engine *engine,
+                                 const struct kv_change *change,
+                                 struct kv_staged *staged,
+                                 struct pyr_error *reterr)
+{
+    enum pyr_err err = kv_table_stage(engine->table, change, &staged->entry, reterr);
+    for (uint32_t index = 0; index < engine->index_count && err == PYR_OK; index++) {
+        err = kv_secondary_stage(&engine->indexes[index], kv_entry_previous(staged->entry), change,
+                                 &staged->updates[index], reterr);
+        if (err != PYR_OK) {
+            rollback_change(engine, staged, index + 1);
+        }
+    }
+    return err;
+}
+
+static void confirm_change(struct kv_engine *engine,
+                           const struct kv_staged *staged,
+                           int64_t version)
+{
+    for (uint32_t index = 0; index < engine->index_count; index++) {
+        kv_secondary_confirm(&engine->indexes[index], &staged->updates[index], version);
+    }
+    kv_table_confirm(engine->table, staged->entry, version);
+}
+
+/* -- Beginning and ending a write -- */
+
+static void free_buffers(struct kv_engine *engine)
+{
+    io_free(engine->io, engine->write.records);
+    engine->write.records = NULL;
+    engine->write.capacity = 0;
+}
+
+enum pyr_err kv_engine_begin(struct kv_engine *engine,
+                             size_t change_count,
+                             int64_t now_ms,
+                             struct pyr_error *reterr)
+{
+    struct kv_engine_write *write = &engine->write;
+    ASSERT(write->record_count == 0);
+    write->bytes = 0;
+    write->depends_on_end = 0;
+    write->now_ms = now_ms;
+    if (change_count <= write->capacity) {
+        return PYR_OK;
+    }
+    free_buffers(engine);
+    size_t capacity = change_count > KV_SWEEP_MAX ? change_count : KV_SWEEP_MAX;
+    size_t bytes = 0;
+    if (!__builtin_mul_overflow(capacity, sizeof *write->records + sizeof *write->staged, &bytes)) {
+        write->records = io_alloc_raw(engine->io, bytes, _Alignof(struct pyr_record));
+    }
+    if (!write->records) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing %zu changes",
+                       change_count);
+    }
+    write->staged = (void *)(write->records + capacity);
+    write->capacity = capacity;
+    return PYR_OK;
+}
+
+static void end_write(struct kv_engine *engine)
+{
+    engine->write.record_count = 0;
+    if (engine->write.capacity > CAPACITY_KEPT_MAX) {
+        free_buffers(engine);
+    }
+}
+
+void kv_engine_confirm(struct kv_engine *engine, int64_t version)
+{
+    for (size_t index = 0; index < engine->write.record_count; index++) {
+        if (engine->write.staged[index].entry) {
+            confirm_change(engine, &engine->write.staged[index], version + (int64_t)index);
+        }
+    }
+    end_write(engine);
+}
+
+void kv_engine_rollback(struct kv_engine *engine)
+{
+    for (size_t index = engine->write.record_count; index > 0; index--) {
+        if (engine->write.staged[index - 1].entry) {
+            rollback_change(engine, &engine->write.staged[index - 1], engine->index_count);
+        }
+    }
+    end_write(engine);
+}
+
+/* -- Conditions and read sets -- */
+
+/* Note that the outcome of the write depends on @newest, the newest entry of a key or NULL. Return
+ * the entry if it is live, and otherwise NULL. */
+static const struct kv_entry *observe(struct kv_engine *engine, const struct kv_entry *newest)
+{
+    int64_t version = newest ? kv_entry_version(newest) : -1;
+    if (version != KV_VERSION_NONE && version >= engine->write.depends_on_end) {
+        engine->write.depends_on_end = version + 1;
+    }
+    return kv_table_is_live(engine->table, newest) ? newest : NULL;
+}
+
+/* Return how many bytes of @key an error message shows. */
+static int print_bytes(struct bytes key)
+{
+    return key.count < KEY_PRINT_BYTES_MAX ? (int)key.count : KEY_PRINT_BYTES_MAX;
+}
+
+/* Report a conflict on @key, whose newest entry is @live if the key exists. */
+static enum pyr_err fail_conflict(struct bytes key,
+                                  const struct kv_entry *live,
+                                  struct pyr_error *reterr)
+{
+    char state[sizeof "is now at version " + TTL_TEXT_BYTES] = "no longer exists";
+    if (live) {
+        (void)snprintf(state, sizeof state, "is now at version %" PRId64, kv_entry_version(live));
+    }
+    return err_set(reterr, PYR_ERR_CONDITION,
+                   "transaction conflict: key '%.*s' was changed after the transaction read it; "
+                   "the key %s",
+                   print_bytes(key), key.data ? (const char *)key.data : "", state);
+}
+
+enum pyr_err kv_engine_check_key(struct kv_engine *engine,
+                                 struct bytes key,
+                                 int64_t version,
+                                 struct pyr_error *reterr)
+{
+    ASSERT(engine->write.record_count == 0);
+    const struct kv_entry *live = observe(engine, kv_table_newest(engine->table, key));
+    bool is_same = version == (live ? kv_entry_version(live) : -1); /* KV-18 */
+    return is_same || MUTANT(kv_commits_unchecked_keys) ? PYR_OK : fail_conflict(key, live, reterr);
+}
+
+/* A live key below seen->version_end was there when the transaction read the range. If all keys are
+ * such keys and their number is the same, then none was added, changed or removed (KV-18). */
+enum pyr_err kv_engine_check_range(struct kv_engine *engine,
+                                   const struct kv_seen_range *seen,
+                                   struct pyr_error *reterr)
+{
+    ASSERT(engine->write.record_count == 0);
+    ASSERT(engine->table->is_ordered);
+    if (MUTANT(kv_commits_unchecked_ranges)) {
+        return PYR_OK;
+    }
+    uint64_t count = 0;
+    struct kv_cursor cursor;
+    kv_order_seek(&engine->table->order, seen->first, KV_SEEK_AT_OR_AFTER, &cursor);
+    while (cursor.entry && count <= seen->key_count &&
+           (seen->end.count == 0 || kv_compare(kv_entry_key(cursor.entry), seen->end) < 0)) {
+        const struct kv_entry *live = observe(engine, cursor.entry);
+        if (kv_entry_version(cursor.entry) >= seen->version_end) {
+            return fail_conflict(kv_entry_key(cursor.entry), live, reterr);
+        }
+        count += live != NULL;
+        kv_order_step(&engine->table->order, &cursor, false);
+    }
+    if (count != seen->key_count) {
+        return err_set(
+            reterr, PYR_ERR_CONDITION,
+            "transaction conflict: the range that starts at key '%.*s' no longer has the "
+            "%" PRIu64 " keys that the transaction read",
+            print_bytes(seen->first), seen->first.data ? (const char *)seen->first.data : "",
+            seen->key_count);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err validate_change(const struct pyr_kv_write *change, struct pyr_error *reterr)
+{
+    bool is_invalid = (!change->key && change->key_bytes > 0) ||
+                      (!change->value && change->value_bytes > 0) || change->ttl_ms < 0 ||
+                      change->condition > PYR_KV_IF_VERSION;
+    if (is_invalid) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid write: a NULL key or value has a nonzero length, ttl_ms is "
+                       "negative, or the condition is unknown");
+    }
+    bool is_plain =
+        !change->key && change->value && change->ttl_ms == 0 && change->condition == PYR_KV_ALWAYS;
+    if (change->is_event && !is_plain) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a write with is_event set must have a value, and no key, condition or TTL");
+    }
+    if (change->key_bytes > KV_KEY_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "key of %zu bytes exceeds the limit of %zu bytes",
+                       change->key_bytes, KV_KEY_BYTES_MAX);
+    }
+    return PYR_OK;
+}
+
+/* Evaluate the condition of @change. @entry is the key's newest entry, or NULL if the key does not
+ * exist. */
+static bool condition_holds(const struct pyr_kv_write *change, const struct kv_entry *entry)
+{
+    switch (change->condition) {
+    case PYR_KV_ALWAYS:
+        return true;
+    case PYR_KV_IF_ABSENT:
+        return !entry;
+    case PYR_KV_IF_PRESENT:
+        return entry;
+    case PYR_KV_IF_VERSION:
+        return entry && kv_entry_version(entry) == change->version;
+    }
+    return false;
+}
+
+/* Validate @change and check its condition. Store the newest entry of its key, or NULL, in
+ * @ret_newest, and the same in @ret_live if that entry is live. */
+static enum pyr_err check_condition(struct kv_engine *engine,
+                                    const struct pyr_kv_write *change,
+                                    const struct kv_entry **ret_newest,
+                                    const struct kv_entry **ret_live,
+                                    struct pyr_error *reterr)
+{
+    enum pyr_err err = validate_change(change, reterr);
+    if (err != PYR_OK || change->is_event) {
+        return err;
+    }
+    struct bytes key = {change->key, change->key_bytes};
+    const struct kv_entry *newest = kv_table_newest(engine->table, key);
+    const struct kv_entry *live = observe(engine, newest);
+    if (condition_holds(change, live)) {
+        *ret_newest = newest;
+        *ret_live = live;
+        return PYR_OK;
+    }
+    const char *text = change->key ? change->key : "";
+    if (live && kv_entry_version(live) != KV_VERSION_NONE) {
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       "condition failed: key '%.*s' exists with version %" PRId64,
+                       print_bytes(key), text, kv_entry_version(live));
+    }
+    return err_set(reterr, PYR_ERR_CONDITION, "condition failed: key '%.*s' %s", print_bytes(key),
+                   text,
+                   live ? "was set by an earlier change in the same write" : "does not exist");
+}
+
+/* -- Staging -- */
+
+static struct kv_staged *next_staged(const struct kv_engine *engine)
+{
+    ASSERT(engine->write.record_count < engine->write.capacity);
+    return &engine->write.staged[engine->write.record_count];
+}
+
+/* Stage the valid @change regardless of its condition, and add its record to the write. */
+static enum pyr_err stage_record(struct kv_engine *engine,
+                                 const struct pyr_kv_write *change,
+                                 struct pyr_error *reterr)
+{
+    struct kv_engine_write *write = &engine->write;
+    struct kv_staged *staged = next_staged(engine);
+    int64_t ttl_ms = change->value && change->ttl_ms <= TTL_MS_MAX ? change->ttl_ms : 0;
+    const struct kv_change wanted = {.key = {change->key, change->key_bytes},
+                                     .value = {change->value, change->value_bytes},
+                                     .is_deletion = !change->value,
+                                     .expiry_ms = ttl_ms > 0 ? write->now_ms + ttl_ms : 0};
+    staged->entry = NULL;
+    enum pyr_err err = change->is_event ? PYR_OK : stage_change(engine, &wanted, staged, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct pyr_record *record = &write->records[write->record_count++];
+    *record = (struct pyr_record){.timestamp_ms = write->now_ms,
+                                  .key = change->key || change->is_event ? change->key : "",
+                                  .key_bytes = change->key_bytes,
+                                  .value = change->value,
+                                  .value_bytes = change->value_bytes};
+    write->bytes += RECORD_OVERHEAD_BYTES + change->key_bytes + change->value_bytes;
+    if (ttl_ms > 0) {
+        int bytes = snprintf(staged->ttl_text, TTL_TEXT_BYTES, "%" PRId64, ttl_ms);
+        staged->ttl = (struct pyr_header){.key = RECORD_TTL_HEADER,
+                                          .key_bytes = strlen(RECORD_TTL_HEADER),
+                                          .value = staged->ttl_text,
+                                          .value_bytes = (size_t)bytes};
+        record->headers = &staged->ttl;
+        record->header_count = 1;
+    }
+    return PYR_OK;
+}
+
+enum pyr_err kv_engine_stage(struct kv_engine *engine,
+                             const struct pyr_kv_write *change,
+                             struct pyr_error *reterr)
+{
+    const struct kv_entry *newest = NULL;
+    const struct kv_entry *live = NULL;
+    enum pyr_err err = check_condition(engine, change, &newest, &live, reterr);
+    bool is_noop = !change->value && (!newest || newest->is_deleted);
+    return err != PYR_OK || is_noop ? err : stage_record(engine, change, reterr);
+}
+
+enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
+                                 const struct pyr_kv_write *change,
+                                 int64_t amount,
+                                 int64_t *ret_sum,
+                                 struct pyr_error *reterr)
+{
+    uint8_t *counter = next_staged(engine)->counter;
+    struct pyr_kv_write put = *change;
+    put.value = counter;
+    put.value_bytes = sizeof(int64_t);
+    const struct kv_entry *newest = NULL;
+    const struct kv_entry *live = NULL;
+    enum pyr_err err = check_condition(engine, &put, &newest, &live, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (live && live->value_bytes != sizeof(int64_t)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the value is not a counter: it has %" PRIu32 " bytes instead of 8",
+                       live->value_bytes);
+    }
+    int64_t number = live ? (int64_t)get_be64(kv_entry_value(live).data) : 0;
+    int64_t sum = 0;
+    if (__builtin_add_overflow(number, amount, &sum)) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "%" PRId64 " + %" PRId64 " overflows a 64-bit counter", number, amount);
+    }
+    put_be64(counter, (uint64_t)sum);
+    if (live && live->has_expiry) {
+        /* The host's clock may be ahead of the one by which the counter is still live. */
+        int64_t left_ms = kv_entry_expiry_ms(live) - engine->write.now_ms;
+        put.ttl_ms = left_ms > 0 ? left_ms : 1;
+    } else if (live) {
+        put.ttl_ms = 0;
+    }
+    err = stage_record(engine, &put, reterr);
+    if (err == PYR_OK) {
+        *ret_sum = sum;
+    }
+    return err;
+}
+
+bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t (*log_now_ms)(void *arg), void *arg)
+{
+    const struct kv_entry *entries[KV_SWEEP_MAX];
+    size_t expired = kv_table_find_expired(engine->table, entries);
+    size_t count = expired > 0 ? expired : kv_table_find_cold(engine->table, entries);
+    if (count == 0 || kv_engine_begin(engine, count, log_now_ms(arg), NULL) != PYR_OK) {
+        return false;
+    }
+    /* If a tombstone cannot be staged, a later sweep finds its key again. */
+    enum pyr_err err = PYR_OK;
+    for (size_t index = 0; index < count && err == PYR_OK; index++) {
+        const struct kv_entry *entry = entries[index];
+        const struct pyr_kv_write deletion = {.key = entry->data, .key_bytes = entry->key_bytes};
+        if (expired == 0 || kv_entry_expiry_ms(entry) <= engine->write.now_ms) {
+            err = stage_record(engine, &deletion, NULL);
+        }
+    }
+    return engine->write.record_count > 0;
+}
+
+/* -- Applying records of the log -- */
+
+enum pyr_err kv_engine_apply(struct kv_engine *engine,
+                             const struct record_view *record,
+                             int64_t version,
+                             struct pyr_error *reterr)
+{
+    struct kv_change change = {.key = record->key,
+                               .value = record->value,
+                               .is_deletion = record_is_null(record->value)};
+    if (record_is_null(record->key) || record->key.count > KV_KEY_BYTES_MAX ||
+        (change.is_deletion && !kv_table_newest(engine->table, change.key))) {
+        return PYR_OK;
+    }
+    int64_t ttl_ms = 0;
+    if (record_ttl_ms(record, &ttl_ms)) {
+        bool has_overflowed = __builtin_add_overflow(record->timestamp, ttl_ms, &change.expiry_ms);
+        change.expiry_ms = has_overflowed ? 0 : change.expiry_ms; /* On overflow, never expire. */
+    }
+    struct kv_staged staged;
+    enum pyr_err err = stage_change(engine, &change, &staged, reterr);
+    if (err == PYR_OK) {
+        confirm_change(engine, &staged, version);
+    }
+    return err;
+}
+
+static void publish_and_prune(struct kv_engine *engine, int64_t version_end)
+{
+    kv_engine_publish(engine, version_end);
+    kv_engine_prune(engine);
+}
+
+enum pyr_err kv_engine_replay(struct kv_engine *engine,
+                              struct bytes batches,
+                              int64_t limit,
+                              int64_t *offset_end,
+                              struct pyr_error *reterr)
+{
+    struct kv_replay replay;
+    kv_replay_begin(&replay, engine->table->io, batches, *offset_end);
+    enum pyr_err err = PYR_OK;
+    struct record_view record;
+    bool is_at_limit = false;
+    for (uint64_t count = 1; err == PYR_OK && kv_replay_next(&replay, &record); count++) {
+        is_at_limit = record.offset >= limit;
+        if (is_at_limit) {
+            break;
+        }
+        err = kv_engine_apply(engine, &record, record.offset, NULL);
+        if (err != PYR_OK) { /* The table may be full of old versions. Free them and retry. */
+            publish_and_prune(engine, record.offset);
+            (void)kv_table_defragment(engine->table);
+            err = kv_engine_apply(engine, &record, record.offset, reterr);
+        }
+        if (count % PRUNE_INTERVAL == 0 && err == PYR_OK) {
+            publish_and_prune(engine, record.offset + 1);
+        }
+    }
+    enum pyr_err end_err = kv_replay_end(&replay, offset_end, err == PYR_OK ? reterr : NULL);
+    *offset_end = is_at_limit ? limit : *offset_end;
+    if (err == PYR_OK && end_err == PYR_OK) {
+        publish_and_prune(engine, *offset_end);
+    }
+    return err == PYR_OK ? end_err : err;
+}
