@@ -405,6 +405,16 @@ void kv_table_prune(struct kv_table *table)
     }
 }
 
+void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max)
+{
+    table->pool.bytes_max = bytes_max;
+}
+
+bool kv_table_has_expiring(const struct kv_table *table)
+{
+    return table->expiring_count > 0;
+}
+
 void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
 {
     *ret_stat = (struct kv_table_stat){

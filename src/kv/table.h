@@ -97,6 +97,13 @@ const struct kv_entry *kv_table_newest(const struct kv_table *table, struct byte
 /** Preallocate and prefault @bytes of memory, or as much as the table's limit allows. */
 void kv_table_prefault(struct kv_table *table, uint64_t bytes);
 
+/** Change the memory limit of @table, which must not be a cache. If the table already uses more, it
+ * is full until it has shrunk. */
+void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max);
+
+/** Return whether any entry of @table has an expiry time. */
+bool kv_table_has_expiring(const struct kv_table *table);
+
 /** Make the cache @table use only as much memory as it needs for a hit rate of @percent, but at
  * least a quarter of its limit. */
 void kv_table_set_hit_target(struct kv_table *table, uint32_t percent);

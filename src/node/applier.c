@@ -19,7 +19,10 @@ static void on_segment_read(struct hosted_partition *hosted, struct log_read *re
 
     applier->is_reading = false;
     if (read->err == PYR_OK) {
-        applier->apply(applier->ctx, read->reader.run.data);
+        const struct segment_run *run = &read->reader.run;
+        applier->internal_count =
+            run->batches > 0 ? run->internal_count : run->offset_next - run->record_next;
+        applier->apply(applier->ctx, run->data);
     } else if (read->err != PYR_ERR_BUSY) {
         applier_fail(applier, &read->error);
     }
@@ -54,8 +57,8 @@ void applier_step(struct applier *applier)
         int64_t offset = applier->end(applier->ctx);
         struct partition_view view;
         applier->cleaned_to = offset == 0 ? INT64_MAX : applier->cleaned_to;
-        enum pyr_err err =
-            partition_view_continue(partition, offset, NULL, &applier->cleaned_to, &view, &error);
+        enum pyr_err err = partition_view_continue(partition, offset, &applier->cursor,
+                                                   &applier->cleaned_to, &view, &error);
         if (err == PYR_ERR_OUT_OF_RANGE && offset <= partition->offset_committed) {
             offset = partition->offset_start;
             applier->reset(applier->ctx, offset);
@@ -72,6 +75,7 @@ void applier_step(struct applier *applier)
         if (view.kind == PARTITION_VIEW_SEGMENT) {
             segment_read(applier, &view, offset);
         } else if (view.kind == PARTITION_VIEW_CACHE) {
+            applier->internal_count = -1;
             applier->apply(applier->ctx, view.data);
             partition_view_release(partition, &view);
             has_more = applier->end(applier->ctx) > offset;

@@ -3,7 +3,7 @@
  * Passes the committed batches of a log, in order, to a state machine.
  *
  * Batches come from the cache, or from a segment read on the thread pool. Used for the metadata log
- * and for the partitions of `__offsets`.
+ * and for the partitions of `__offsets` and of served tables.
  *
  * Threads: the shard's thread only.
  */
@@ -26,8 +26,12 @@ struct applier {
      * the log may have lost tombstones that were not applied yet (CMP-1). */
     void (*reset)(void *ctx, int64_t offset);
     int64_t cleaned_to; /* See partition_view_continue(). */
-    bool is_reading;    /* A segment read is in progress. */
-    uint64_t retry_ns;  /* Earliest retry after a failed read. */
+    struct cache_cursor cursor;
+    /* While `apply` runs on batches from a segment, the number of internal entries before them
+     * (partition/log/offsets.h). Otherwise -1. */
+    int64_t internal_count;
+    bool is_reading;   /* A segment read is in progress. */
+    uint64_t retry_ns; /* Earliest retry after a failed read. */
 };
 
 /** Apply the committed batches that are in the cache. If the next batch is not cached, start a

@@ -13,6 +13,7 @@
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "node/service/group_host.h"
+#include "node/service/table_host.h"
 #include "partition/cleanup/cleanup.h"
 
 /* One call measures the lag of about this many committed offsets. The next call continues. */
@@ -69,6 +70,22 @@ static void collect_followers(const struct hosted_partition *hosted,
     }
 }
 
+static void collect_table(const struct table_host *table,
+                          int64_t committed,
+                          struct stats_summary *summary)
+{
+    struct kv_table_stat stat = {0};
+
+    if (table->engine.table) {
+        kv_table_stat(table->engine.table, &stat);
+    }
+    summary->table_keys += stat.keys;
+    summary->table_bytes += stat.bytes;
+    summary->table_bytes_max += table->bytes_max;
+    summary->table_backlog += (uint64_t)(committed - table->published.version);
+    summary->tables_stalled += table->failure.code != PYR_OK;
+}
+
 static void collect_partition(const struct hosted_partition *hosted, struct stats_rows *rows)
 {
     const struct consensus *consensus = replica_consensus(hosted->replica);
@@ -92,6 +109,9 @@ static void collect_partition(const struct hosted_partition *hosted, struct stat
             report->is_leading ? report->in_sync_count : (uint32_t)hosted_live_voter_count(hosted);
         row->replicas = (uint32_t)consensus->set.member_count;
         collect_followers(hosted, row, &rows->summary);
+    }
+    if (hosted->table) {
+        collect_table(hosted->table, row->commit, &rows->summary);
     }
     rows->summary.leaders += row->is_leader;
     rows->summary.failed += row->is_failed;
@@ -245,8 +265,13 @@ void broker_count_op(struct broker_shard *broker, const struct op *op)
     if (!broker->counters || (op->kind == OP_FETCH && op->is_canceled && fetch->bytes == 0)) {
         return;
     }
-    if (op->kind == OP_PRODUCE) {
+    if (op_is_table_read(op)) {
+        category = STATS_REQUEST_KV;
+        count.bytes = ((const struct table_read_op *)op)->bytes;
+    } else if (op_has_records(op)) {
         category = STATS_REQUEST_PRODUCE;
+        /* A failed condition is an ordinary result of a write to a table. */
+        count.is_failed &= op->kind != OP_TABLE_WRITE || op->status != STATUS_CONFLICT;
         bool has_offsets = !count.is_failed && produce->offset_end > produce->offset;
         count.records = has_offsets ? (uint64_t)(produce->offset_end - produce->offset) : 0;
         count.bytes = count.is_failed ? 0 : produce->batch.count;

@@ -14,6 +14,7 @@
 #include "node/peer/leaders.h"
 #include "node/reassignment.h"
 #include "node/service/group_host.h"
+#include "node/service/table_host.h"
 
 /* Return the hash bucket of @id. Ids are random except for the last four bytes, which hold the
  * partition number. */
@@ -354,16 +355,19 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     struct node_id no_leader = {0};
     ASSERT(broker->hosted_count > 0);
 
+    hosted->is_closing = true;
     rpc_drop_deferred(hosted);
     queue_fail_all(broker, &hosted->awaiting_space, &error, no_leader);
     produce_abandon(hosted);
     fetch_drop(hosted, &error);
+    table_reads_drop(hosted, &error);
     groups_drop(hosted->groups, &error);
     replica_stop(hosted->replica);
     if (hosted->pending_reads > 0 || !replica_is_idle(hosted->replica)) {
         return PYR_ERR_BUSY;
     }
     groups_close(hosted->groups);
+    table_close(hosted);
     reassignment_cancel(hosted);
     in_sync_close(hosted);
     replica_close(hosted->replica);
@@ -466,8 +470,10 @@ bool hosted_poll(struct hosted_partition *hosted)
     bool has_appends = produce_poll(hosted);
     bool has_fetches = fetch_poll(hosted);
     bool has_groups = hosted->groups && groups_poll(hosted->groups);
+    bool has_reads = hosted->table && table_poll(hosted);
     bool has_reported = report_leader(hosted);
-    return has_appends || has_fetches || has_groups || hosted->deferred_first || !has_reported;
+    return has_appends || has_fetches || has_groups || has_reads || hosted->deferred_first ||
+           !has_reported;
 }
 
 /* -- Segment reads -- */

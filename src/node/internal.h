@@ -15,8 +15,10 @@
 #include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
 #include "node/service/partition_ops.h"
+#include "node/service/table_ops.h"
 #include "partition/log/reader.h"
 #include "partition/replica/replica.h"
+#include "record/table_indexes.h"
 #include "record/validate.h"
 #include "wire/messages.h"
 
@@ -28,6 +30,7 @@ struct hosted_read;
 struct leader_table;
 struct metadata_manager;
 struct shard_msg;
+struct table_host;
 
 /* -- Operations -- */
 
@@ -125,6 +128,20 @@ struct produce_limits {
     int64_t after_ms_max;
 };
 
+/* The topic configurations of a served table; see service/table_host.h. */
+struct table_settings {
+    bool is_enabled;
+    uint64_t bytes_max; /* 0 for a share of the node's memory for tables. */
+    char indexes[TABLE_INDEXES_BYTES_MAX + 1];
+};
+
+/* The memory that the table replicas of the whole node ask for. */
+struct table_demand {
+    int64_t applied_end; /* The version of the cluster metadata that was examined. */
+    double fixed_bytes;  /* The sum over replicas whose topic sets a limit. It cannot overflow. */
+    uint32_t flexible_count; /* The number of other replicas. */
+};
+
 /* A replica hosted on this shard, with its parked requests. */
 struct hosted_partition {
     struct broker_shard *broker;
@@ -137,6 +154,7 @@ struct hosted_partition {
     struct produce_limits limits;
     bool is_internal; /* The log belongs to an internal topic. */
     bool is_leaving;  /* The topic was deleted, so the replica is to be closed. */
+    bool is_closing;  /* hosted_close has been called, and is waiting for reads to finish. */
 
     /* True once this node, since it started, has seen up-to-date cluster metadata that assigns the
      * partition to it. */
@@ -162,6 +180,7 @@ struct hosted_partition {
     struct op_queue fetching; /* Fetches waiting for records. */
     uint32_t pending_reads;   /* Reads, searches and validation jobs in progress. */
     struct groups *groups;    /* NULL unless this is a partition of `__offsets`. */
+    struct table_host *table; /* NULL unless this is a partition of a served table. */
 
     struct in_sync in_sync;
     /* The leader's node id at the last poll; 0 if there was no leader, -1 before the first poll. */
@@ -305,6 +324,7 @@ struct broker_shard {
 
     struct service service;
     struct fetch_memory fetch_memory;
+    struct table_demand table_demand;
     struct validator validator;
     struct backlog backlog;
     struct tracing tracing;
@@ -552,7 +572,12 @@ void rpc_drop_deferred(struct hosted_partition *hosted);
 
 /* -- service/produce.c -- */
 
-/** Start OP_PRODUCE, OP_RAISE_TOKEN or OP_DELETE_RECORDS. */
+/** Append the batch of @produce, which is valid. On PYR_ERR_BUSY, retry later. */
+MUST_CHECK enum pyr_err produce_append(struct hosted_partition *hosted,
+                                       struct produce_op *produce,
+                                       struct pyr_error *reterr);
+
+/** Start OP_PRODUCE, OP_RAISE_TOKEN, OP_DELETE_RECORDS or OP_TABLE_WRITE. */
 void produce_start(struct hosted_partition *hosted, struct op *op);
 
 /** If the write @op is already appended and is waiting to be committed, complete it now with
@@ -566,6 +591,17 @@ bool produce_poll(struct hosted_partition *hosted);
 void produce_abandon(struct hosted_partition *hosted);
 
 /* -- service/fetch.c -- */
+
+/** Return PYR_OK if the read @op meets its consistency @level, or PYR_ERR_BUSY to wait. The caller
+ * must finish with read_check_end. */
+MUST_CHECK enum pyr_err read_check_poll(struct hosted_partition *hosted,
+                                        const struct op *op,
+                                        enum read_level level,
+                                        struct read_check *check,
+                                        struct pyr_error *reterr);
+
+/** Stop the quorum read of @check, if one is pending. */
+void read_check_end(struct hosted_partition *hosted, struct read_check *check);
 
 /** Start OP_FETCH. */
 void fetch_start(struct hosted_partition *hosted, struct op *op);

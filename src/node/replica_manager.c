@@ -6,6 +6,7 @@
 #include "node/controller/metadata_manager.h"
 #include "node/peer/leaders.h"
 #include "node/reassignment.h"
+#include "node/service/table_host.h"
 #include "partition/cleanup/trash.h"
 
 enum {
@@ -170,6 +171,8 @@ static enum pyr_err start_replica(struct broker_shard *broker,
     }
     if (err == PYR_OK) {
         hosted->limits = msg->limits;
+        hosted->is_closing = false;
+        err = table_configure(hosted, &msg->table, reterr);
     }
     if (err == PYR_OK && msg->is_current) {
         hosted->is_confirmed = true; /* NOD-7 */

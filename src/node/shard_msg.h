@@ -43,6 +43,7 @@ struct shard_msg {
     /* Used only when starting a replica. */
     struct partition_options options;
     struct produce_limits limits;
+    struct table_settings table;
     struct quorum_config config; /* Initial configuration; the log may hold a newer one. */
     struct quorum_config wanted; /* Target replica set. */
     bool has_target;             /* `wanted` differs from the initial replica set in `config`. */

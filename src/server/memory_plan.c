@@ -37,6 +37,8 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
     /* Each compaction's key map and read buffer. */
     pool_add(&plan, "compaction",
              each * COMPACTIONS_MAX * (COMPACT_MAP_BYTES + (uint64_t)SEGMENT_READ_BYTES));
+    /* Served tables, with their headroom for records that are in the log already. */
+    pool_add(&plan, "tables", (uint64_t)config->node.table_bytes_max / 4 * 5);
     /* Memory for the incoming and outgoing frames of all connections. */
     pool_add(&plan, "network", (uint64_t)config->node.network_bytes_max);
     /* Decoded Kafka requests and their operations. */

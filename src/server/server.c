@@ -298,6 +298,7 @@ static void node_fill(struct server *server)
         .auto_create_topics = config->auto_create_topics,
         .seeds = server->seeds,
         .use_mmap = config->use_mmap,
+        .table_bytes_max = (uint64_t)config->table_bytes_max,
         .topic_rules = settings_quorums(server->options.config),
         .topic_settings = {.policy = (enum partition_policy)topic->sync,
                            .interval_ms = (uint32_t)topic->sync_interval_ms,

@@ -76,6 +76,7 @@ static const struct metric cluster_table[] = {
 
 #define PRODUCE(member) NODE(requests[STATS_REQUEST_PRODUCE].member)
 #define FETCH(member)   NODE(requests[STATS_REQUEST_FETCH].member)
+#define TABLE(member) NODE(requests[STATS_REQUEST_KV].member)
 
 static const struct metric shard_table[] = {
     {"pyralog_writes_total", NULL, PRODUCE(done_count), "Produce requests that were acknowledged."},
@@ -89,6 +90,22 @@ static const struct metric shard_table[] = {
     {"pyralog_read_bytes_total", NULL, FETCH(bytes), "Bytes returned by fetches."},
     {"pyralog_read_duration_seconds", NULL, FETCH(latency_ns),
      "Fetch request latency, excluding the wait for new records."},
+    {"pyralog_table_reads_total", NULL, TABLE(done_count),
+     "Requests that read a served table: gets, scan pages and statistics."},
+    {"pyralog_table_read_errors_total", NULL, TABLE(failed_count),
+     "Reads of served tables that failed."},
+    {"pyralog_table_read_duration_seconds", NULL, TABLE(latency_ns),
+     "Latency of reads of served tables."},
+    {"pyralog_table_keys", NULL, NODE(summary.table_keys),
+     "Keys in the shard's replicas of served tables."},
+    {"pyralog_table_memory_bytes", NULL, NODE(summary.table_bytes),
+     "Memory that the shard's replicas of served tables use."},
+    {"pyralog_table_memory_max_bytes", NULL, NODE(summary.table_bytes_max),
+     "Sum of the memory limits of the shard's replicas of served tables."},
+    {"pyralog_table_backlog_records", NULL, NODE(summary.table_backlog),
+     "Committed records that the shard's served tables have not applied yet."},
+    {"pyralog_table_stalled_replicas", NULL, NODE(summary.tables_stalled),
+     "Replicas of served tables that cannot apply their log. The server log has the reason."},
     {"pyralog_requests_in_progress", NULL, NODE(requests_running),
      "Requests in progress, including fetches that wait for new records."},
     {"pyralog_shard_cpu_seconds_total", "cpu_ms", NODE(cpu_ns), "CPU time of the shard's thread."},

@@ -34,7 +34,7 @@ enum stats_request {
     STATS_REQUEST_META,  /* Metadata and offset lookups. */
     STATS_REQUEST_ADMIN, /* Changes to topics or replica sets. */
     STATS_REQUEST_GROUP, /* Requests about consumer groups and their offsets. */
-    STATS_REQUEST_KV,
+    STATS_REQUEST_KV,    /* Reads of served tables. Their writes count as produces. */
     STATS_REQUEST_COUNT,
 };
 
@@ -93,6 +93,11 @@ struct stats_summary {
     uint64_t failed;
     uint64_t replication_lag_ns; /* The maximum. */
     uint64_t group_lag;
+    uint64_t table_keys;
+    uint64_t table_bytes;
+    uint64_t table_bytes_max;
+    uint64_t table_backlog;
+    uint64_t tables_stalled;
     uint64_t cluster_partitions; /* This and the next field are set only on shard 0. */
     uint64_t offline;
 };

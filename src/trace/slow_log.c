@@ -157,6 +157,8 @@ static void write_request(FILE *out, struct io *io, const struct trace *trace)
     (void)fputc(',', out);
     trace_write_field(out, "client", trace->client);
     (void)fputc(',', out);
+    trace_write_field(out, "label", trace->label[0] ? trace->label : NULL);
+    (void)fputc(',', out);
     trace_write_field(out, "error", trace->error);
     (void)fprintf(out,
                   ",\"time_ms\":%" PRId64 ",\"bytes\":%" PRIu64 ",\"duration_ns\":%" PRIu64

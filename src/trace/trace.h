@@ -63,6 +63,7 @@ struct trace {
     const char *error; /* A string literal, or NULL after success. */
     char partition[LOG_NAME_BYTES_MAX];
     char client[64];
+    char label[LOG_NAME_BYTES_MAX]; /* The client's name for a table read, such as its SQL text. */
     uint64_t bytes;
     struct trace_timer timer;
     struct trace_context context;

@@ -186,6 +186,10 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .sets_append_time = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_TYPE) != 0,
         .before_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_BEFORE_MS),
         .after_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_AFTER_MS)};
+    const struct pyr_table_options table = topic_config_table(topic);
+    msg->table =
+        (struct table_settings){.is_enabled = table.is_enabled, .bytes_max = table.memory_bytes};
+    string_copy(string_bytes(table.indexes), msg->table.indexes, sizeof msg->table.indexes);
     msg->config = first_config(topic, partition, self);
     msg->wanted = (struct quorum_config){.rules = topic->rules};
     memcpy(msg->wanted.voters, partition->replicas, sizeof partition->replicas);

@@ -39,12 +39,12 @@ static size_t smaller(size_t left, size_t right)
 
 /* -- Completing -- */
 
-static void quorum_read_finish(struct hosted_partition *hosted, struct fetch_op *fetch)
+void read_check_end(struct hosted_partition *hosted, struct read_check *check)
 {
-    if (fetch->read) {
-        replica_read_end(hosted->replica, fetch->read);
-        io_free(hosted->broker->io, fetch->read);
-        fetch->read = NULL;
+    if (check->read) {
+        replica_read_end(hosted->replica, check->read);
+        io_free(hosted->broker->io, check->read);
+        check->read = NULL;
     }
 }
 
@@ -52,7 +52,7 @@ static void fetch_complete(struct hosted_partition *hosted,
                            struct fetch_op *fetch,
                            enum status status)
 {
-    quorum_read_finish(hosted, fetch);
+    read_check_end(hosted, &fetch->check);
     fetch->bounds = partition_record_bounds(hosted->partition);
     if (fetch->offset_next == fetch->offset) {
         fetch->cleaned_to = fetch->cleaned_to_given;
@@ -101,14 +101,14 @@ static void fetch_fail(struct hosted_partition *hosted,
 
 /* -- Consistency levels -- */
 
-/* Start or continue asking a quorum of voters where their logs end, which makes @fetch
- * linearizable. Returns PYR_ERR_BUSY until the fetch may read the log. */
+/* Start or continue asking a quorum of voters where their logs end, which makes a read
+ * linearizable. Returns PYR_ERR_BUSY until the read may proceed. */
 static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
-                                     struct fetch_op *fetch,
+                                     struct read_check *check,
                                      struct pyr_error *reterr)
 {
     struct io *io = hosted->broker->io;
-    struct replica_read *read = fetch->read;
+    struct replica_read *read = check->read;
     if (!read) {
         read = io_alloc(io, sizeof *read, _Alignof(struct replica_read));
         enum pyr_err err =
@@ -118,44 +118,47 @@ static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
             io_free(io, read);
             return err;
         }
-        fetch->read = read;
+        check->read = read;
     }
     if (replica_read_step(hosted->replica, read) != QUORUM_READ_DONE) {
         return PYR_ERR_BUSY;
     }
-    quorum_read_finish(hosted, fetch);
+    read_check_end(hosted, check);
     return PYR_OK;
 }
 
-/* Return whether this leader has committed everything acknowledged before @fetch arrived. */
-static bool is_newest(struct hosted_partition *hosted, const struct fetch_op *fetch)
+/* Return whether this leader has committed everything acknowledged before @op arrived. */
+static bool is_newest(struct hosted_partition *hosted,
+                      const struct op *op,
+                      const struct read_check *check)
 {
     const struct partition *partition = hosted->partition;
 
-    bool is_committed = partition->offset_committed >= fetch->relaxed_ack_end ||
+    bool is_committed = partition->offset_committed >= check->relaxed_ack_end ||
                         partition->offset_committed == partition->offset_end;
     return is_committed && (replica_lease_holds(hosted->replica) ||
-                            replica_barrier_holds(hosted->replica, fetch->op.since_ns));
+                            replica_barrier_holds(hosted->replica, op->since_ns));
 }
 
-/* Return PYR_OK if the consistency level of @fetch is satisfied, or PYR_ERR_BUSY to wait. */
-static enum pyr_err level_check(struct hosted_partition *hosted,
-                                struct fetch_op *fetch,
-                                struct pyr_error *reterr)
+enum pyr_err read_check_poll(struct hosted_partition *hosted,
+                             const struct op *op,
+                             enum read_level level,
+                             struct read_check *check,
+                             struct pyr_error *reterr)
 {
     int32_t epoch = 0;
 
-    if (fetch->level == READ_LEADER && !replica_leads(hosted->replica, &epoch)) {
+    if (level == READ_LEADER && !replica_leads(hosted->replica, &epoch)) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
                        hosted->partition->name);
     }
-    if (fetch->is_allowed || fetch->level == READ_LOCAL) {
+    if (check->is_allowed || level == READ_LOCAL) {
         return PYR_OK;
     }
-    if (fetch->level == READ_QUORUM) {
-        return quorum_read_poll(hosted, fetch, reterr);
+    if (level == READ_QUORUM) {
+        return quorum_read_poll(hosted, check, reterr);
     }
-    return is_newest(hosted, fetch) ? PYR_OK : PYR_ERR_BUSY;
+    return is_newest(hosted, op, check) ? PYR_OK : PYR_ERR_BUSY;
 }
 
 /* -- Size limits -- */
@@ -274,7 +277,7 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct pyr_error *reterr)
 {
     struct partition *partition = hosted->partition;
-    enum pyr_err err = level_check(hosted, fetch, reterr);
+    enum pyr_err err = read_check_poll(hosted, &fetch->op, fetch->level, &fetch->check, reterr);
 
     if (err != PYR_OK) {
         return err;
@@ -287,7 +290,7 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
                        " were lost in disk failures, and their offsets have been reused",
                        offset);
     }
-    fetch->is_allowed = true;
+    fetch->check.is_allowed = true;
     if (offset < bounds.start || offset > bounds.end) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "offset %" PRId64 " is out of range: log '%s' starts at %" PRId64
@@ -319,7 +322,7 @@ static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted, struct 
 {
     struct op *op = &fetch->op;
 
-    op->deadline_ns = op_timeout_ns(op) + (fetch->is_allowed ? 0 : FETCH_READ_INDEX_NS);
+    op->deadline_ns = op_timeout_ns(op) + (fetch->check.is_allowed ? 0 : FETCH_READ_INDEX_NS);
     return fetch->level == READ_LOCAL ? op->deadline_ns : hosted_deadline_ns(hosted, op);
 }
 
@@ -333,7 +336,7 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
 {
     struct broker_shard *broker = hosted->broker;
     bool is_cached = view->kind == PARTITION_VIEW_CACHE;
-    size_t space = fetch_memory_available(broker, fetch);
+    size_t space = fetch_memory_available(broker, &fetch->op);
     size_t bytes_min = smaller(fetch->bytes_min, FETCH_BYTES_MAX);
     size_t bytes_max = smaller(smaller(fetch->bytes_max, FETCH_BYTES_MAX), space);
     size_t cached =
@@ -413,7 +416,7 @@ void fetch_start(struct hosted_partition *hosted, struct op *op)
 
     fetch->offset_next = fetch->offset;
     fetch->cleaned_to_given = fetch->cleaned_to;
-    fetch->relaxed_ack_end = replica_relaxed_ack_end(hosted->replica);
+    fetch->check.relaxed_ack_end = replica_relaxed_ack_end(hosted->replica);
     if (fetch_run(hosted, fetch) == FETCH_RETRIES) {
         hosted_wake(hosted);
     }

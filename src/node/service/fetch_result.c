@@ -16,15 +16,15 @@ enum {
 
 /* -- Fetch memory -- */
 
-static uint32_t account_of(const struct fetch_op *fetch)
+static uint32_t account_of(const struct op *op)
 {
-    return (uint32_t)(fetch->op.session->id % FETCH_ACCOUNTS);
+    return (uint32_t)(op->session->id % FETCH_ACCOUNTS);
 }
 
-size_t fetch_memory_available(const struct broker_shard *broker, const struct fetch_op *fetch)
+size_t fetch_memory_available(const struct broker_shard *broker, const struct op *op)
 {
     const struct fetch_memory *memory = &broker->fetch_memory;
-    uint64_t taken = memory->bytes + memory->accounts[account_of(fetch)];
+    uint64_t taken = memory->bytes + memory->accounts[account_of(op)];
 
     return taken < memory->bytes_max ? (size_t)(memory->bytes_max - taken) : 0;
 }
@@ -43,7 +43,21 @@ static void account_charge(struct broker_shard *broker, uint32_t account, int64_
 
 void fetch_memory_charge(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes)
 {
-    account_charge(broker, account_of(fetch), bytes);
+    account_charge(broker, account_of(&fetch->op), bytes);
+}
+
+struct fetch_result *fetch_result_reserve(struct broker_shard *broker,
+                                          const struct op *op,
+                                          size_t bytes)
+{
+    struct fetch_result *result =
+        io_alloc(broker->io, sizeof *result, alignof(struct fetch_result));
+
+    if (result) {
+        *result = (struct fetch_result){.account = account_of(op), .bytes = bytes};
+        account_charge(broker, result->account, (int64_t)bytes);
+    }
+    return result;
 }
 
 void fetch_result_free(struct broker_shard *broker, struct fetch_result *result)
@@ -270,7 +284,7 @@ static bool result_create(struct broker_shard *broker,
     packer.result = (struct fetch_result *)(void *)memory;
     packer.pieces = (struct bytes *)(void *)(memory + pieces_at);
     packer.copies = memory + copies_at;
-    *packer.result = (struct fetch_result){.account = account_of(fetch),
+    *packer.result = (struct fetch_result){.account = account_of(&fetch->op),
                                            .bytes = bytes,
                                            .chunk_count = counted->chunk_count};
     broker->fetch_memory.cache_bytes += packer.cache_space - counted->cache_space;

@@ -34,8 +34,8 @@ struct fetch_result {
     struct cache_chunk *chunks[];
 };
 
-/** Return how many more bytes of fetch memory the session of @fetch may use. */
-size_t fetch_memory_available(const struct broker_shard *broker, const struct fetch_op *fetch);
+/** Return how many more bytes of fetch memory the session of @op may use. */
+size_t fetch_memory_available(const struct broker_shard *broker, const struct op *op);
 
 /** Add @bytes, which may be negative, to the fetch memory that the session of @fetch uses. */
 void fetch_memory_charge(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes);
@@ -57,6 +57,12 @@ bool fetch_result_from_cache(struct broker_shard *broker,
 bool fetch_result_from_segment(struct broker_shard *broker,
                                struct fetch_op *fetch,
                                struct log_reader *reader);
+
+/** Return a result without data that holds @bytes of fetch memory for the session of @op, whose
+ * data is stored elsewhere. Return NULL if out of memory. */
+struct fetch_result *fetch_result_reserve(struct broker_shard *broker,
+                                          const struct op *op,
+                                          size_t bytes);
 
 /** Free @result. Its partition may have been closed. */
 void fetch_result_free(struct broker_shard *broker, struct fetch_result *result);

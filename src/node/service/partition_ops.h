@@ -67,6 +67,15 @@ enum read_level {
     READ_QUORUM, /* Like READ_LEADER, but any replica can answer after polling the voters. */
 };
 
+/* Private to the service: a read's progress toward its consistency level. */
+struct read_check {
+    struct replica_read *read; /* The pending quorum read, if any. */
+    /* When the read arrived, the leader may have acknowledged writes up to this offset before
+     * fsync. */
+    int64_t relaxed_ack_end;
+    bool is_allowed; /* The consistency level is satisfied. */
+};
+
 /* A limit on the total size of several fetches, which may run on different shards. */
 struct fetch_budget {
     _Atomic int64_t bytes_left;
@@ -112,11 +121,8 @@ struct fetch_op {
 
     /* Private to the service. */
     struct fetch_result *result;
-    struct replica_read *read;   /* The pending quorum read, if any. */
+    struct read_check check;
     uint64_t repair_deadline_ns; /* When to stop waiting for the repair of corrupt data, or 0. */
-    /* When the fetch arrived, the leader may have acknowledged writes up to this offset before
-     * fsync. */
-    int64_t relaxed_ack_end;
     /* A copy of the `cleaned_to` value that the client sent. Reading the log updates `cleaned_to`,
      * so a retry of the fetch first restores it from this copy. */
     int64_t cleaned_to_given;
@@ -124,7 +130,6 @@ struct fetch_op {
      * fetches) and of the shard's memory for fetches. */
     size_t bytes_granted;
     bool may_exceed; /* True if the first batch may be larger than `bytes_granted`. */
-    bool is_allowed; /* The consistency level is satisfied. */
 };
 
 enum offset_query {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs OP_PRODUCE, OP_RAISE_TOKEN and OP_DELETE_RECORDS.
+ * Runs OP_PRODUCE, OP_RAISE_TOKEN and OP_DELETE_RECORDS, and queues OP_TABLE_WRITE with them.
  *
  * A request passes through two FIFO queues, so a producer's pipelined batches keep their order. In
  * the first it waits to be validated and for memory to hold its batch; in the second, for its
@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "node/service/table_host.h"
 #include "node/service/tracing.h"
 #include "node/service/validator.h"
 #include "record/compress.h"
@@ -72,10 +73,14 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
     if (status == STATUS_UNKNOWN_PRODUCER) { /* See partition/state/producers.h. */
         produce->resume_position = hosted->partition->offset_committed;
     }
-    if (status == STATUS_OK && produce->op.kind == OP_PRODUCE) {
+    if (status == STATUS_OK && op_has_records(&produce->op)) {
         fill_receipt(hosted, produce);
     }
-    op_complete(hosted->broker, &produce->op, status);
+    if (produce->op.kind == OP_TABLE_WRITE) {
+        table_write_complete(hosted, (struct table_write_op *)produce, status);
+    } else {
+        op_complete(hosted->broker, &produce->op, status);
+    }
 }
 
 static bool is_duplicate(const struct replica_response *response)
@@ -140,6 +145,7 @@ void produce_cancel(struct hosted_partition *hosted, struct op *op)
      * acks=0 and then closed the connection, and still expects it to be written. */
     if (op->queue == &hosted->awaiting_commit || op->queue == &hosted->awaiting_trim) {
         queue_remove(op);
+        op->message = NULL;
         op_complete(hosted->broker, op, STATUS_CANCELED);
     }
 }
@@ -213,10 +219,9 @@ static int64_t raw_expected_end(const struct partition *partition, int64_t recor
                                                                    : INT64_MAX;
 }
 
-/* Append the batch of @produce, which is valid. On PYR_ERR_BUSY, retry later. */
-static enum pyr_err produce_append(struct hosted_partition *hosted,
-                                   struct produce_op *produce,
-                                   struct pyr_error *reterr)
+enum pyr_err produce_append(struct hosted_partition *hosted,
+                            struct produce_op *produce,
+                            struct pyr_error *reterr)
 {
     struct bytes_mut buffer = {0};
     enum pyr_err err = replica_reserve(hosted->replica, produce->batch.count, &buffer, reterr);
@@ -301,10 +306,13 @@ static enum status append_op(struct hosted_partition *hosted,
         return status_of(delete_records(hosted, produce, reterr));
     }
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
-    enum pyr_err err = validator_check(hosted->broker, produce, reterr);
+    bool is_table = produce->op.kind == OP_TABLE_WRITE;
+    enum pyr_err err = is_table ? PYR_OK : validator_check(hosted->broker, produce, reterr);
     tracing_enter(hosted->broker, &produce->op, TRACE_APPEND);
-    enum status status =
-        err != PYR_OK ? validator_status(err) : status_of(produce_append(hosted, produce, reterr));
+    enum status status = err != PYR_OK ? validator_status(err)
+                         : is_table
+                             ? table_write_append(hosted, (struct table_write_op *)produce, reterr)
+                             : status_of(produce_append(hosted, produce, reterr));
     if (status == STATUS_OK) {
         tracing_on_append(hosted, produce);
     } else {

@@ -222,17 +222,19 @@ void service_cancel(struct op *op)
 
 void service_release(struct op *op)
 {
-    struct fetch_op *fetch = op->kind == OP_FETCH ? (struct fetch_op *)op : NULL;
+    struct fetch_result **result = op->kind == OP_FETCH   ? &((struct fetch_op *)op)->result
+                                   : op_is_table_read(op) ? &((struct table_read_op *)op)->charge
+                                                          : NULL;
     ASSERT(!list_is_linked(&op->session_link));
 
     tracing_on_release(op);
-    if (fetch && fetch->result) {
+    if (result && *result) {
         if (op->shard == op->origin->index) {
-            fetch_result_free(op->origin, fetch->result);
+            fetch_result_free(op->origin, *result);
         } else {
-            mail_send(op->origin, op->shard, &fetch->result->mail, MAIL_RELEASE);
+            mail_send(op->origin, op->shard, &(*result)->mail, MAIL_RELEASE);
         }
-        fetch->result = NULL;
+        *result = NULL;
     }
     region_clear(&op->results);
 }

@@ -10,6 +10,7 @@
 #include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
 #include "node/service/group_host.h"
+#include "node/service/table_host.h"
 #include "node/service/tracing.h"
 
 /* -- Statuses -- */
@@ -56,6 +57,7 @@ static void metadata_start(struct broker_shard *broker, struct op *op)
 
 #define WRITE_RULES .start_on = produce_start, .cancel = produce_cancel, .is_write = true
 #define WAIT_RULES  .start_on = group_enqueue, .cancel = group_cancel, .is_long_poll = true
+#define TABLE_RULES .start_on = table_read_start, .cancel = table_read_cancel, .is_read = true
 #define ADMIN_RULES .start = forwarder_start, .needs_shard_0 = true
 
 static const struct op_rules rules[OP_KIND_COUNT] = {
@@ -69,6 +71,11 @@ static const struct op_rules rules[OP_KIND_COUNT] = {
                   .is_long_poll = true},
     [OP_FIND_OFFSET] = {.name = "list_offsets", .start_on = list_offsets_start, .is_read = true},
     [OP_PRODUCER_ID] = {.name = "producer_id", .start = producer_id_start, .needs_shard_0 = true},
+
+    [OP_TABLE_READ] = {.name = "table_read", TABLE_RULES},
+    [OP_TABLE_SCAN] = {.name = "table_scan", TABLE_RULES},
+    [OP_TABLE_STAT] = {.name = "table_stat", TABLE_RULES},
+    [OP_TABLE_WRITE] = {.name = "table_write", WRITE_RULES},
 
     [OP_OFFSETS_COMMIT] = {.name = "offsets_commit", .start_on = group_enqueue},
     [OP_OFFSETS_FETCH] = {.name = "offsets_fetch", .start_on = group_enqueue},

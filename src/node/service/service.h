@@ -52,6 +52,12 @@ enum op_kind {
     OP_FIND_OFFSET,    /* struct find_offset_op */
     OP_PRODUCER_ID,    /* struct producer_id_op */
 
+    /* Declared in table_ops.h. */
+    OP_TABLE_READ,  /* struct table_read_op */
+    OP_TABLE_SCAN,  /* struct table_read_op */
+    OP_TABLE_STAT,  /* struct table_read_op */
+    OP_TABLE_WRITE, /* struct table_write_op */
+
     /* Declared in group_ops.h. All use struct group_op. */
     OP_OFFSETS_COMMIT,
     OP_OFFSETS_FETCH,
@@ -181,7 +187,7 @@ bool service_is_overloaded(const struct broker_shard *broker);
 bool service_lacks_fetch_memory(const struct broker_shard *broker);
 
 /* The size of the memory that service_op_create returns. */
-#define OP_BLOCK_BYTES 1216
+#define OP_BLOCK_BYTES 1344
 
 /** Return a zeroed block of OP_BLOCK_BYTES that starts with a struct op, or NULL if out of memory.
  * The block comes from a pool in @broker; callers may also allocate operations themselves. The

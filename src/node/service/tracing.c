@@ -161,7 +161,7 @@ static bool take_sample(struct tracing *tracing, const struct op *op, uint64_t n
 void tracing_on_complete(struct broker_shard *broker, struct op *op)
 {
     struct tracing *tracing = &broker->tracing;
-    struct produce_op *produce = op->kind == OP_PRODUCE ? (struct produce_op *)op : NULL;
+    struct produce_op *produce = op_has_records(op) ? (struct produce_op *)op : NULL;
 
     if (produce && produce->replica_count > 0) {
         split_commit_wait(broker, produce);
@@ -198,11 +198,15 @@ static void report(struct broker_shard *broker, const struct op *op)
     string_copy(string_bytes(op->session->address), trace.client, sizeof trace.client);
     if (op->kind == OP_FETCH) {
         trace.bytes = ((const struct fetch_op *)op)->bytes;
-    } else if (op->kind == OP_PRODUCE) {
+    } else if (op_is_table_read(op)) {
+        const struct table_read_op *read = (const struct table_read_op *)op;
+        trace.bytes = read->bytes;
+        string_copy(read->args.query.label, trace.label, sizeof trace.label);
+    } else if (op_has_records(op)) {
         trace.bytes = produce->batch.count;
         trace.appended_ns = produce->appended_ns;
     }
-    for (uint32_t index = 0; op->kind == OP_PRODUCE && index < produce->replica_count; index++) {
+    for (uint32_t index = 0; op_has_records(op) && index < produce->replica_count; index++) {
         if (produce->replicas[index].node != broker->node->self.node.value) {
             trace.followers[trace.follower_count++] = produce->replicas[index];
         }

@@ -355,6 +355,14 @@ MUST_CHECK enum pyr_err replica_append_if(struct replica *replica,
                                           struct replica_response *ret_response,
                                           struct pyr_error *reterr);
 
+/** Check the producer of @batch before the batch is built. If the result in *@ret_response is
+ * REPLICA_APPENDED, the batch may be appended, and the other fields are not set. Errors are those
+ * of replica_append_if(). */
+MUST_CHECK enum pyr_err replica_check_producer(struct replica *replica,
+                                               const struct producer_batch *batch,
+                                               struct replica_response *ret_response,
+                                               struct pyr_error *reterr);
+
 /**
  * Raise the log's fencing token to @token, so that appends with lower tokens are refused.
  *

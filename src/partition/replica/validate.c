@@ -280,6 +280,26 @@ enum pyr_err replica_append_if(struct replica *replica,
     return err;
 }
 
+enum pyr_err replica_check_producer(struct replica *replica,
+                                    const struct producer_batch *batch,
+                                    struct replica_response *ret_response,
+                                    struct pyr_error *reterr)
+{
+    const struct replica_request request = {.token = CONDITION_NONE,
+                                            .expected_end = CONDITION_NONE};
+    struct condition_response result = {.action = CONDITION_APPEND};
+    enum pyr_err err = check_can_validate(replica, reterr);
+    if (err == PYR_OK) {
+        err = validate_batch(replica, batch, &request, &result, reterr);
+    }
+    if (err == PYR_OK) {
+        *ret_response = result.action == CONDITION_RESPONSE
+                            ? response_of(replica, &result)
+                            : (struct replica_response){.result = REPLICA_APPENDED};
+    }
+    return err;
+}
+
 enum pyr_err replica_raise_token(struct replica *replica,
                                  int64_t token,
                                  struct replica_response *ret_response,

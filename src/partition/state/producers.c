@@ -291,7 +291,8 @@ static const struct producer_entry *entry_find(const struct producer_row *row,
     for (int index = 0; index < row->count; index++) {
         const struct producer_entry *entry = entry_at(row, index);
         if (entry->sequence_first == batch->sequence_first &&
-            entry->sequence_count == batch->sequence_count) {
+            (entry->sequence_count == batch->sequence_count ||
+             batch->sequence_count == PRODUCER_ANY_COUNT)) {
             return entry;
         }
     }

@@ -51,7 +51,7 @@
 #include "base/err.h"
 #include "base/limits.h"
 
-enum { PRODUCER_NO_ROW = -1, PRODUCER_NO_ID = -1 };
+enum { PRODUCER_NO_ROW = -1, PRODUCER_NO_ID = -1, PRODUCER_ANY_COUNT = 0 };
 
 /* The producer fields of a batch. */
 struct producer_batch {
@@ -61,8 +61,10 @@ struct producer_batch {
      * 0. */
     uint8_t refusal;
     int32_t sequence_first;
-    int32_t sequence_count; /* At least 1. */
-    int64_t offset_first;   /* Ignored by producers_check(). */
+    /* At least 1. With PRODUCER_ANY_COUNT, producers_check() recognizes a duplicate by its first
+     * sequence number alone. */
+    int32_t sequence_count;
+    int64_t offset_first; /* Ignored by producers_check(). */
     int64_t offset_end;
     int64_t record_offset; /* offset_first as users see it: not counting control batches. */
 

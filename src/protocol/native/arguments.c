@@ -42,16 +42,20 @@ static enum pyr_err produce_in(struct produce_op *produce,
     return PYR_OK;
 }
 
+static enum pyr_err level_check(uint8_t level, struct pyr_error *reterr)
+{
+    return level <= READ_QUORUM
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_INVALID,
+                         "invalid read level %u: expected 0 (local), 1 (leader) or 2 (quorum)",
+                         level);
+}
+
 static enum pyr_err fetch_in(struct fetch_op *fetch,
                              const struct wire_fetch *args,
                              struct pyr_error *reterr)
 {
     fetch->bounds.start = -1; /* Reported if the fetch fails before it reaches its partition. */
-    if (args->level > READ_QUORUM) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "invalid read level %u: expected 0 (local), 1 (leader) or 2 (quorum)",
-                       args->level);
-    }
     address(&fetch->op, OP_FETCH, &args->log, args->wait_ms);
     fetch->offset = args->offset;
     fetch->level = (enum read_level)args->level;
@@ -59,7 +63,7 @@ static enum pyr_err fetch_in(struct fetch_op *fetch,
     fetch->bytes_max = args->bytes_max;
     fetch->last_epoch = args->epoch;
     fetch->cleaned_to = args->cleaned_to;
-    return PYR_OK;
+    return level_check(args->level, reterr);
 }
 
 static enum pyr_err find_offset_in(struct find_offset_op *find,
@@ -87,6 +91,52 @@ static enum pyr_err log_trim_in(struct produce_op *produce,
     address(&produce->op, OP_DELETE_RECORDS, &args->log, args->timeout_ms);
     produce->delete_before = args->offset;
     return PYR_OK;
+}
+
+/* -- Tables -- */
+
+/* Copy the decoded array of @count @rows of @bytes each into memory owned by @op. */
+static const void *rows_in(struct op *op, const void *rows, uint32_t count, size_t bytes)
+{
+    return count > 0 ? region_copy(&op->results, (struct bytes){rows, count * bytes}).data : NULL;
+}
+
+static enum pyr_err table_read_in(struct table_read_op *read,
+                                  const struct wire_message *message,
+                                  struct pyr_error *reterr)
+{
+    struct wire_table_query *query = &read->args.query;
+    struct wire_table_read *get = &read->args.read;
+    enum op_kind kind = OP_TABLE_STAT;
+
+    if (message->kind == WIRE_TABLE_READ) {
+        kind = OP_TABLE_READ;
+        *get = message->as.table_read;
+        get->keys = rows_in(&read->op, get->keys, get->key_count, sizeof *get->keys);
+    } else if (message->kind == WIRE_TABLE_SCAN) {
+        kind = OP_TABLE_SCAN;
+        read->args.scan = message->as.table_scan;
+    } else {
+        *query = message->as.table_stat.query;
+    }
+    address(&read->op, kind, &query->log, query->timeout_ms);
+    /* The slow log needs the label after the frame has been released. */
+    query->label.data = rows_in(&read->op, query->label.data, (uint32_t)query->label.count, 1);
+    return level_check(query->level, reterr);
+}
+
+static void table_write_in(struct table_write_op *write, const struct wire_table_write *request)
+{
+    struct op *op = &write->produce.op;
+    struct wire_table_write *args = &write->args;
+
+    address(op, OP_TABLE_WRITE, &request->log, request->timeout_ms);
+    write->produce.acks = ACKS_ALL;
+    *args = *request;
+    args->changes = rows_in(op, args->changes, args->change_count, sizeof *args->changes);
+    args->seen_keys = rows_in(op, args->seen_keys, args->seen_key_count, sizeof *args->seen_keys);
+    args->seen_ranges =
+        rows_in(op, args->seen_ranges, args->seen_range_count, sizeof *args->seen_ranges);
 }
 
 /* -- Groups -- */
@@ -308,6 +358,9 @@ static void other_request_in(struct native_request *request, const struct wire_m
                 message->as.raise_token.timeout_ms);
         request->as.produce.token = message->as.raise_token.token;
         break;
+    case WIRE_TABLE_WRITE:
+        table_write_in(&request->as.table_write, &message->as.table_write);
+        break;
     case WIRE_PRODUCER_ID:
         op->kind = OP_PRODUCER_ID;
         request->as.producer_id.producer = message->as.producer_id.producer;
@@ -354,6 +407,8 @@ enum pyr_err native_to_op(struct native_request *request,
                           const struct wire_message *message,
                           struct pyr_error *reterr)
 {
+    enum pyr_err err = PYR_OK;
+
     request->as.op.shard_key = message->shard;
     switch ((uint32_t)message->kind) {
     case WIRE_PRODUCE:
@@ -364,10 +419,16 @@ enum pyr_err native_to_op(struct native_request *request,
         return find_offset_in(&request->as.find, &message->as.find_offset, reterr);
     case WIRE_LOG_TRIM:
         return log_trim_in(&request->as.produce, &message->as.log_trim, reterr);
+    case WIRE_TABLE_READ:
+    case WIRE_TABLE_SCAN:
+    case WIRE_TABLE_STAT:
+        err = table_read_in(&request->as.table_read, message, reterr);
+        break;
     default:
         other_request_in(request, message);
-        return request->as.op.results.has_failed
-                   ? err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory decoding the request; retry")
-                   : PYR_OK;
+        break;
     }
+    return request->as.op.results.has_failed
+               ? err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory decoding the request; retry")
+               : err;
 }

@@ -35,6 +35,8 @@ struct native_request {
         struct fetch_op fetch;
         struct find_offset_op find;
         struct producer_id_op producer_id;
+        struct table_read_op table_read;
+        struct table_write_op table_write;
         struct group_op group;
         struct topic_op topic;
         struct replicas_op replicas;

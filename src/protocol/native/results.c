@@ -67,6 +67,45 @@ static struct wire_fetch_response fetch_out(const struct fetch_op *fetch)
         .cleaned_to = is_ok ? fetch->cleaned_to : 0};
 }
 
+/* -- Tables -- */
+
+static struct wire_table_write_response table_write_out(const struct table_write_op *write)
+{
+    const struct produce_op *produce = &write->produce;
+    bool is_unknown =
+        produce->response.result == REPLICA_UNKNOWN && produce->op.status == STATUS_BUSY;
+
+    return (struct wire_table_write_response){
+        OUTCOME(&produce->op),
+        .leader = produce->op.leader,
+        .sequence_next = write->is_final ? write->sequence_next : -1,
+        .resume_position = is_unknown ? produce->resume_position : 0,
+        .epoch = produce->epoch,
+        .offset = produce->offset,
+        .offset_end = produce->offset_end,
+        .replicas_in_memory = produce->replicas_in_memory,
+        .replicas_durable = produce->replicas_durable,
+        .sum = write->sum};
+}
+
+static void table_read_out(const struct native_request *request, struct wire_message *response)
+{
+    const struct table_read_op *read = &request->as.table_read;
+    const struct op *op = &read->op;
+
+    if (request->kind == WIRE_TABLE_STAT) {
+        response->as.table_stat_response =
+            op->status == STATUS_OK
+                ? read->result.stat
+                : (struct wire_table_stat_response){OUTCOME(op), .leader = op->leader};
+    } else {
+        response->as.table_entries =
+            op->status == STATUS_OK
+                ? read->result.entries
+                : (struct wire_table_entries){OUTCOME(op), .leader = op->leader};
+    }
+}
+
 /* -- Groups -- */
 
 static uint8_t verdict_of(enum status status)
@@ -203,6 +242,14 @@ static void result_out(const struct native_request *request, struct wire_message
         response->as.find_offset_response = (struct wire_find_offset_response){
             OUTCOME(op), .leader = op->leader, .offset = is_ok ? request->as.find.offset : -1,
             .timestamp_ms = is_ok ? request->as.find.timestamp_ms : 0};
+        break;
+    case WIRE_TABLE_READ:
+    case WIRE_TABLE_SCAN:
+    case WIRE_TABLE_STAT:
+        table_read_out(request, response);
+        break;
+    case WIRE_TABLE_WRITE:
+        response->as.table_write_response = table_write_out(&request->as.table_write);
         break;
     case WIRE_RAISE_TOKEN:
     case WIRE_LEADER_MOVE:

@@ -50,6 +50,8 @@ static const struct expected_key expected_keys[] = {
     {"kafka.default_partitions", AT(node.topic_partitions), "1", "1", "10000", 10000, "0", "10001"},
     {"limits.network_bytes", AT(node.network_bytes_max), "\"256MiB\"", "96MiB", "1TiB",
      INT64_C(1) << 40, "100663295", "9223372036854775808"},
+    {"limits.table_bytes", AT(node.table_bytes_max), "\"256MiB\"", "8MiB", "1024TiB",
+     INT64_C(1) << 50, "8388607", "1125899906842625"},
     {"limits.connections", AT(node.connections_max), "16384", "1", "1000000", 1000000, "0",
      "1000001"},
     {"log.level", AT(node.log_level), "\"info\"", "debug", "error", 3, "", "fatal"},

@@ -1,0 +1,128 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A served table: the key-value engine (kv/engine.h) of one replica of a compacted partition.
+ *
+ * Every replica applies the committed batches of its log and publishes them to readers. Before the
+ * leader evaluates a write, it also applies its uncommitted batches, including those of ordinary
+ * producers, so that conditions see the whole log:
+ *
+ *     log start                  published = commit offset          applied = log end
+ *        |------- visible to reads -------|---- visible only to conditions ----|
+ *
+ * A table is derived from its log, so a replica can always rebuild it. table_read.c serves reads
+ * and table_write.c serves writes. See docs/internals/served-tables.md.
+ *
+ * Invariants:
+ *   TBL-1  a read of a served table sees whole committed batches, and never a part of the log that
+ *          only makes sense together with later batches because it has been compacted
+ *   TBL-2  a replica discards the uncommitted changes in its table before it publishes anything
+ *          that another leader has committed
+ *   TBL-3  each write to a served table uses up a producer sequence number in the log, even if it
+ *          changes nothing, so at most one of its attempts is evaluated with effect
+ *
+ * Threads: the shard's thread only.
+ */
+#ifndef SERVICE_TABLE_HOST_H
+#define SERVICE_TABLE_HOST_H
+
+#include "kv/engine.h"
+#include "node/applier.h"
+#include "node/service/table_ops.h"
+
+/* A batch boundary in the log; see partition/log/offsets.h. */
+struct table_position {
+    int64_t raw;
+    int64_t version; /* The record offset. */
+};
+
+struct table_host {
+    struct hosted_partition *hosted;
+    struct table_settings settings;
+    bool is_outdated;            /* The engine was built with other indexes than `settings` has. */
+    struct kv_engine engine;     /* Its `table` is NULL if it could not be created. */
+    struct kv_reader_slot *slot; /* For scans. */
+    uint64_t bytes_max;          /* This replica's share of the node's memory for tables. */
+
+    struct applier applier;
+    struct table_position applied;
+    struct table_position published;
+    int32_t tail_epoch;       /* The leader epoch in which uncommitted batches were applied. */
+    bool needs_discard;       /* The engine may have changes beyond `applied`. */
+    struct pyr_error failure; /* Why the last attempt to apply the log failed, if it did. */
+    uint64_t turn;            /* The event loop iteration in which `turn_bytes` were applied. */
+    size_t turn_bytes;
+
+    struct op_queue reading; /* Reads that wait for their consistency level or version. */
+    uint64_t sweep_ns;       /* When the leader next looks for expired keys. */
+    uint64_t hits;
+    uint64_t misses;
+    uint64_t changes_accepted;
+    uint64_t changes_rejected;
+};
+
+/* -- table_host.c -- */
+
+/** Start, change or stop serving @hosted as a table. Can fail with PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err table_configure(struct hosted_partition *hosted,
+                                        const struct table_settings *settings,
+                                        struct pyr_error *reterr);
+
+/** Free the table of @hosted, if it has one. No read may be waiting or in progress. */
+void table_close(struct hosted_partition *hosted);
+
+/** Apply the log, delete expired keys, and serve the waiting reads of the table of @hosted. Return
+ * whether to poll again. */
+bool table_poll(struct hosted_partition *hosted);
+
+/** Apply and publish committed batches, as many as one event loop iteration allows. Returns
+ * PYR_ERR_BUSY if @hosted is not a table, or else the error that keeps the table from advancing. */
+MUST_CHECK enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *reterr);
+
+/** Apply the whole log on the leader, so that the engine can evaluate a write. Errors: those of
+ * table_advance; PYR_ERR_NOT_LEADER; PYR_ERR_BUSY if there is more to apply. */
+MUST_CHECK enum pyr_err table_prepare_write(struct hosted_partition *hosted,
+                                            struct pyr_error *reterr);
+
+/** End the engine's write, whose records the log has appended as @response describes. */
+void table_confirm(struct table_host *table, const struct replica_response *response);
+
+/** Let the engine exceed its memory limit by a quarter, or stop doing so. The headroom is for
+ * changes that cannot be refused: deletions, and records that are in the log already. */
+void table_use_headroom(struct table_host *table, bool is_used);
+
+/** Return the batches of @partition, committed or not, from the one that holds the raw @offset to
+ * the end of its cache chunk. The result is empty if @offset is not cached, and is valid until the
+ * next append. */
+struct bytes table_cached_batches(struct partition *partition, int64_t offset);
+
+/* -- table_read.c -- */
+
+/** Start OP_TABLE_READ, OP_TABLE_SCAN or OP_TABLE_STAT. */
+void table_read_start(struct hosted_partition *hosted, struct op *op);
+
+/** Fail @op, a read whose client has gone, if it is waiting. */
+void table_read_cancel(struct hosted_partition *hosted, struct op *op);
+
+/** Serve the waiting reads that are ready. Return whether any still wait. */
+bool table_reads_poll(struct table_host *table);
+
+/** Fail the waiting reads of @hosted, if it is a table, with @error. */
+void table_reads_drop(struct hosted_partition *hosted, const struct pyr_error *error);
+
+/* -- table_write.c -- */
+
+/** Evaluate @write, and append its records or its rejection. On STATUS_BUSY, retry later. */
+enum status table_write_append(struct hosted_partition *hosted,
+                               struct table_write_op *write,
+                               struct pyr_error *reterr);
+
+/** Complete @write, now that everything that its result depends on is committed. @status is what a
+ * produce would have returned. */
+void table_write_complete(struct hosted_partition *hosted,
+                          struct table_write_op *write,
+                          enum status status);
+
+/** If this node leads @table and it is time, append tombstones for some expired keys. */
+void table_sweep(struct table_host *table);
+
+#endif /* SERVICE_TABLE_HOST_H */

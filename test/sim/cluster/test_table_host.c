@@ -1,0 +1,482 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests of served tables on a simulated cluster, through the native protocol.
+ *
+ * Covers node/service/table_host.c, node/service/table_read.c and node/service/table_write.c.
+ */
+#include <stdio.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "node/service/table_host.h"
+#include "sim/cluster/client.h"
+
+enum { NODES = 3, TEXT_BYTES = 256, LARGE_BYTES = 60000 };
+
+struct world {
+    struct cluster_sim *cluster;
+    int32_t leader;
+    struct log_id log;
+    struct wire_settings settings;
+    struct wire_table_write next; /* The producer fields of the next write. */
+    uint8_t request;
+    char text[TEXT_BYTES];
+};
+
+static void run_ms(struct world *world, uint64_t ms)
+{
+    cluster_sim_run(world->cluster, ms * NS_PER_MS);
+}
+
+static struct hosted_partition *hosted_on(struct world *world, int32_t number)
+{
+    uint32_t shard = ASK_SHARD % cluster_sim_shard_count(world->cluster, number);
+    return hosted_find(cluster_sim_broker(world->cluster, number, shard), &world->log);
+}
+
+/* Let the cluster settle, and look up the leader on node @number. */
+static void settle(struct world *world, int32_t number)
+{
+    run_ms(world, 6000);
+    CHECK(ask_partition(world->cluster, number, ASK_TOPIC, &world->log, &world->leader));
+    CHECK(world->leader >= 0);
+}
+
+static void create(struct world *world, const char *name, struct wire_settings settings)
+{
+    struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.request = {{++world->request}},
+                                                       .name = ask_text(name),
+                                                       .partition_count = 1,
+                                                       .settings = settings,
+                                                       .timeout_ms = 5000}};
+    CHECK_INT(ask_topic_change(world->cluster, NODES, &request), PYR_OK);
+}
+
+static void world_begin(struct world *world, struct wire_settings settings)
+{
+    settings.table = settings.table ? settings.table : WIRE_TABLE_ON;
+    settings.cleanup_policy = PYR_CLEANUP_COMPACT;
+    settings.replication_factor = NODES;
+    *world = (struct world){.cluster = cluster_sim_bootstrap(NODES, 27), .settings = settings};
+    create(world, ASK_TOPIC, settings);
+    settle(world, 0);
+    world->next = (struct wire_table_write){.log = world->log,
+                                            .timeout_ms = 2000,
+                                            .producer = ask_producer_id(world->cluster, 0)};
+}
+
+/* Give the topic the settings in @world. */
+static void alter(struct world *world)
+{
+    struct wire_message request = {.kind = WIRE_TOPIC_ALTER,
+                                   .as.topic_alter = {.request = {{++world->request}},
+                                                      .settings = world->settings,
+                                                      .timeout_ms = 5000}};
+    int32_t number = 0;
+    memcpy(request.as.topic_alter.topic.value, cluster_log_topic(&world->log, &number).value,
+           TOPIC_ID_BYTES);
+    CHECK_INT(ask_topic_change(world->cluster, NODES, &request), PYR_OK);
+    run_ms(world, 2000);
+}
+
+static struct wire_message ask(struct world *world, int32_t number, struct wire_message request)
+{
+    struct wire_message response;
+    request.shard = ASK_SHARD;
+    CHECK(cluster_sim_request(world->cluster, number, &request, 10 * NS_PER_S, &response));
+    return response;
+}
+
+/* -- Writes -- */
+
+static struct wire_table_change put_of(const char *key, const char *value)
+{
+    return (struct wire_table_change){.key = ask_text(key), .value = ask_text(value)};
+}
+
+static struct wire_table_change add_of(const char *key, int64_t amount)
+{
+    return (
+        struct wire_table_change){.kind = WIRE_CHANGE_ADD, .key = ask_text(key), .amount = amount};
+}
+
+/* Send @change to the leader with the producer fields and read set of @args. */
+static struct wire_table_write_response attempt(struct world *world,
+                                                struct wire_table_write args,
+                                                struct wire_table_change change)
+{
+    args.changes = &change;
+    args.change_count = 1;
+    const struct wire_message request = {.kind = WIRE_TABLE_WRITE, .as.table_write = args};
+    return ask(world, world->leader, request).as.table_write_response;
+}
+
+static struct wire_table_write_response apply(struct world *world, struct wire_table_change change)
+{
+    struct wire_table_write_response response = attempt(world, world->next, change);
+    CHECK(response.sequence_next >= 0);
+    world->next.sequence = response.sequence_next;
+    return response;
+}
+
+static int64_t put(struct world *world, const char *key, const char *value)
+{
+    struct wire_table_write_response response = apply(world, put_of(key, value));
+    CHECK_INT(response.error, PYR_OK);
+    return response.offset;
+}
+
+/* Append @key and @value as an ordinary producer does, and wait only for the leader's memory. */
+static void produce(struct world *world, const char *key, struct bytes value)
+{
+    static uint8_t memory[2 * LARGE_BYTES];
+    struct builder builder;
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    const struct record record = {.timestamp = 1, .key = ask_text(key), .value = value};
+    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
+    const struct wire_message request = {.kind = WIRE_PRODUCE,
+                                         .payload = {batch.data, batch.count},
+                                         .as.produce = {.log = world->log,
+                                                        .acks = 1,
+                                                        .timeout_ms = 5000,
+                                                        .token = -1,
+                                                        .expected_end = -1}};
+    CHECK_INT(ask(world, world->leader, request).as.produce_response.error, PYR_OK);
+}
+
+/* -- Reads -- */
+
+static struct wire_table_query query_of(const struct world *world, uint8_t level)
+{
+    return (struct wire_table_query){.log = world->log, .level = level, .timeout_ms = 2000};
+}
+
+static struct wire_table_entries lookup(struct world *world,
+                                        int32_t number,
+                                        struct wire_table_query query,
+                                        const char *key)
+{
+    const struct wire_table_key keys[] = {{ask_text(key)}};
+    const struct wire_message request = {.kind = WIRE_TABLE_READ,
+                                         .as.table_read = {query, keys, 1}};
+    return ask(world, number, request).as.table_entries;
+}
+
+/* Return the entries of @page as "key=value@version ...". */
+static const char *text_of(struct world *world, struct wire_table_entries page)
+{
+    struct strbuf text = strbuf_of(world->text, sizeof world->text);
+    CHECK_INT(page.error, PYR_OK);
+    for (uint32_t index = 0; index < page.row_count; index++) {
+        const struct wire_table_entry *row = &page.rows[index];
+        strbuf_format(&text, "%s%.*s=%.*s@%d", index > 0 ? " " : "", (int)row->key.count,
+                      (const char *)row->key.data, (int)row->value.count,
+                      (const char *)row->value.data, (int)row->version);
+    }
+    return world->text;
+}
+
+static const char *get(struct world *world, int32_t number, uint8_t level, const char *key)
+{
+    return text_of(world, lookup(world, number, query_of(world, level), key));
+}
+
+static struct wire_table_entries scan(struct world *world,
+                                      int32_t number,
+                                      struct wire_table_scan args)
+{
+    args.query = query_of(world, WIRE_LEVEL_QUORUM);
+    const struct wire_message request = {.kind = WIRE_TABLE_SCAN, .as.table_scan = args};
+    return ask(world, number, request).as.table_entries;
+}
+
+static const char *contents(struct world *world, int32_t number)
+{
+    return text_of(world, scan(world, number, (struct wire_table_scan){0}));
+}
+
+static struct wire_table_stat_response stat_of(struct world *world, int32_t number)
+{
+    const struct wire_message request = {.kind = WIRE_TABLE_STAT,
+                                         .as.table_stat.query = query_of(world, WIRE_LEVEL_QUORUM)};
+    return ask(world, number, request).as.table_stat_response;
+}
+
+static void isolate(struct world *world, int32_t number, bool is_cut)
+{
+    cluster_sim_cut(world->cluster, number, (number + 1) % NODES, is_cut);
+    cluster_sim_cut(world->cluster, number, (number + 2) % NODES, is_cut);
+}
+
+static void restart_all(struct world *world)
+{
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_crash(world->cluster, number);
+        cluster_sim_start(world->cluster, number);
+    }
+    run_ms(world, 3000);
+    settle(world, 0);
+}
+
+/* -- Tests -- */
+
+TEST(table_host, reads_at_each_level)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){0});
+    int32_t follower = (world.leader + 1) % NODES;
+    CHECK_INT(put(&world, "a", "1"), 0);
+    CHECK_TEXT(get(&world, world.leader, WIRE_LEVEL_LEADER, "a"), "=1@0");
+    CHECK_TEXT(get(&world, follower, WIRE_LEVEL_QUORUM, "a"), "=1@0");
+    CHECK_TEXT(get(&world, follower, WIRE_LEVEL_LOCAL, "b"), "=@-1");
+    struct wire_table_entries refused =
+        lookup(&world, follower, query_of(&world, WIRE_LEVEL_LEADER), "a");
+    CHECK_INT(refused.error, PYR_ERR_NOT_LEADER);
+    CHECK_INT(refused.leader.value, world.leader + 1);
+    CHECK_INT(lookup(&world, follower, query_of(&world, 3), "a").error, PYR_ERR_INVALID);
+
+    /* A replica that is cut off serves stale data only to a client that accepts it. */
+    isolate(&world, follower, true);
+    struct wire_table_query own = query_of(&world, WIRE_LEVEL_LOCAL);
+    own.version_min = put(&world, "a", "2") + 1;
+    CHECK_TEXT(get(&world, follower, WIRE_LEVEL_LOCAL, "a"), "=1@0");
+    CHECK_INT(lookup(&world, follower, own, "a").error, PYR_ERR_TIMEOUT);
+    CHECK_INT(lookup(&world, follower, query_of(&world, WIRE_LEVEL_QUORUM), "a").error,
+              PYR_ERR_TIMEOUT);
+    isolate(&world, follower, false);
+    own.timeout_ms = 8000;
+    CHECK_TEXT(text_of(&world, lookup(&world, follower, own, "a")), "=2@1");
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, scans_in_pages_and_by_index)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){0});
+    put(&world, "a", "{\"n\":3}");
+    put(&world, "b", "{\"n\":20}");
+    put(&world, "c", "{\"n\":1}");
+    struct wire_table_scan args = {.rows_max = 2, .is_keys_only = true, .is_backward = true};
+    struct wire_table_entries page = scan(&world, 0, args);
+    CHECK_TEXT(text_of(&world, page), "c=@2 b=@1");
+    CHECK(page.has_more && page.version_end == 3 && bytes_equal(page.resume, ask_text("b")));
+    args.has_after = true;
+    args.after = ask_text("b");
+    page = scan(&world, 1, args);
+    CHECK_TEXT(text_of(&world, page), "a=@0");
+    CHECK(!page.has_more);
+    CHECK_INT(scan(&world, 2, (struct wire_table_scan){.bytes_max = 1}).row_count, 1);
+    args = (struct wire_table_scan){.first = ask_text("b"), .is_estimate = true};
+    CHECK_INT(scan(&world, 2, args).estimate, 2);
+
+    /* An index that is added later covers the existing keys. */
+    args = (struct wire_table_scan){.index = ask_text("n"),
+                                    .first = ask_text("2"),
+                                    .is_keys_only = true};
+    CHECK_INT(scan(&world, 0, args).error, PYR_ERR_NOT_FOUND);
+    world.settings.table_indexes = ask_text("n:number");
+    alter(&world);
+    CHECK_TEXT(text_of(&world, scan(&world, 0, args)), "a=@0 b=@1");
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, follows_the_topic_settings)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){.table = WIRE_TABLE_OFF});
+    produce(&world, "a", ask_text("1"));
+    CHECK(!hosted_on(&world, 0)->table);
+    CHECK_INT(stat_of(&world, 0).error, PYR_ERR_BUSY);
+    CHECK_INT(attempt(&world, world.next, put_of("b", "2")).error, PYR_ERR_BUSY);
+    world.settings.table = WIRE_TABLE_ON;
+    alter(&world);
+    CHECK_TEXT(contents(&world, 0), "a=1@0");
+
+    /* Tables without a limit share the memory that the others leave. */
+    CHECK_INT(stat_of(&world, 0).bytes_max, 256 * MIB);
+    struct wire_settings other = world.settings;
+    create(&world, "flexible", other);
+    other.table_memory_bytes = 56 * MIB;
+    create(&world, "fixed", other);
+    run_ms(&world, 2000);
+    CHECK_INT(stat_of(&world, 0).bytes_max, 100 * MIB);
+    world.settings.table_memory_bytes = 454 * MIB; /* With the others, twice what there is. */
+    alter(&world);
+    CHECK_INT(stat_of(&world, 0).bytes_max, 227 * MIB);
+
+    world.settings = (struct wire_settings){.table = WIRE_TABLE_OFF, .replication_factor = NODES};
+    alter(&world);
+    CHECK(!hosted_on(&world, 0)->table);
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, conditions_see_uncommitted_records_and_reads_do_not)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){0});
+    int32_t deposed = world.leader;
+    put(&world, "a", "1");
+    isolate(&world, deposed, true);
+    produce(&world, "b", ask_text("lost"));
+    struct wire_table_change change = put_of("c", "lost");
+    struct wire_table_write args = world.next;
+    args.seen_keys = &(struct wire_table_seen_key){ask_text("b"), 1};
+    args.seen_key_count = 1;
+    args.timeout_ms = 100;
+    CHECK_INT(attempt(&world, args, change).error, PYR_ERR_TIMEOUT);
+    CHECK_INT(hosted_on(&world, deposed)->table->applied.version, 3);
+    CHECK_TEXT(get(&world, deposed, WIRE_LEVEL_LOCAL, "c"), "=@-1"); /* TBL-1 */
+
+    /* The next leader gives the same versions to other keys. */
+    settle(&world, (deposed + 1) % NODES);
+    CHECK_INT(put(&world, "d", "2"), 1);
+    CHECK_INT(put(&world, "e", "3"), 2);
+    CHECK_INT(put(&world, "f", "4"), 3);
+    isolate(&world, deposed, false);
+    run_ms(&world, 3000);
+    CHECK_TEXT(contents(&world, deposed), "a=1@0 d=2@1 e=3@2 f=4@3"); /* TBL-2 */
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, repeated_increment_returns_the_first_result)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){0});
+    CHECK_INT(apply(&world, add_of("n", 5)).sum, 5);
+    const struct wire_table_write first = world.next;
+    CHECK_INT(apply(&world, add_of("n", 2)).sum, 7);
+    CHECK_INT(apply(&world, add_of("n", 10)).sum, 17);
+    for (int round = 0; round < 2; round++) { /* From the write cache, then from a segment. */
+        struct wire_table_write_response again = attempt(&world, first, add_of("n", 2));
+        CHECK_INT(again.error, PYR_OK);
+        CHECK(again.sum == 7 && again.offset == 1 && again.offset_end == 2);
+        CHECK_INT(again.sequence_next, first.sequence + 1);
+        restart_all(&world);
+        run_ms(&world, 60000);
+        struct partition *partition = hosted_on(&world, world.leader)->partition;
+        cache_evict_below(&partition->cached, INT64_MAX);
+        CHECK_INT(table_cached_batches(partition, partition->offset_start).count, 0);
+    }
+    CHECK_INT(apply(&world, add_of("n", 1)).sum, 18);
+    CHECK_INT(apply(&world, add_of("n", INT64_MAX)).error, PYR_ERR_OUT_OF_RANGE);
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, delayed_attempt_of_a_rejected_write_has_no_effect)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){0});
+    struct wire_table_change change = put_of("a", "late");
+    change.condition = PYR_KV_IF_PRESENT;
+    const struct wire_table_write rejected = world.next;
+    CHECK_INT(apply(&world, change).error, PYR_ERR_CONDITION);
+    const struct wire_table_write empty = world.next;
+    const struct wire_table_change deletion = {.kind = WIRE_CHANGE_DELETE, .key = ask_text("a")};
+    struct wire_table_write_response response = apply(&world, deletion);
+    CHECK(response.error == PYR_OK && response.offset == response.offset_end);
+
+    produce(&world, "a", ask_text("1"));
+    response = attempt(&world, rejected, change);
+    CHECK(response.error == PYR_ERR_BUSY && response.sequence_next == empty.sequence);
+    CHECK_INT(attempt(&world, empty, deletion).error, PYR_ERR_BUSY);
+    CHECK_TEXT(contents(&world, 0), "a=1@0"); /* TBL-3 */
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, checks_read_sets_and_rejects_bad_writes)
+{
+    static uint8_t large[BATCH_BYTES_MAX];
+    struct world world;
+    world_begin(&world, (struct wire_settings){0});
+    put(&world, "a", "1");
+    struct wire_table_seen_range range = {.key_count = 1, .version_end = 1};
+    world.next.seen_ranges = &range;
+    world.next.seen_range_count = 1;
+    put(&world, "b", "2");
+    CHECK_INT(apply(&world, put_of("c", "3")).error, PYR_ERR_CONDITION);
+    range.key_count = UINT64_MAX;
+    CHECK_INT(apply(&world, put_of("c", "3")).error, PYR_ERR_TOO_LARGE);
+    world.next.seen_range_count = 0;
+
+    CHECK_INT(apply(&world, (struct wire_table_change){.kind = 4}).error, PYR_ERR_INVALID);
+    CHECK_INT(apply(&world, add_of("a", 1)).error, PYR_ERR_INVALID);
+    const struct wire_table_change huge = {.key = ask_text("c"), .value = {large, sizeof large}};
+    CHECK_INT(apply(&world, huge).error, PYR_ERR_TOO_LARGE);
+    struct wire_table_write args = world.next;
+    args.sequence += 5;
+    CHECK_INT(attempt(&world, args, put_of("c", "3")).error, PYR_ERR_INVALID);
+    args.producer = -1;
+    CHECK_INT(attempt(&world, args, put_of("c", "3")).error, PYR_ERR_INVALID);
+    CHECK_TEXT(contents(&world, 0), "a=1@0 b=2@1");
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, leader_deletes_expired_keys)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){0});
+    struct wire_table_change change = put_of("a", "1");
+    change.ttl_ms = 30000;
+    CHECK_INT(apply(&world, change).error, PYR_OK);
+    put(&world, "b", "2");
+    restart_all(&world);
+    CHECK_TEXT(contents(&world, 0), "a=1@0 b=2@1");
+    run_ms(&world, 30000);
+    CHECK_INT(partition_record_bounds(hosted_on(&world, 0)->partition).committed, 3);
+    CHECK_TEXT(contents(&world, 0), "b=2@1");
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, versions_survive_compaction_and_restart)
+{
+    char expected[TEXT_BYTES];
+    struct world world;
+    world_begin(&world, (struct wire_settings){.segment_bytes = 4096, .dirty_percent = 1});
+    struct wire_table_change failing = put_of("absent", "");
+    failing.condition = PYR_KV_IF_PRESENT;
+    for (int round = 0; round < 300; round++) { /* Rejections are internal entries. */
+        CHECK_INT(apply(&world, failing).error, PYR_ERR_CONDITION);
+        CHECK_INT(put(&world, round == 7 ? "a" : round == 150 ? "b" : "c", "x"), round);
+    }
+    (void)snprintf(expected, sizeof expected, "%s", contents(&world, 0));
+    CHECK_TEXT(expected, "a=x@7 b=x@150 c=x@299");
+    run_ms(&world, 120000);
+    restart_all(&world);
+    for (int32_t number = 0; number < NODES; number++) {
+        CHECK(hosted_on(&world, number)->partition->cleaned_to > 400);
+        CHECK_TEXT(contents(&world, number), expected);
+    }
+    CHECK_INT(put(&world, "d", "x"), 300);
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, full_table_rejects_writes_and_recovers_with_a_higher_limit)
+{
+    static char key[LARGE_BYTES];
+    struct world world;
+    world_begin(&world, (struct wire_settings){.table_memory_bytes = 4 * MIB});
+    memset(key, 'k', sizeof key - 1);
+    int count = 0;
+    do {
+        key[0] = (char)('!' + count++);
+    } while (apply(&world, put_of(key, "")).error == PYR_OK && count < 90);
+    CHECK_INT(stat_of(&world, world.leader).changes_rejected, 1);
+    CHECK_INT(stat_of(&world, (world.leader + 1) % NODES).keys, count - 1);
+    key[0] = '!';
+    const struct wire_table_change deletion = {.kind = WIRE_CHANGE_DELETE, .key = ask_text(key)};
+    CHECK_INT(apply(&world, deletion).error, PYR_OK);
+
+    /* An ordinary producer is not subject to the limit, and can stall the table. */
+    for (int index = 0; index < 60; index++) {
+        key[1] = (char)('!' + index);
+        produce(&world, key, ask_text(""));
+    }
+    run_ms(&world, 2000);
+    CHECK_INT(stat_of(&world, 0).error, PYR_ERR_NO_MEMORY);
+    world.settings.table_memory_bytes = 64 * MIB;
+    alter(&world);
+    CHECK_INT(stat_of(&world, 0).keys, count - 2 + 60);
+    cluster_sim_destroy(world.cluster);
+}
