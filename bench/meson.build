@@ -13,6 +13,7 @@ executable('bench_transport', 'bench_transport.c', dependencies: [bench_dep, io_
 executable('bench_validate', 'bench_validate.c', dependencies: [bench_dep, record_dep])
 executable('bench_wire', 'bench_wire.c', dependencies: [bench_dep, wire_dep])
 executable('bench_node', 'bare.c', 'bench_node.c', dependencies: [bench_dep, record_dep, wire_dep])
+executable('bench_served', 'bench_served.c', dependencies: [bench_dep, wire_dep])
 executable('bench_fetch', 'bench_fetch.c', dependencies: [bench_dep, client_dep, io_dep])
 executable('bench_replica', 'bench_replica.c', dependencies: [bench_dep, replication_dep])
 executable('peer_stream', 'peers/nats.c', 'peers/rabbit.c', 'peers/redis.c', 'peers/stream.c', dependencies: bench_dep,

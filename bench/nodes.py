@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Start real nodes for a benchmark.
+"""Start real nodes for a benchmark, or the etcd or Redis servers that they are compared with.
 
     with nodes.up(3, build, directory) as environment:
         ...run bench_node with this environment...
@@ -10,8 +10,10 @@ import contextlib
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
+import urllib.request
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "test" / "harness"))
@@ -43,8 +45,8 @@ def preset(name):
 
 
 @contextlib.contextmanager
-def up(count, build, directory, sync="always", config=None, more=None):
-    """Start @count nodes with the preset @config and the settings @more, and create a topic with one partition,
+def up(count, build, directory, sync="always", config=None, more=None, is_table=False):
+    """Start @count nodes with the preset @config and the settings @more, and create a topic or table with one partition,
         @count replicas and policy @sync. Yield the environment that identifies its leader and log."""
     os.environ["PYRALOG_BUILD"] = str(build)
     place = Path(directory) / f"nodes-{os.getpid()}"
@@ -57,10 +59,48 @@ def up(count, build, directory, sync="always", config=None, more=None):
             settings[name] = sink.url
         cluster = closing.enter_context(harness.Cluster(count, settings, with_proxy=False, keep=place))
         cluster.start()
-        clients.create_topic(cluster, TOPIC, 1, {"sync": SYNCS.index("as configured" if config else sync)})
+        if is_table:
+            cluster.type("topic", "create", TOPIC, "--table", "--partitions=1", f"--sync={sync}").check_returncode()
+        else:
+            clients.create_topic(cluster, TOPIC, 1, {"sync": SYNCS.index("as configured" if config else sync)})
         row = harness.wait_for("the topic is led", lambda: led(cluster))
         policy = "batch" if settings.get("storage.segment_config.sync_on_write") is False else sync
         yield environment_of(cluster, row, settings.get("topics.defaults.sync", policy), "all" if config or sync == "always" else "leader")
+
+
+@contextlib.contextmanager
+def peer_up(system, count, directory):
+    """Start @count servers of @system, "etcd" or "redis", that sync every write. Yield the environment that identifies the leader."""
+    place = Path(directory) / f"{system}-{os.getpid()}"
+    place.mkdir()
+    ports = [(harness.Port(), harness.Port()) for _ in range(count)]
+    members = ",".join(f"{number}=http://{peer}" for number, (_, peer) in enumerate(ports))
+    with contextlib.ExitStack() as closing:
+        closing.callback(shutil.rmtree, place, ignore_errors=True)
+        for number, (client, peer) in enumerate(ports):
+            words = {"etcd": ["etcd", f"--name={number}", f"--initial-cluster={members}", "--logger=zap", "--log-level=error",
+                              f"--listen-client-urls=http://{client}", f"--advertise-client-urls=http://{client}",
+                              f"--listen-peer-urls=http://{peer}", f"--initial-advertise-peer-urls=http://{peer}"],
+                     "redis": ["redis-server", "--bind", harness.HOST, "--port", str(client.number), "--appendonly", "yes",
+                               "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", "0"]}[system]
+            if not shutil.which(words[0]):
+                raise harness.ClusterError(f"{words[0]} is not installed; run tools/setup.sh peers")
+            process = closing.enter_context(subprocess.Popen(words, cwd=place, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+            closing.callback(process.kill)
+        leader = harness.wait_for(f"{system} has a leader", lambda: next((client for client, _ in ports if is_leader(system, client)), None))
+        yield {"PYRALOG_PEER": system, "PYRALOG_NODE": str(leader)}
+
+
+def is_leader(system, port):
+    """Return whether the etcd or Redis server at @port accepts writes without forwarding them."""
+    try:
+        if system == "redis":
+            socket.create_connection((harness.HOST, port.number), 1).close()
+            return True
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{port}/metrics", timeout=5) as response:
+            return b"\netcd_server_is_leader 1" in response.read()
+    except OSError:
+        return False
 
 
 def led(cluster):

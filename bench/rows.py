@@ -9,6 +9,7 @@ A row is a group of related entries; an entry is one result, with these fields:
     program_case  the program's case, if its name differs
     figure        the output line to use if the case prints several; defaults to the case's name
     peer          (program, case[, output line]) to run alternately, as the reference
+    peer_system   "etcd" or "redis": the nodes serve a table, and the peer runs on as many servers of that system
     peer_field    the field of the peer's line to compare with; defaults to its value
     against       the reference's name; a program can also report its own reference
     nodes         the number of real nodes to start (nodes.py)
@@ -266,6 +267,11 @@ ROWS += table("L6", "read of values of 1 MiB", "read of values of 1 MiB", STORES
 ROWS += table("L7", "1 M keys in order", "scan", STORES, "value>10000000")
 ROWS += table("L7", "1 M keys in order", "scan backwards", STORES, "value>10000000")
 ROWS += table("L14", "mix of 100 B to 10 KB, 2 threads", "mix of 100 B to 10 KB, 2 threads", STORES)
+for load in ("1 client", "64 clients"):
+    for count, system, operation, times in ((3, "etcd", "get", 5), (3, "etcd", "put", 5), (1, "Redis", "get", 0.8), (1, "Redis", "put", 1)):
+        case = f"{operation}, {load}"
+        ROWS += [entry("L5", f"{'one node' if count == 1 else 'three nodes'}, {case}, against {system}", "bench_served", f"ratio>={times}",
+                       program_case=case, nodes=count, peer=("bench_served", case), peer_system=system.lower(), against=system)]
 
 
 def kafka(row, count, case, experiment, figure, aim, against="Kafka"):
