@@ -59,6 +59,32 @@ void topic_put_json(FILE *out, const struct wire_topic *topic)
     }
 }
 
+/* -- Tables -- */
+
+void table_put_entry(FILE *out,
+                     const struct pyr_kv_entry *entry,
+                     uint32_t partition,
+                     bool with_value)
+{
+    (void)fputc('{', out);
+    json_portable_field(out, false, "key", (struct bytes){entry->key, entry->key_bytes});
+    if (with_value) {
+        json_portable_field(out, true, "value", (struct bytes){entry->value, entry->value_bytes});
+    }
+    (void)fprintf(out, ",\"partition\":%" PRIu32 ",\"version\":%" PRId64 "}", partition,
+                  entry->version);
+}
+
+void table_put_stat(FILE *out, uint32_t partition, const struct pyr_kv_stat *stat)
+{
+    (void)fprintf(out,
+                  "{\"partition\":%" PRIu32 ",\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64
+                  ",\"bytes_max\":%" PRIu64 ",\"version_end\":%" PRId64
+                  ",\"snapshot_version\":%" PRId64 ",\"hits\":%" PRIu64 ",\"misses\":%" PRIu64 "}",
+                  partition, stat->keys, stat->bytes, stat->bytes_max, stat->version_end,
+                  stat->snapshot_version, stat->hits, stat->misses);
+}
+
 /* -- Partitions -- */
 
 static void put_replica(FILE *out,

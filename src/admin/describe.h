@@ -34,6 +34,15 @@ enum batch_codec topic_codec(const struct wire_settings *settings);
  * fields. */
 void topic_put_json(FILE *out, const struct wire_topic *topic);
 
+/** Write @entry of a table, which is in @partition, as a JSON object. */
+void table_put_entry(FILE *out,
+                     const struct pyr_kv_entry *entry,
+                     uint32_t partition,
+                     bool with_value);
+
+/** Write @stat, the statistics of @partition of a table, as a JSON object. */
+void table_put_stat(FILE *out, uint32_t partition, const struct pyr_kv_stat *stat);
+
 /** Write the JSON field "partitions" and close the enclosing object. Internal topics are left out
  * if @view hides them. */
 void view_put_partitions(FILE *out, const struct view *view);

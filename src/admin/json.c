@@ -50,16 +50,30 @@ static void print_base64(FILE *out, struct bytes value)
     }
 }
 
-void json_bytes_field(FILE *out, bool is_next, const char *name, struct bytes value)
+static void print_bytes(FILE *out,
+                        bool is_next,
+                        const char *name,
+                        struct bytes value,
+                        bool is_binary)
 {
     (void)fprintf(out, "%s\"%s\":", is_next ? "," : "", name);
     if (!value.data) {
         (void)fprintf(out, "null");
-    } else if (strbuf_is_utf8(value)) {
+    } else if (!is_binary && strbuf_is_utf8(value)) {
         json_string_to(out, value);
     } else {
         (void)fputc('"', out);
         print_base64(out, value);
         (void)fprintf(out, "\",\"%s_encoding\":\"base64\"", name);
     }
+}
+
+void json_bytes_field(FILE *out, bool is_next, const char *name, struct bytes value)
+{
+    print_bytes(out, is_next, name, value, false);
+}
+
+void json_portable_field(FILE *out, bool is_next, const char *name, struct bytes value)
+{
+    print_bytes(out, is_next, name, value, value.data && memchr(value.data, 0, value.count));
 }

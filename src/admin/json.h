@@ -22,4 +22,8 @@ void json_open_object(FILE *out, const char *name, const char *value);
  * @value is valid UTF-8, and otherwise a base64 string followed by "name_encoding":"base64". */
 void json_bytes_field(FILE *out, bool is_next, const char *name, struct bytes value);
 
+/** Like json_bytes_field, but also use base64 if @value contains a NUL, as a counter does. Our JSON
+ * parser cannot read a NUL back. */
+void json_portable_field(FILE *out, bool is_next, const char *name, struct bytes value);
+
 #endif /* ADMIN_JSON_H */

@@ -126,6 +126,7 @@ struct produce_limits {
     bool sets_append_time;
     int64_t before_ms_max; /* How far a timestamp may lie in the past; INT64_MAX for no limit. */
     int64_t after_ms_max;
+    struct table_partition table;
 };
 
 /* The topic configurations of a served table; see service/table_host.h. */

@@ -103,6 +103,36 @@ static enum pyr_err check_timestamps(const struct batch_validation *validation,
     return PYR_OK;
 }
 
+/* Check the keys of the valid, uncompressed @records. A reader looks for a key in only one
+ * partition, so it would never find a key that a producer had sent to another. */
+static enum pyr_err check_table_keys(const struct batch_validation *validation,
+                                     struct bytes records,
+                                     struct pyr_error *reterr)
+{
+    const struct table_partition *table = &validation->table;
+    struct record_iter walk;
+    struct record_view view;
+
+    record_iter_init(&walk, &validation->header, records);
+    while (record_iter_next(&walk, &view)) {
+        if (view.key.count > KV_KEY_BYTES_MAX) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "record %" PRId32 " has a key of %zu bytes, but a table allows %zu",
+                           view.offset_delta, view.key.count, KV_KEY_BYTES_MAX);
+        }
+        int32_t number = partitioner_table_partition(table->partitioner, view.key, table->count);
+        if (number != table->number) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "the key of record %" PRId32 " belongs to partition %" PRId32
+                           " of the table, not to %" PRId32
+                           "; the producer's partitioner must match the table's (%s)",
+                           view.offset_delta, number, table->number,
+                           partitioner_name(table->partitioner));
+        }
+    }
+    return PYR_OK;
+}
+
 static void visit_records(const struct batch_validation *validation, struct bytes records)
 {
     struct record_iter walk;
@@ -139,6 +169,9 @@ enum pyr_err batch_validate_records(struct batch_validation *validation,
     if (err == PYR_OK) {
         err =
             records_check_produced(&validation->header, records, validation->is_compacted, reterr);
+    }
+    if (err == PYR_OK && validation->table.count > 0) {
+        err = check_table_keys(validation, records, reterr);
     }
     if (err == PYR_OK && validation->visit) {
         visit_records(validation, records);

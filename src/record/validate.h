@@ -18,6 +18,14 @@
 #define RECORD_VALIDATE_H
 
 #include "record/iterator.h"
+#include "record/partitioner.h"
+
+/* A partition of a served table. */
+struct table_partition {
+    int32_t number;
+    int32_t count; /* The table's partition count; 0 if the topic is not a table. */
+    enum pyr_table_partitioner partitioner;
+};
 
 /* A batch whose header is valid and whose records have yet to be validated. */
 struct batch_validation {
@@ -30,6 +38,8 @@ struct batch_validation {
     /* The caller sets this for a compacted topic. Every record must then have a key, and the batch
      * must not exceed BATCH_BYTES_MAX when decompressed. */
     bool is_compacted;
+    /* If the caller sets this, every key must fit in a table and belong to this partition. */
+    struct table_partition table;
     /* If the caller sets this, every timestamp must lie between earliest_ms and latest_ms. */
     bool has_time_limits;
     int64_t earliest_ms;

@@ -181,12 +181,14 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .segment_age_ms = segment_age_ms(settings),
         .retention_ms = settings->retention_ms,
         .retention_bytes = settings->retention_bytes};
+    const struct pyr_table_options table = topic_config_table(topic);
     msg->limits = (struct produce_limits){
         .batch_bytes_max = (uint32_t)topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES),
         .sets_append_time = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_TYPE) != 0,
         .before_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_BEFORE_MS),
-        .after_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_AFTER_MS)};
-    const struct pyr_table_options table = topic_config_table(topic);
+        .after_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_AFTER_MS),
+        .table = {partition->number, table.is_enabled ? topic->partition_count : 0,
+                  table.partitioner}};
     msg->table =
         (struct table_settings){.is_enabled = table.is_enabled, .bytes_max = table.memory_bytes};
     string_copy(string_bytes(table.indexes), msg->table.indexes, sizeof msg->table.indexes);

@@ -374,6 +374,7 @@ static enum status check_batch(const struct hosted_partition *hosted,
     validation->visit = hosted->broker->tracing.options.traces_per_s ? tracing_find_parent : NULL;
     validation->ctx = &produce->op;
     validation->is_compacted = hosted->partition->options.is_compacted;
+    validation->table = limits->table;
     if (err == PYR_ERR_UNSUPPORTED && batch_header_read(produce->batch, &header, NULL) == PYR_OK &&
         batch_is_transactional(&header)) {
         return STATUS_UNSUPPORTED;
@@ -390,6 +391,11 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
     enum status status = op->kind == OP_PRODUCE ? check_batch(hosted, produce, &error) : STATUS_OK;
     if (status != STATUS_OK) {
         op_fail_as(hosted->broker, op, status, error.message);
+        return;
+    }
+    if (op->kind == OP_DELETE_RECORDS && hosted->limits.table.count > 0) {
+        op_fail_as(hosted->broker, op, status_of(PYR_ERR_INVALID),
+                   "records cannot be deleted from the start of a table; delete its keys instead");
         return;
     }
     produce->append_time_ms = -1;

@@ -11,36 +11,49 @@ static void body_release(void *state)
     cJSON_Delete(state);
 }
 
-enum pyr_err body_parse(struct http_request *request, struct pyr_error *reterr)
+enum pyr_err body_parse_text(const char *subject,
+                             struct bytes json,
+                             cJSON **ret_object,
+                             struct pyr_error *reterr)
 {
-    const char *text = (const char *)request->body.data;
-    size_t bytes = request->body.count;
+    const char *text = (const char *)json.data;
+    size_t bytes = json.count;
     size_t values = 0;
     bool is_in_string = false;
     for (size_t at = 0; at < bytes; at++) {
         /* cJSON would silently end the string there. */
         if (text[at] == '\0' || (bytes - at >= 6 && memcmp(text + at, "\\u0000", 6) == 0)) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "the body contains a NUL character; encode such a value in base64");
+                           "%s contains a NUL character; encode such a value in base64", subject);
         }
         is_in_string ^= text[at] == '"';
         values += !is_in_string && strchr(",[{", text[at]) != NULL;
         at += text[at] == '\\';
     }
     if (values > VALUES_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "the body has too many JSON values (maximum %d)",
-                       VALUES_MAX);
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "%s has too many JSON values (maximum %d)",
+                       subject, VALUES_MAX);
     }
     const char *end = text;
-    request->state = cJSON_ParseWithLengthOpts(text, bytes, &end, false);
-    request->release = body_release;
-    while (request->state && end < text + bytes && strchr(" \t\r\n", *end)) {
+    cJSON *object = cJSON_ParseWithLengthOpts(text, bytes, &end, false);
+    while (object && end < text + bytes && strchr(" \t\r\n", *end)) {
         end++;
     }
-    if (!cJSON_IsObject(request->state) || end != text + bytes) {
-        return err_set(reterr, PYR_ERR_INVALID, "the body is not one valid JSON object");
+    if (!cJSON_IsObject(object) || end != text + bytes) {
+        cJSON_Delete(object);
+        return err_set(reterr, PYR_ERR_INVALID, "%s is not one valid JSON object", subject);
     }
+    *ret_object = object;
     return PYR_OK;
+}
+
+enum pyr_err body_parse(struct http_request *request, struct pyr_error *reterr)
+{
+    cJSON *object = NULL;
+    enum pyr_err err = body_parse_text("the body", request->body, &object, reterr);
+    request->state = object;
+    request->release = body_release;
+    return err;
 }
 
 static void reject(struct pyr_error *error, const char *name, const char *problem)

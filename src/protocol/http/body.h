@@ -16,6 +16,13 @@
 /* The integers that JSON can represent exactly and that are not negative. */
 #define BODY_NATURAL ((struct parse_range){0, INT64_C(1) << 53})
 
+/** Parse the untrusted @json, which must be one object. The caller must free it with cJSON_Delete.
+ * Error messages call the text @subject. */
+MUST_CHECK enum pyr_err body_parse_text(const char *subject,
+                                        struct bytes json,
+                                        cJSON **ret_object,
+                                        struct pyr_error *reterr);
+
 /** Parse the body of @request, a JSON object, into its `state`, and set its `release`. */
 MUST_CHECK enum pyr_err body_parse(struct http_request *request, struct pyr_error *reterr);
 
