@@ -237,7 +237,7 @@ uint64_t kv_scan_estimate(const struct kv_scan *scan)
         count += kv_table_visible_version(table, cursor.entry, visible_end) != NULL;
         kv_order_step(&table->order, &cursor, false);
     }
-    double share = kv_order_share(&table->order, scan->first, scan->end);
-    uint64_t estimate = (uint64_t)(share * (double)table->index.count);
+    uint64_t estimate =
+        kv_order_estimate(&table->order, table->index.count, scan->first, scan->end);
     return estimate > count ? estimate : count;
 }

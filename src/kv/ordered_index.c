@@ -5,8 +5,7 @@
 #include "base/mutant.h"
 
 enum {
-    ROWS = 62,         /* Slots per B-tree node, chosen so that a leaf is 512 bytes. */
-    ROWS_TYPICAL = 52, /* Random inserts fill about 43 rows, and ascending ones all of them. */
+    ROWS = 62, /* Slots per B-tree node, chosen so that a leaf is 512 bytes. */
     LEVELS_MAX = KV_ORDER_LEVELS_MAX,
     PREFETCH_ROWS = 8, /* Number of entries that a scan prefetches. */
 };
@@ -211,24 +210,33 @@ void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool 
 }
 
 /* Return the number of entries below @key, or of all entries if @key is NULL, assuming that the
- * nodes beside the search path have a typical number of rows. */
-static double rank_of(const struct kv_order *order, const struct bytes *key)
+ * nodes beside the search path have @fanout rows each. */
+static double rank_of(const struct kv_order *order, const struct bytes *key, uint32_t fanout)
 {
     const struct kv_order_node *node = atomic_load_explicit(&order->root, memory_order_acquire);
     double rank = 0;
     while (node->level > 0) {
         uint32_t row = key ? child_of(node, *key) : node->count - 1;
-        rank = (rank + row) * ROWS_TYPICAL;
+        rank = (rank + row) * fanout;
         node = row_of(node, row);
     }
     return rank + (key ? lower_bound(node, *key, false) : node->count);
 }
 
-double kv_order_share(const struct kv_order *order, struct bytes first, struct bytes end)
+uint64_t kv_order_estimate(const struct kv_order *order,
+                           uint64_t total,
+                           struct bytes first,
+                           struct bytes end)
 {
-    double total = rank_of(order, NULL);
-    double count = (end.count > 0 ? rank_of(order, &end) : total) - rank_of(order, &first);
-    return count <= 0 ? 0 : count < total ? count / total : 1;
+    /* How full the nodes are depends on the order of the inserts, so infer it from the total. */
+    uint32_t fanout = 1;
+    while (fanout < ROWS && rank_of(order, NULL, fanout) < (double)total) {
+        fanout++;
+    }
+    double all = rank_of(order, NULL, fanout);
+    double count =
+        (end.count > 0 ? rank_of(order, &end, fanout) : all) - rank_of(order, &first, fanout);
+    return count <= 0 ? 0 : count < all ? (uint64_t)(count / all * (double)total) : total;
 }
 
 /* -- Insertion -- */

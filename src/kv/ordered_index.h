@@ -93,8 +93,11 @@ void kv_order_last(const struct kv_order *order, struct kv_cursor *ret_cursor);
  * still be protected from being freed. */
 void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool is_backward);
 
-/** Estimate the share of all entries, from 0 to 1, whose keys are in [@first, @end). An empty @end
- * is unbounded. Writer only. */
-double kv_order_share(const struct kv_order *order, struct bytes first, struct bytes end);
+/** Estimate how many of the @total entries of @order have keys in [@first, @end). An empty @end is
+ * unbounded. Writer only. */
+uint64_t kv_order_estimate(const struct kv_order *order,
+                           uint64_t total,
+                           struct bytes first,
+                           struct bytes end);
 
 #endif /* KV_ORDERED_INDEX_H */

@@ -4,7 +4,7 @@
  * non-repeatable reads, lost updates, write skew and phantoms. Also tests events and concurrent
  * transfers.
  *
- * Covers embed/kv_txn.c, embed/kv_read_set.c and kv/engine.c.
+ * Covers embed/kv_txn.c and embed/kv_read_set.c.
  */
 #include <pthread.h>
 #include <pyralog/kv.h>

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 test('kv', executable('test_kv', files(
+  'test_engine.c',
   'test_field.c',
   'test_skiplist.c',
   'test_ordered_index.c',
