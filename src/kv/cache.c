@@ -52,10 +52,13 @@ bool kv_table_init_lookups(struct kv_table *table, const char *name)
 {
     uint64_t count = table->pool.bytes_max / BYTES_PER_FINGERPRINT + 1;
     table->name = name ? name : "";
-    table->removed_count = count < FINGERPRINTS_MAX ? count : FINGERPRINTS_MAX;
-    table->removed = io_alloc(table->io, table->removed_count * sizeof(uint16_t), sizeof(uint16_t));
     table->source.add = add_lookups;
     usage_register(table->io, &table->source);
+    if (table->values) {
+        return true; /* Keys are never evicted, so a miss needs no explanation. */
+    }
+    table->removed_count = count < FINGERPRINTS_MAX ? count : FINGERPRINTS_MAX;
+    table->removed = io_alloc(table->io, table->removed_count * sizeof(uint16_t), sizeof(uint16_t));
     return table->removed;
 }
 
@@ -94,14 +97,21 @@ void kv_table_count_use(const struct kv_table *table,
                         const struct kv_entry *newest,
                         const struct kv_entry *entry)
 {
-    enum usage_outcome outcome = entry ? USAGE_OUTCOME_HIT : explain_miss(table, hash, newest);
+    if (table->values && !(entry && entry->has_uses)) {
+        return; /* The value cache has no part in this lookup. */
+    }
+    enum usage_outcome outcome = !entry              ? explain_miss(table, hash, newest)
+                                 : entry->is_on_disk ? USAGE_OUTCOME_EVICTED
+                                                     : USAGE_OUTCOME_HIT;
     usage_lookup(table->io, USAGE_CACHE_TABLE, outcome, table->name, hash,
-                 entry ? entry->value_bytes : 0);
+                 entry ? kv_entry_value_bytes(entry) : 0);
     /* Only this reader writes the counter. */
     _Atomic uint64_t *count = &slot->lookups[outcome];
     uint64_t before = atomic_load_explicit(count, memory_order_relaxed);
     atomic_store_explicit(count, before + 1, memory_order_relaxed);
-    if (entry) {
+    if (table->values) {
+        kv_values_set_frequency(table, entry, kv_values_frequency(table, entry) + 1U);
+    } else if (entry) {
         _Atomic uint8_t *uses = kv_entry_uses(entry);
         uint8_t known = atomic_load_explicit(uses, memory_order_relaxed);
         if (known < KV_USES_MAX) { /* A race may lose an increment, which is harmless. */
@@ -110,9 +120,7 @@ void kv_table_count_use(const struct kv_table *table,
     }
 }
 
-/* Return whether @entry can be moved in memory: it has no older version and is not in the queue of
- * entries whose older versions await freeing. */
-static bool is_movable(const struct kv_table *table, const struct kv_entry *entry)
+bool kv_table_is_movable(const struct kv_table *table, const struct kv_entry *entry)
 {
     ASSERT(table->staged == 0);
     const struct kv_queue_item *item = kv_queue_first(&table->prune_queue);
@@ -126,7 +134,7 @@ static bool move_to_newest_page(struct kv_table *table,
                                 struct kv_entry *entry,
                                 uint8_t uses)
 {
-    ASSERT(is_movable(table, entry));
+    ASSERT(kv_table_is_movable(table, entry));
     ASSERT(uses <= KV_USES_MAX);
     size_t bytes = kv_entry_bytes(entry);
     struct kv_entry *copy = kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_PER_CHANGE)
@@ -165,7 +173,8 @@ static const struct kv_entry *examine_next_entry(struct kv_table *table,
     if (!keeps_all && (uses == 0 || MUTANT(kv_evicts_hot_entries))) {
         return entry;
     }
-    if (is_movable(table, entry) && move_to_newest_page(table, hash, entry, uses - !keeps_all)) {
+    if (kv_table_is_movable(table, entry) &&
+        move_to_newest_page(table, hash, entry, uses - !keeps_all)) {
         table->reinserted += !keeps_all;
     }
     /* The entry is kept. If it could not be moved to the newest memory page, it stays in the oldest
@@ -224,7 +233,7 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
     ASSERT(table->staged == 0);
     size_t found = 0;
     /* While a reader holds a snapshot, entries cannot move and eviction would free nothing. */
-    bool is_due = table->pages.pool && table->pinned == 0 && kv_pages_need_eviction(&table->pages);
+    bool is_due = table->removed && table->pinned == 0 && kv_pages_need_eviction(&table->pages);
     for (int examined = 0; is_due && examined < KV_CACHE_SCAN_MAX && found < KV_SWEEP_MAX;
          examined++) {
         bool is_page_done = false;
@@ -279,7 +288,7 @@ void kv_table_prefault(struct kv_table *table, uint64_t bytes)
 bool kv_table_defragment(struct kv_table *table)
 {
     ASSERT(table->staged == 0);
-    if (!table->pages.pool) {
+    if (!table->removed) {
         return false;
     }
     uint64_t pages = table->pages.count; /* Visit each page at most once. */

@@ -10,7 +10,7 @@ struct kv_page {
     struct kv_page *prev;
     size_t bytes;  /* Page size, including this header. */
     size_t end;    /* Offset in the page of the next allocation. */
-    uint64_t live; /* Entries that have not been freed. */
+    uint64_t live; /* Size of the entries that have not been freed. */
 };
 
 ASSERT_STATIC(sizeof(struct kv_page) <= PAGE_HEADER_BYTES,
@@ -100,6 +100,7 @@ static void unlink_page(struct kv_pages *pages, struct kv_page *page)
 static void release(struct kv_pages *pages, struct kv_page *page)
 {
     ASSERT(page->live == 0);
+    pages->filled_bytes -= page->end - PAGE_HEADER_BYTES;
     if (page->bytes != pages->page_bytes) {
         free_page(pages, page);
         return;
@@ -184,7 +185,9 @@ void *kv_pages_alloc(struct kv_pages *pages, size_t bytes, bool use_reserve)
     }
     void *memory = (uint8_t *)page + page->end;
     page->end += total_bytes;
-    page->live++;
+    page->live += total_bytes;
+    pages->live_bytes += total_bytes;
+    pages->filled_bytes += total_bytes;
     ASSERT(page->end <= page->bytes);
     return memory;
 }
@@ -193,8 +196,10 @@ void kv_pages_free(struct kv_pages *pages, struct kv_entry *entry)
 {
     struct kv_page *page =
         (void *)((uint8_t *)entry - ((uintptr_t)entry & (pages->page_bytes - 1)));
-    ASSERT(page->live > 0);
-    page->live--;
+    uint64_t bytes = align_up(kv_entry_bytes(entry), ENTRY_ALIGNMENT);
+    ASSERT(page->live >= bytes);
+    page->live -= bytes;
+    pages->live_bytes -= bytes;
     if (page->live == 0 && page != pages->filling) {
         unlink_page(pages, page);
         release(pages, page);
@@ -210,6 +215,17 @@ bool kv_pages_need_eviction(const struct kv_pages *pages)
     uint64_t held = pool->bytes - pages->spare_bytes;
     uint64_t margin = pool->bytes_max / KV_PAGES_SHARE + 2 * pages->page_bytes;
     return held + margin > pages->bytes_target;
+}
+
+bool kv_pages_skip_dense(struct kv_pages *pages)
+{
+    struct kv_page *page = pages->oldest;
+    bool is_dense = pages->scan_position == 0 && page->live >= page->end - page->end / 8;
+    if (is_dense) {
+        unlink_page(pages, page);
+        append(pages, page);
+    }
+    return is_dense;
 }
 
 struct kv_entry *kv_pages_scan_next(struct kv_pages *pages)

@@ -40,6 +40,8 @@ struct kv_pages {
     struct kv_page *newest;  /* Tail of the list of full pages. */
     struct kv_page *spare;
     uint64_t spare_bytes;
+    uint64_t filled_bytes; /* Size of the entries in all pages, including freed entries. */
+    uint64_t live_bytes;   /* Size of the entries that have not been freed. */
     uint64_t bytes_target; /* Eviction keeps memory below this; at most the pool's limit. */
     uint64_t count;        /* Number of full pages. */
     size_t scan_position;  /* Next byte of the oldest page to scan for eviction; 0 at first. */
@@ -65,6 +67,10 @@ bool kv_pages_need_eviction(const struct kv_pages *pages);
  * Return NULL if no page is full or this page has no more entries. A finished page moves to the
  * back of the list of full pages, so the next call scans the next oldest page. */
 struct kv_entry *kv_pages_scan_next(struct kv_pages *pages);
+
+/** If a scan of the oldest full page has not begun and would free less than an eighth of it, move
+ * the page to the back of the list and return true. */
+bool kv_pages_skip_dense(struct kv_pages *pages);
 
 /** Allocate and prefault @bytes of spare pages, like kv_pool_prefault. */
 void kv_pages_prefault(struct kv_pages *pages, uint64_t bytes);

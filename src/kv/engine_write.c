@@ -18,6 +18,7 @@ enum {
     TTL_TEXT_BYTES = 24,
     KEY_PRINT_BYTES_MAX = 40,
     RECORD_OVERHEAD_BYTES = 16, /* Approximate encoding overhead of a record. */
+    KEY_BYTES_TYPICAL = 128, /* Memory for one key in a table or an index. */
     CAPACITY_KEPT_MAX = 256,    /* The buffers of a write with more changes are freed at its end. */
     PRUNE_INTERVAL = 256,       /* A replay frees overwritten versions after this many records. */
 };
@@ -93,6 +94,9 @@ enum pyr_err kv_engine_begin(struct kv_engine *engine,
     write->bytes = 0;
     write->depends_on_end = 0;
     write->now_ms = now_ms;
+    if (change_count > KV_SWEEP_MAX) { /* Values cannot be evicted in the middle of a write. */
+        kv_values_make_space(engine->table, change_count * KEY_BYTES_TYPICAL * (1 + engine->index_count));
+    }
     if (change_count <= write->capacity) {
         return PYR_OK;
     }
@@ -360,10 +364,10 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
     if (err != PYR_OK) {
         return err;
     }
-    if (live && live->value_bytes != sizeof(int64_t)) {
+    if (live && kv_entry_value_bytes(live) != sizeof(int64_t)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "the value is not a counter: it has %" PRIu32 " bytes instead of 8",
-                       live->value_bytes);
+                       "the value is not a counter: it has %zu bytes instead of 8",
+                       kv_entry_value_bytes(live));
     }
     int64_t number = live ? (int64_t)get_be64(kv_entry_value(live).data) : 0;
     int64_t sum = 0;
@@ -425,6 +429,7 @@ enum pyr_err kv_engine_apply(struct kv_engine *engine,
         bool has_overflowed = __builtin_add_overflow(record->timestamp, ttl_ms, &change.expiry_ms);
         change.expiry_ms = has_overflowed ? 0 : change.expiry_ms; /* On overflow, never expire. */
     }
+    kv_values_make_space(engine->table, 0);
     struct kv_staged staged;
     enum pyr_err err = stage_change(engine, &change, &staged, reterr);
     if (err == PYR_OK) {

@@ -23,6 +23,7 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/endian.h"
 
 /* The version (log offset) of an entry whose record is not appended yet. It is above every version
  * that readers can see. */
@@ -37,7 +38,8 @@ struct kv_entry {
     uint32_t is_deleted : 1; /* The entry is a tombstone. */
     uint32_t has_older  : 1; /* Has a link to the key's previous version. */
     uint32_t has_expiry : 1; /* Has an expiry time. */
-    uint32_t has_uses   : 1; /* Has an access counter for eviction (cache tables only). */
+    uint32_t has_uses   : 1; /* Has an access counter for eviction (see kv/cache.c). */
+    uint32_t is_on_disk : 1; /* Holds a summary in place of the value; see kv/values.h. */
     uint8_t data[];
 };
 
@@ -49,7 +51,13 @@ static inline struct bytes kv_entry_key(const struct kv_entry *entry)
     return (struct bytes){.data = entry->data, .count = entry->key_bytes};
 }
 
-/** Return a view of the value of @entry. */
+/** Return the size of the value of @entry, even if the value is on disk. */
+static inline size_t kv_entry_value_bytes(const struct kv_entry *entry)
+{
+    return entry->is_on_disk ? get_le32(entry->data + entry->key_bytes) : entry->value_bytes;
+}
+
+/** Return a view of the value of @entry, or of its summary if the value is on disk. */
 static inline struct bytes kv_entry_value(const struct kv_entry *entry)
 {
     return (struct bytes){.data = entry->data + entry->key_bytes, .count = entry->value_bytes};

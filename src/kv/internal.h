@@ -7,6 +7,7 @@
 
 #include "kv/hash_index.h"
 #include "kv/table.h"
+#include "kv/values.h"
 
 /* The version limit of a reader that sees the latest data rather than a pinned snapshot. */
 #define KV_NOT_PINNED INT64_MAX
@@ -18,6 +19,22 @@ struct kv_cache_tuner {
     uint64_t examined;
     uint64_t hits; /* Hit and miss counts when resizing the cache was last considered. */
     uint64_t misses;
+};
+
+#define KV_FREQUENCY_MAX 15U
+
+/* The state of the value cache; see values.c. */
+struct kv_values {
+    uint64_t cached; /* Entries in pages that have not been retired. */
+    uint64_t cached_bytes;
+    uint64_t on_disk;
+    uint64_t admitted;
+    uint64_t allocated_bytes; /* Since the last call of kv_values_make_space. */
+    uint64_t period_misses;
+    uint32_t victim_frequency; /* Values that are read at most this often are evicted. */
+    uint32_t field_count;
+    struct kv_field fields[KV_FIELDS_MAX];
+    uint8_t summary[sizeof(uint32_t) + KV_FIELDS_MAX * (sizeof(uint16_t) + KV_FIELD_BYTES_MAX)];
 };
 
 struct kv_table {
@@ -35,6 +52,8 @@ struct kv_table {
     _Atomic uint16_t *removed;
     size_t removed_count;
     const char *name;
+    struct kv_values *values; /* NULL unless the table is larger than memory. */
+    _Atomic uint32_t period;  /* Read frequencies are halved each time that this advances. */
 
     /* Only the writing thread uses this and the following fields. */
     _Alignas(KV_CACHE_LINE) struct kv_pool pool;
@@ -88,6 +107,39 @@ void kv_table_count_use(const struct kv_table *table,
                         uint64_t hash,
                         const struct kv_entry *newest,
                         const struct kv_entry *entry);
+
+/** Create the entry for @change, linked to the previous version @older (or NULL). Returns NULL if
+ * out of memory. With @use_reserve, the entry may exceed the table's limit (KV-5). */
+struct kv_entry *kv_table_make_entry(struct kv_table *table,
+                                     const struct kv_change *change,
+                                     struct kv_entry *older,
+                                     bool use_reserve);
+
+/** Return whether @entry can be moved in memory: it has no older version and is not in the queue of
+ * entries whose older versions await freeing. */
+bool kv_table_is_movable(const struct kv_table *table, const struct kv_entry *entry);
+
+/** Set up the value cache of @table. Return false if out of memory. */
+MUST_CHECK bool kv_values_init(struct kv_table *table);
+
+/** Like kv_table_make_entry, but leave the value on disk unless the value cache admits it. */
+struct kv_entry *kv_values_make_entry(struct kv_table *table,
+                                      const struct kv_change *change,
+                                      struct kv_entry *older);
+
+/** Return how often the key of @entry (may be NULL) was read recently. Thread-safe. */
+uint8_t kv_values_frequency(const struct kv_table *table, const struct kv_entry *entry);
+
+/** Set the read frequency of @entry, up to KV_FREQUENCY_MAX. Thread-safe. */
+void kv_values_set_frequency(const struct kv_table *table,
+                             const struct kv_entry *entry,
+                             uint32_t frequency);
+
+/** Return a hash of the fields in the summaries of @table, or 0 if it has no value cache. */
+uint32_t kv_values_fingerprint(const struct kv_table *table);
+
+/** Return whether the untrusted @summary is well formed for @table. */
+bool kv_values_is_summary(const struct kv_table *table, struct bytes summary);
 
 /** Replace the entry @from with @to in the hash index and, if there is one, the ordered index. The
  * two entries have the same key, whose hash is @hash. */

@@ -7,16 +7,23 @@
 
 #define SECONDARY_KEY_BYTES_MAX (KV_FIELD_BYTES_MAX + KV_KEY_BYTES_MAX)
 
-/* Build a secondary index key in @out: the indexed field of @value, followed by the primary @key.
- * Store the field's length in @head. If @value has no such field, the result's `data` is NULL. */
+/* Build a secondary index key in @out: the indexed field of @change, followed by its key.
+ * Store the field's length in @head. If there is no such field, the result's `data` is NULL. */
 static struct bytes make_key(const struct kv_secondary *secondary,
-                             struct bytes key,
-                             struct bytes value,
+                             const struct kv_change *change,
                              uint8_t *out,
                              uint8_t head[sizeof(uint16_t)])
 {
+    struct bytes key = change->key;
     ASSERT(key.count <= KV_KEY_BYTES_MAX);
-    size_t bytes = kv_field_extract(&secondary->field, value, out);
+    size_t bytes = 0;
+    if (change->is_on_disk) { /* KV-30 */
+        struct bytes field = kv_values_field(change->value, secondary->field_number);
+        bytes = field.count;
+        memcpy(out, field.data, bytes);
+    } else {
+        bytes = kv_field_extract(&secondary->field, change->value, out);
+    }
     if (bytes == 0) {
         return (struct bytes){NULL, 0};
     }
@@ -25,6 +32,14 @@ static struct bytes make_key(const struct kv_secondary *secondary,
         memcpy(out + bytes, key.data, key.count);
     }
     return (struct bytes){out, bytes + key.count};
+}
+
+static struct kv_change change_of(const struct kv_entry *entry)
+{
+    return (struct kv_change){.key = kv_entry_key(entry),
+                              .value = kv_entry_value(entry),
+                              .is_deletion = entry->is_deleted,
+                              .is_on_disk = entry->is_on_disk};
 }
 
 struct bytes kv_secondary_primary_key(const struct kv_entry *entry)
@@ -46,12 +61,12 @@ enum pyr_err kv_secondary_stage(struct kv_secondary *secondary,
     struct bytes new_key = {NULL, 0};
     *ret_staged = (struct kv_secondary_staged){.removed = NULL};
     if (older && !older->is_deleted) {
-        old_key =
-            make_key(secondary, change->key, kv_entry_value(older), secondary->scratch, heads[0]);
+        const struct kv_change old = change_of(older);
+        old_key = make_key(secondary, &old, secondary->scratch, heads[0]);
     }
     if (!change->is_deletion) {
-        new_key = make_key(secondary, change->key, change->value,
-                           secondary->scratch + SECONDARY_KEY_BYTES_MAX, heads[1]);
+        new_key =
+            make_key(secondary, change, secondary->scratch + SECONDARY_KEY_BYTES_MAX, heads[1]);
     }
     if (old_key.data && new_key.data && bytes_equal(old_key, new_key)) {
         return PYR_OK;
@@ -95,9 +110,7 @@ static enum pyr_err index_entry(struct kv_secondary *secondary,
                                 struct pyr_error *reterr)
 {
     ASSERT(kv_entry_version(entry) < KV_VERSION_NONE);
-    const struct kv_change change = {.key = kv_entry_key(entry),
-                                     .value = kv_entry_value(entry),
-                                     .is_deletion = entry->is_deleted};
+    const struct kv_change change = change_of(entry);
     struct kv_secondary_staged staged;
     enum pyr_err err = kv_secondary_stage(secondary, NULL, &change, &staged, reterr);
     if (err == PYR_OK) {
@@ -107,7 +120,7 @@ static enum pyr_err index_entry(struct kv_secondary *secondary,
 }
 
 enum pyr_err kv_secondary_build(struct kv_secondary *secondary,
-                                const struct kv_table *table,
+                                struct kv_table *table,
                                 struct pyr_error *reterr)
 {
     ASSERT(table->staged == 0);
@@ -115,6 +128,7 @@ enum pyr_err kv_secondary_build(struct kv_secondary *secondary,
     struct kv_entry *entries[KV_ITER_STEP_MAX];
     enum pyr_err err = PYR_OK;
     while (!walk.is_done && err == PYR_OK) {
+        kv_values_make_space(table, 0);
         size_t count = kv_index_iter_next(&table->index, &walk, entries);
         for (size_t index = 0; index < count && err == PYR_OK; index++) {
             err = index_entry(secondary, entries[index], reterr);
@@ -137,6 +151,7 @@ enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
                                              .bytes_max = bytes_max,
                                              .is_ordered = true,
                                              .primary = table};
+    secondary->field_number = kv_values_add_field(table, &secondary->field);
     secondary->scratch = io_alloc_raw(io, 2 * SECONDARY_KEY_BYTES_MAX, 1);
     if (!secondary->scratch) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a secondary index");

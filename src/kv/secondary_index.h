@@ -24,6 +24,7 @@
 
 struct kv_secondary {
     struct kv_field field;
+    uint32_t field_number; /* Position of the field in the summary of a value on disk. */
     /* The table that holds the index. An entry's key is the indexed field followed by the primary
      * key, and its value is the length of that field. */
     struct kv_table *table;
@@ -48,7 +49,7 @@ MUST_CHECK enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
 /** Fill the empty index from the keys of its primary @table, which must all be visible. Can fail
  * with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err kv_secondary_build(struct kv_secondary *secondary,
-                                           const struct kv_table *table,
+                                           struct kv_table *table,
                                            struct pyr_error *reterr);
 
 /** Free @secondary. Call this before destroying the primary table. Safe on a zeroed struct. */

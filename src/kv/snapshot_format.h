@@ -21,6 +21,9 @@
  * Keys are stored in the order that loads fastest: key order for an ordered table, and otherwise
  * hash order (the seed is stored in the file).
  *
+ * A table that is larger than memory saves its entries as they are, with their read frequencies.
+ * Loading the snapshot therefore also prewarms the value cache (kv/values.h).
+ *
  * A snapshot writer or reader is used by one thread, which need not be the table's writer, and
  * buffers one block. The file format is described in docs/reference/formats/table.md.
  *
@@ -57,9 +60,11 @@ struct kv_snapshot_header {
     /* Checksum of the last block. Each block's checksum is seeded with the previous one, so this
      * covers all blocks. */
     uint64_t checksum;
+    /* If some values are omitted, a hash of the indexed fields that replace them; otherwise 0. */
+    uint32_t fields;
 };
 
-/* Writes a snapshot. All fields except offset and bytes are private. */
+/* Writes a snapshot. All fields except offset, bytes and block_bytes are private. */
 struct kv_snapshot_writer {
     struct io *io;
     const struct kv_table *table;
@@ -68,14 +73,15 @@ struct kv_snapshot_writer {
     char temp_path[PATH_BYTES_MAX];
     struct io_file *file;
     struct kv_index_iter iter; /* The writer's scan position, if the table is unordered. */
-    struct kv_cursor cursor;   /* Position in an ordered table. */
+    uint8_t *last_key;         /* Position in an ordered table. */
+    size_t last_key_bytes;
     bool has_started;
     struct bytes_mut block;
+    size_t block_bytes; /* A block is complete once it has this size. */
     size_t block_used;
     uint32_t block_entries;
     int64_t bytes_synced;
-    uint64_t entries;
-    uint64_t checksum;
+    struct kv_snapshot_header header;
     int64_t offset; /* Log offset up to which writes were visible when the snapshot began. */
     int64_t bytes;  /* Bytes written so far. */
 };
@@ -89,10 +95,10 @@ struct kv_snapshot_reader {
 
 /**
  * Start writing a snapshot of @table to @path. @slot is the per-reader state (kv_table_add_reader)
- * used to read @table. It must not be used for anything else until the writer is closed.
+ * used to read @table. It is released after each block.
  *
  * The caller must call kv_snapshot_writer_close, even after an error. Can fail with
- * PYR_ERR_NO_MEMORY or an I/O error.
+ * PYR_ERR_NO_MEMORY. Does no I/O.
  */
 MUST_CHECK enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
                                                 const struct kv_table *table,
@@ -100,7 +106,17 @@ MUST_CHECK enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *write
                                                 const char *path,
                                                 struct pyr_error *reterr);
 
-/** Write the next block, and set @ret_is_done if it was the last. Blocks on I/O. */
+/** Copy the next block's entries from the table, and set @ret_is_done if they are the last. Does no
+ * I/O. No later call but this one uses the table. Can fail with PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err kv_snapshot_writer_fill(struct kv_snapshot_writer *writer,
+                                                bool *ret_is_done,
+                                                struct pyr_error *reterr);
+
+/** Write the block that was filled last. Blocks on I/O. */
+MUST_CHECK enum pyr_err kv_snapshot_writer_flush(struct kv_snapshot_writer *writer,
+                                                 struct pyr_error *reterr);
+
+/** Fill and write the next block, and set @ret_is_done if it was the last. Blocks on I/O. */
 MUST_CHECK enum pyr_err kv_snapshot_writer_step(struct kv_snapshot_writer *writer,
                                                 bool *ret_is_done,
                                                 struct pyr_error *reterr);
@@ -127,8 +143,9 @@ MUST_CHECK enum pyr_err kv_snapshot_reader_open(struct kv_snapshot_reader *reade
                                                 struct pyr_error *reterr);
 
 /** Load the snapshot into the empty @table and make its keys visible to readers. This is fastest if
- * @table uses the hash seed that is stored in the snapshot. After an error (PYR_ERR_CORRUPT or
- * PYR_ERR_NO_MEMORY), the table must be discarded. */
+ * @table uses the hash seed that is stored in the snapshot. After an error (PYR_ERR_CORRUPT,
+ * PYR_ERR_NO_MEMORY, or PYR_ERR_VERSION if it omits values that @table needs), the table must be
+ * discarded. */
 MUST_CHECK enum pyr_err kv_snapshot_reader_load(struct kv_snapshot_reader *reader,
                                                 struct kv_table *table,
                                                 struct pyr_error *reterr);
@@ -138,7 +155,10 @@ void kv_snapshot_reader_close(struct kv_snapshot_reader *reader);
 
 /* -- Encoding -- */
 
-#define KV_SNAPSHOT_HAS_EXPIRY (UINT32_C(1) << 31) /* Flag in an entry's key length field. */
+/* The high bits of an entry's key length field. */
+#define KV_SNAPSHOT_HAS_EXPIRY      (UINT32_C(1) << 31)
+#define KV_SNAPSHOT_IS_ON_DISK      (UINT32_C(1) << 30)
+#define KV_SNAPSHOT_FREQUENCY_SHIFT 24
 
 enum {
     KV_SNAPSHOT_HEADER_BYTES = 96,

@@ -31,11 +31,12 @@ enum pyr_err kv_snapshot_header_decode(const uint8_t *data, struct kv_snapshot_h
                                         .seed = get_le64(data + 56),
                                         .entries = get_le64(data + 64),
                                         .bytes = (int64_t)get_le64(data + 72),
-                                        .checksum = get_le64(data + 80)};
+                                        .checksum = get_le64(data + 80),
+                                        .fields = get_le32(data + 88)};
     memcpy(header.position.log.value, data + 8, LOG_ID_BYTES);
     bool is_valid = get_le32(data + 92) == checksum_crc32c(0, (struct bytes){data, 92}) &&
                     get_le16(data + 4) == 1 && get_le16(data + 6) == 0 &&
-                    get_le32(data + 88) == 0 && header.position.offset_start >= 0 &&
+                    header.position.offset_start >= 0 &&
                     header.position.offset >= header.position.offset_start &&
                     header.position.offset_end >= header.position.offset &&
                     header.bytes >= KV_SNAPSHOT_HEADER_BYTES;
@@ -60,7 +61,8 @@ static bool decode_row(struct bytes *data, int64_t offset, struct row *ret_row)
         return false;
     }
     uint32_t word = get_le32(data->data + 12);
-    size_t key_bytes = word & ~KV_SNAPSHOT_HAS_EXPIRY;
+    size_t key_bytes = word & ~(KV_SNAPSHOT_HAS_EXPIRY | KV_SNAPSHOT_IS_ON_DISK |
+                                KV_FREQUENCY_MAX << KV_SNAPSHOT_FREQUENCY_SHIFT);
     size_t value_bytes = get_le32(data->data + 8);
     size_t key_at =
         KV_SNAPSHOT_ENTRY_BYTES + ((word & KV_SNAPSHOT_HAS_EXPIRY) ? sizeof(uint64_t) : 0);
@@ -70,8 +72,11 @@ static bool decode_row(struct bytes *data, int64_t offset, struct row *ret_row)
         ret_row->version >= offset) {
         return false;
     }
-    ret_row->change = (struct kv_change){.key = {data->data + key_at, key_bytes},
-                                         .value = {data->data + key_at + key_bytes, value_bytes}};
+    ret_row->change =
+        (struct kv_change){.key = {data->data + key_at, key_bytes},
+                           .value = {data->data + key_at + key_bytes, value_bytes},
+                           .is_on_disk = word & KV_SNAPSHOT_IS_ON_DISK,
+                           .frequency = word >> KV_SNAPSHOT_FREQUENCY_SHIFT & KV_FREQUENCY_MAX};
     if (word & KV_SNAPSHOT_HAS_EXPIRY) {
         ret_row->change.expiry_ms = (int64_t)get_le64(data->data + KV_SNAPSHOT_ENTRY_BYTES);
     }
@@ -89,7 +94,9 @@ static bool decode_group(const struct kv_table *table,
 {
     ASSERT(count <= KV_GROUP);
     for (uint32_t index = 0; index < count; index++) {
-        if (!decode_row(data, offset, &ret_rows[index])) {
+        const struct kv_change *change = &ret_rows[index].change;
+        if (!decode_row(data, offset, &ret_rows[index]) ||
+            (change->is_on_disk && !kv_values_is_summary(table, change->value))) {
             return false;
         }
         ret_rows[index].hash = kv_hash(table->seed, ret_rows[index].change.key);
@@ -203,6 +210,12 @@ enum pyr_err kv_snapshot_reader_load(struct kv_snapshot_reader *reader,
 {
     ASSERT(reader->file);
     ASSERT(table->index.count == 0);
+    if (reader->header.fields != 0 && reader->header.fields != kv_values_fingerprint(table)) {
+        return err_set(reterr, PYR_ERR_VERSION,
+                       "the table snapshot omits values, and was written with other indexes");
+    }
+    /* Publish first, because only visible values can be evicted. */
+    kv_table_publish(table, reader->header.position.offset);
     struct bytes_mut buffer = {0};
     int64_t position = KV_SNAPSHOT_HEADER_BYTES;
     uint64_t checksum = 0;
@@ -226,7 +239,6 @@ enum pyr_err kv_snapshot_reader_load(struct kv_snapshot_reader *reader,
                        "cannot load the table snapshot: failed near byte %" PRId64 " of the file",
                        position);
     }
-    kv_table_publish(table, reader->header.position.offset);
     return PYR_OK;
 }
 

@@ -26,6 +26,7 @@ void kv_snapshot_header_encode(uint8_t *data, const struct kv_snapshot_header *h
     put_le64(data + 64, header->entries);
     put_le64(data + 72, (uint64_t)header->bytes);
     put_le64(data + 80, header->checksum);
+    put_le32(data + 88, header->fields);
     put_le32(data + 92, checksum_crc32c(0, (struct bytes){data, 92}));
 }
 
@@ -39,6 +40,9 @@ enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
     *writer = (struct kv_snapshot_writer){.io = table->io,
                                           .table = table,
                                           .slot = slot,
+                                          .block_bytes = KV_SAVED_BLOCK_BYTES,
+                                          .block_used = KV_SNAPSHOT_BLOCK_HEADER_BYTES,
+                                          .header.seed = table->seed,
                                           .bytes = KV_SNAPSHOT_HEADER_BYTES,
                                           .offset = kv_table_visible_end(table)};
     if (bytes + SUFFIX_BYTES > sizeof writer->temp_path) {
@@ -47,37 +51,39 @@ enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
     memcpy(writer->path, path, bytes + 1);
     memcpy(writer->temp_path, path, bytes);
     memcpy(writer->temp_path + bytes, ".new", SUFFIX_BYTES);
-    writer->block.data = io_alloc_raw(table->io, KV_SAVED_BLOCK_BYTES, BLOCK_BYTES);
-    if (!writer->block.data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing a table snapshot");
-    }
-    writer->block.count = KV_SAVED_BLOCK_BYTES;
-    writer->block_used = KV_SNAPSHOT_BLOCK_HEADER_BYTES;
-    /* Remove any temporary file left by a crash, since opening it would not truncate it. */
-    (void)!io_remove(table->io, writer->temp_path);
-    int error =
-        io_open(table->io, writer->temp_path, IO_OPEN_WRITE | IO_OPEN_CREATE, &writer->file);
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "create '%s'", writer->temp_path);
+    writer->last_key = io_alloc_raw(table->io, KV_KEY_BYTES_MAX, 1);
+    return writer->last_key
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing a table snapshot");
 }
 
 /* -- Blocks -- */
 
-static enum pyr_err block_write(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
+static enum pyr_err create_file(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
 {
-    ASSERT(writer->block_used >= KV_SNAPSHOT_BLOCK_HEADER_BYTES);
-    if (writer->block_entries == 0) {
-        return PYR_OK;
+    /* Remove any temporary file left by a crash, since opening it would not truncate it. */
+    (void)!io_remove(writer->io, writer->temp_path);
+    int error =
+        io_open(writer->io, writer->temp_path, IO_OPEN_WRITE | IO_OPEN_CREATE, &writer->file);
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "create '%s'", writer->temp_path);
+}
+
+enum pyr_err kv_snapshot_writer_flush(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
+{
+    enum pyr_err err = writer->file ? PYR_OK : create_file(writer, reterr);
+    if (err != PYR_OK || writer->block_entries == 0) {
+        return err;
     }
     uint8_t *data = writer->block.data;
     put_le32(data + 8, (uint32_t)(writer->block_used - KV_SNAPSHOT_BLOCK_HEADER_BYTES));
     put_le32(data + 12, writer->block_entries);
-    writer->checksum =
-        checksum_hash64(writer->checksum, (struct bytes){data + 8, writer->block_used - 8});
-    put_le64(data, writer->checksum);
+    writer->header.checksum =
+        checksum_hash64(writer->header.checksum, (struct bytes){data + 8, writer->block_used - 8});
+    put_le64(data, writer->header.checksum);
     int error = io_write_whole(writer->io, writer->file, (struct bytes){data, writer->block_used},
                                writer->bytes, false);
     writer->bytes += (int64_t)writer->block_used;
-    writer->entries += writer->block_entries;
+    writer->header.entries += writer->block_entries;
     writer->block_used = KV_SNAPSHOT_BLOCK_HEADER_BYTES;
     writer->block_entries = 0;
     if (error == 0 && writer->bytes - writer->bytes_synced >= KV_SAVED_SYNC_BYTES) {
@@ -88,8 +94,7 @@ static enum pyr_err block_write(struct kv_snapshot_writer *writer, struct pyr_er
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "write '%s'", writer->temp_path);
 }
 
-/* Make space for @bytes by writing the current block, and enlarge the buffer if the entry still
- * does not fit. */
+/* Enlarge the block's buffer, if needed, so that @bytes more fit. */
 static enum pyr_err block_reserve(struct kv_snapshot_writer *writer,
                                   size_t bytes,
                                   struct pyr_error *reterr)
@@ -97,14 +102,13 @@ static enum pyr_err block_reserve(struct kv_snapshot_writer *writer,
     if (writer->block_used + bytes <= writer->block.count) {
         return PYR_OK;
     }
-    enum pyr_err err = block_write(writer, reterr);
-    if (err != PYR_OK || writer->block_used + bytes <= writer->block.count) {
-        return err;
-    }
-    size_t wanted = (size_t)align_up(writer->block_used + bytes, BLOCK_BYTES);
+    size_t wanted = (size_t)align_up(writer->block_used + bytes + writer->block_bytes, BLOCK_BYTES);
     uint8_t *data = io_alloc_raw(writer->io, wanted, BLOCK_BYTES);
     if (!data) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing a table snapshot");
+    }
+    if (writer->block.data) {
+        memcpy(data, writer->block.data, writer->block_used);
     }
     io_free(writer->io, writer->block.data);
     writer->block = (struct bytes_mut){.data = data, .count = wanted};
@@ -125,7 +129,13 @@ static enum pyr_err entry_put(struct kv_snapshot_writer *writer,
     uint8_t *data = writer->block.data + writer->block_used;
     put_le64(data, (uint64_t)kv_entry_version(entry));
     put_le32(data + 8, entry->value_bytes);
-    put_le32(data + 12, entry->key_bytes | (entry->has_expiry ? KV_SNAPSHOT_HAS_EXPIRY : 0));
+    uint32_t flags = (entry->has_expiry ? KV_SNAPSHOT_HAS_EXPIRY : 0) |
+                     (entry->is_on_disk ? KV_SNAPSHOT_IS_ON_DISK : 0);
+    uint32_t frequency = kv_values_frequency(writer->table, entry);
+    put_le32(data + 12, entry->key_bytes | frequency << KV_SNAPSHOT_FREQUENCY_SHIFT | flags);
+    if (entry->is_on_disk && writer->header.fields == 0) {
+        writer->header.fields = kv_values_fingerprint(writer->table);
+    }
     if (entry->has_expiry) {
         put_le64(data + KV_SNAPSHOT_ENTRY_BYTES, (uint64_t)kv_entry_expiry_ms(entry));
     }
@@ -136,28 +146,6 @@ static enum pyr_err entry_put(struct kv_snapshot_writer *writer,
 }
 
 /* -- Iteration -- */
-
-/* Return the next entries in key order; the counterpart of kv_index_iter_next for ordered
- * tables. */
-static size_t next_in_key_order(struct kv_snapshot_writer *writer, struct kv_entry **ret_entries)
-{
-    ASSERT(writer->table->is_ordered);
-    const struct kv_order *order = &writer->table->order;
-    size_t count = 0;
-    while (count < KV_ITER_STEP_MAX && !writer->iter.is_done) {
-        if (writer->has_started) {
-            kv_order_step(order, &writer->cursor, false);
-        } else {
-            kv_order_seek(order, (struct bytes){NULL, 0}, KV_SEEK_AT_OR_AFTER, &writer->cursor);
-        }
-        writer->has_started = true;
-        writer->iter.is_done = !writer->cursor.entry;
-        if (writer->cursor.entry) {
-            ret_entries[count++] = bytes_unconst(writer->cursor.entry);
-        }
-    }
-    return count;
-}
 
 /* Return the version of @entry's key that belongs in the snapshot. Returns NULL if the key is
  * deleted, or has only versions that the log replay will supply (KV-14). */
@@ -170,21 +158,32 @@ static const struct kv_entry *version_to_write(const struct kv_snapshot_writer *
     return entry && !entry->is_deleted ? entry : NULL;
 }
 
-enum pyr_err kv_snapshot_writer_step(struct kv_snapshot_writer *writer,
-                                     bool *ret_is_done,
-                                     struct pyr_error *reterr)
+static enum pyr_err fill_in_key_order(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
 {
-    ASSERT(writer->file);
+    const struct kv_order *order = &writer->table->order;
+    struct kv_cursor cursor;
+    kv_order_seek(order, (struct bytes){writer->last_key, writer->last_key_bytes},
+                  writer->has_started ? KV_SEEK_AFTER : KV_SEEK_AT_OR_AFTER, &cursor);
+    writer->has_started = true;
+    for (; cursor.entry; kv_order_step(order, &cursor, false)) {
+        const struct kv_entry *entry = version_to_write(writer, cursor.entry);
+        enum pyr_err err = entry ? entry_put(writer, entry, reterr) : PYR_OK;
+        if (err != PYR_OK || writer->block_used >= writer->block_bytes) {
+            writer->last_key_bytes = cursor.entry->key_bytes;
+            memcpy(writer->last_key, cursor.entry->data, writer->last_key_bytes);
+            return err;
+        }
+    }
+    writer->iter.is_done = true;
+    return PYR_OK;
+}
+
+static enum pyr_err fill_in_hash_order(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
+{
     struct kv_entry *entries[KV_ITER_STEP_MAX];
-    const struct kv_table *table = writer->table;
-    int64_t before = writer->bytes;
     enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && writer->bytes == before && !writer->iter.is_done) {
-        uint64_t epoch = kv_epochs_read_begin(&table->epochs, writer->slot);
-        size_t count = table->is_ordered
-                           ? next_in_key_order(writer, entries)
-                           : kv_index_iter_next(&table->index, &writer->iter, entries);
-        kv_epochs_read_end(writer->slot, epoch);
+    while (err == PYR_OK && writer->block_used < writer->block_bytes && !writer->iter.is_done) {
+        size_t count = kv_index_iter_next(&writer->table->index, &writer->iter, entries);
         for (size_t index = 0; index < count; index++) {
             __builtin_prefetch(entries[index]);
         }
@@ -193,12 +192,28 @@ enum pyr_err kv_snapshot_writer_step(struct kv_snapshot_writer *writer,
             err = entry ? entry_put(writer, entry, reterr) : PYR_OK;
         }
     }
-    if (err == PYR_OK && writer->iter.is_done) {
-        kv_epochs_set_idle(writer->slot);
-        err = block_write(writer, reterr);
-    }
+    return err;
+}
+
+enum pyr_err kv_snapshot_writer_fill(struct kv_snapshot_writer *writer,
+                                     bool *ret_is_done,
+                                     struct pyr_error *reterr)
+{
+    (void)kv_epochs_read_begin(&writer->table->epochs, writer->slot);
+    enum pyr_err err = writer->table->is_ordered ? fill_in_key_order(writer, reterr)
+                                                 : fill_in_hash_order(writer, reterr);
+    /* The table must be able to reuse memory while the block is being written. */
+    kv_epochs_set_idle(writer->slot);
     *ret_is_done = writer->iter.is_done;
     return err;
+}
+
+enum pyr_err kv_snapshot_writer_step(struct kv_snapshot_writer *writer,
+                                     bool *ret_is_done,
+                                     struct pyr_error *reterr)
+{
+    enum pyr_err err = kv_snapshot_writer_fill(writer, ret_is_done, reterr);
+    return err == PYR_OK ? kv_snapshot_writer_flush(writer, reterr) : err;
 }
 
 /* -- Finishing -- */
@@ -224,12 +239,9 @@ enum pyr_err kv_snapshot_writer_finish(struct kv_snapshot_writer *writer,
     ASSERT(position->offset_end >= writer->offset);
 
     uint8_t data[KV_SNAPSHOT_HEADER_BYTES];
-    const struct kv_snapshot_header header = {.position = *position,
-                                              .seed = writer->table->seed,
-                                              .entries = writer->entries,
-                                              .bytes = writer->bytes,
-                                              .checksum = writer->checksum};
-    kv_snapshot_header_encode(data, &header);
+    writer->header.position = *position;
+    writer->header.bytes = writer->bytes;
+    kv_snapshot_header_encode(data, &writer->header);
     int error =
         io_write_whole(writer->io, writer->file, (struct bytes){data, sizeof data}, 0, false);
     if (error == 0 && !MUTANT(kv_renames_unsynced)) {
@@ -250,7 +262,7 @@ enum pyr_err kv_snapshot_writer_finish(struct kv_snapshot_writer *writer,
 
 void kv_snapshot_writer_close(struct kv_snapshot_writer *writer)
 {
-    kv_epochs_set_idle(writer->slot);
+    io_free(writer->io, writer->last_key);
     io_free(writer->io, writer->block.data);
     io_close(writer->io, writer->file);
     if (writer->temp_path[0] != '\0') {

@@ -32,15 +32,17 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
     if (options->primary) {
         kv_pool_set_parent(&table->pool, &options->primary->pool);
     }
-    if (options->is_cache) {
+    bool has_pages = options->is_cache || options->is_larger_than_memory;
+    if (has_pages) {
         ASSERT(!options->primary);
         kv_pages_init(&table->pages, &table->pool);
     }
     kv_epochs_init(&table->epochs, &table->pool, &table->pages);
     table->prune_queue = (struct kv_queue){.pool = &table->pool};
     atomic_init(&table->visible_end, 0);
-    bool is_created = kv_index_init(&table->index, &table->pool, &table->epochs);
-    if (!is_created || (options->is_cache && !kv_table_init_lookups(table, options->name)) ||
+    bool is_created = kv_index_init(&table->index, &table->pool, &table->epochs) &&
+                      (!options->is_larger_than_memory || kv_values_init(table));
+    if (!is_created || (has_pages && !kv_table_init_lookups(table, options->name)) ||
         (options->is_ordered && !kv_order_init(&table->order, &table->pool, &table->epochs))) {
         kv_table_destroy(table);
         return err_set(
@@ -58,6 +60,7 @@ void kv_table_destroy(struct kv_table *table)
     if (table) {
         usage_unregister(table->io, &table->source);
         io_free(table->io, table->removed);
+        io_free(table->io, table->values);
         kv_pages_deinit(&table->pages);
         kv_pool_deinit(&table->pool);
         io_free(table->io, table);
@@ -71,33 +74,51 @@ const struct kv_entry *kv_table_newest(const struct kv_table *table, struct byte
     return kv_index_find(&table->index, kv_hash(table->seed, key), key);
 }
 
-/* Allocate memory for an entry. A table that is used as a cache appends its entries to pages, which
- * are reclaimed only as a whole. Tombstones are short-lived and would leave holes in those pages,
- * so they always come from table->pool. */
-static void *alloc_entry(struct kv_table *table, size_t bytes, bool is_tombstone)
-{
-    return table->pages.pool && !is_tombstone ? kv_pages_alloc(&table->pages, bytes, false)
-                                              : kv_pool_alloc(&table->pool, bytes, is_tombstone);
-}
-
 void kv_table_prefetch(const struct kv_table *table, struct bytes key)
 {
     kv_index_prefetch(&table->index, kv_hash(table->seed, key));
 }
 
-/* Create the entry for @change, linked to the previous version @older (or NULL). Returns NULL if
- * out of memory. A tombstone eventually frees memory, so it may exceed the table's limit. */
-static struct kv_entry *make_entry(struct kv_table *table,
-                                   const struct kv_change *change,
-                                   struct kv_entry *older)
+static bool is_paged(const struct kv_entry *entry)
+{
+    return entry->has_uses && !entry->is_on_disk;
+}
+
+/* Count @entry as added to the table (@sign is 1) or as removed from it (@sign is -1). */
+static void count_entry(struct kv_table *table, const struct kv_entry *entry, int sign)
+{
+    table->expiring_count += (uint64_t)(entry->has_expiry ? sign : 0);
+    if (table->values && entry->is_on_disk) {
+        table->values->on_disk += (uint64_t)sign;
+    } else if (table->values && entry->has_uses) {
+        table->values->cached += (uint64_t)sign;
+        table->values->cached_bytes +=
+            (uint64_t)sign * align_up(kv_entry_bytes(entry), sizeof *entry);
+    }
+}
+
+/* Return whether the entry for @change takes part in eviction. Tombstones are short-lived and would
+ * leave holes in the pages of a cache, so they always come from table->pool. */
+static bool is_evictable(const struct kv_table *table, const struct kv_change *change)
+{
+    return table->pages.pool && !change->is_deletion &&
+           (!table->values || change->is_on_disk || change->value.count > KV_VALUE_BYTES_RESIDENT);
+}
+
+struct kv_entry *kv_table_make_entry(struct kv_table *table,
+                                     const struct kv_change *change,
+                                     struct kv_entry *older,
+                                     bool use_reserve)
 {
     size_t value_bytes = change->is_deletion ? 0 : change->value.count;
-    bool has_uses = table->pages.pool && !change->is_deletion;
+    bool has_uses = is_evictable(table, change);
     size_t bytes = align_up(change->key.count + value_bytes + has_uses, sizeof(uint64_t));
     size_t expiry_at = bytes + (older ? sizeof(void *) : 0);
     size_t total_bytes =
         sizeof(struct kv_entry) + expiry_at + (change->expiry_ms != 0 ? sizeof(int64_t) : 0);
-    struct kv_entry *entry = alloc_entry(table, total_bytes, change->is_deletion);
+    struct kv_entry *entry = has_uses && !change->is_on_disk
+                                 ? kv_pages_alloc(&table->pages, total_bytes, use_reserve)
+                                 : kv_pool_alloc(&table->pool, total_bytes, use_reserve);
     if (!entry) {
         return NULL;
     }
@@ -108,8 +129,10 @@ static struct kv_entry *make_entry(struct kv_table *table,
     entry->has_older = older != NULL;
     entry->has_expiry = change->expiry_ms != 0;
     entry->has_uses = has_uses;
+    entry->is_on_disk = change->is_on_disk;
     if (has_uses) {
         atomic_init(kv_entry_uses(entry), 0);
+        kv_values_set_frequency(table, entry, change->frequency);
     }
     if (change->key.count > 0) {
         memcpy(entry->data, change->key.data, change->key.count);
@@ -120,9 +143,24 @@ static struct kv_entry *make_entry(struct kv_table *table,
     if (older) {
         atomic_init(kv_entry_older_link(entry), older);
     }
-    table->expiring_count += entry->has_expiry;
+    count_entry(table, entry, 1);
     if (change->expiry_ms != 0) {
         memcpy(entry->data + expiry_at, &change->expiry_ms, sizeof change->expiry_ms);
+    }
+    return entry;
+}
+
+/* Create the entry for a write. A tombstone eventually frees memory, so it may exceed the limit. */
+static struct kv_entry *make_entry(struct kv_table *table,
+                                   const struct kv_change *change,
+                                   struct kv_entry *older)
+{
+    struct kv_entry *entry = table->values && is_evictable(table, change)
+                                 ? kv_values_make_entry(table, change, older)
+                                 : kv_table_make_entry(table, change, older, change->is_deletion);
+    struct kv_values *values = table->primary ? table->primary->values : table->values;
+    if (values && entry) {
+        values->allocated_bytes += kv_entry_bytes(entry);
     }
     return entry;
 }
@@ -171,9 +209,9 @@ void kv_table_replace(struct kv_table *table,
 void kv_table_retire(struct kv_table *table, struct kv_entry *entry)
 {
     ASSERT(table->expiring_count >= entry->has_expiry);
-    table->expiring_count -= entry->has_expiry;
+    count_entry(table, entry, -1);
     size_t bytes = (size_t)entry->key_bytes + entry->value_bytes;
-    if (entry->has_uses) {
+    if (is_paged(entry)) {
         kv_epochs_retire_paged(&table->epochs, entry, bytes);
     } else {
         kv_epochs_retire(&table->epochs, entry, bytes);
@@ -185,8 +223,8 @@ static bool add_to_indexes(struct kv_table *table, uint64_t hash, struct kv_entr
 {
     ASSERT(!entry->has_older);
     if (!kv_index_add(&table->index, hash, entry)) {
-        table->expiring_count -= entry->has_expiry;
-        if (entry->has_uses) {
+        count_entry(table, entry, -1);
+        if (is_paged(entry)) {
             kv_pages_free(&table->pages, entry);
         } else {
             kv_pool_free(&table->pool, entry);
@@ -239,7 +277,7 @@ enum pyr_err kv_table_stage(struct kv_table *table,
     if (!entry) {
         /* Retry: readers may have finished with memory that is waiting to be freed. */
         kv_epochs_collect(&table->epochs, true);
-        kv_pages_trim(&table->pages);
+        kv_pages_trim(table->primary ? &table->primary->pages : &table->pages);
         entry = stage(table, change);
     }
     if (!entry) {
@@ -264,6 +302,10 @@ enum pyr_err kv_table_restore(struct kv_table *table,
         return PYR_ERR_CORRUPT; /* KV-8 */
     }
     kv_epochs_collect(&table->epochs, false);
+    if (table->values) {
+        kv_values_make_space(table, 0);
+        kv_pages_trim(&table->pages);
+    }
     struct kv_entry *entry = reserve(table) ? make_entry(table, change, NULL) : NULL;
     if (!entry) {
         return PYR_ERR_NO_MEMORY;
@@ -353,12 +395,8 @@ void kv_table_publish(struct kv_table *table, int64_t offset_end)
     }
 }
 
-/* Return the log offset below which overwritten values can be freed. This is the offset of the
- * oldest snapshot that a reader holds, or `visible_end` if there is none. A secondary index uses
- * its primary table's offset, because readers of the index also hold a snapshot of that table. */
-static int64_t prune_horizon(const struct kv_table *pruned_table)
+int64_t kv_table_horizon(const struct kv_table *table)
 {
-    const struct kv_table *table = pruned_table->primary ? pruned_table->primary : pruned_table;
     int64_t offset = atomic_load_explicit(&table->visible_end, memory_order_acquire);
     uint32_t slot_count =
         table->pinned > 0 && !MUTANT(kv_settles_pinned) ? table->epochs.slots_used : 0;
@@ -394,7 +432,8 @@ void kv_table_prune(struct kv_table *table)
      * would need the version that it replaced. */
     ASSERT(table->staged == 0);
 
-    int64_t offset = prune_horizon(table);
+    /* Readers of a secondary index also hold a snapshot of its primary table. */
+    int64_t offset = kv_table_horizon(table->primary ? table->primary : table);
     const struct kv_queue_item *item = kv_queue_first(&table->prune_queue);
     while (item && item->number < offset &&
            kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_PER_CHANGE)) {
@@ -402,6 +441,9 @@ void kv_table_prune(struct kv_table *table)
         kv_queue_pop(&table->prune_queue);
         prune_entry(table, entry);
         item = kv_queue_first(&table->prune_queue);
+    }
+    if (table->values) {
+        kv_values_make_space(table, 0);
     }
 }
 
@@ -426,6 +468,8 @@ void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
         .evicted = table->evicted,
         .reinserted = table->reinserted,
         .bytes_target = table->pages.bytes_target,
+        .values_on_disk = table->values ? table->values->on_disk : 0,
+        .values_admitted = table->values ? table->values->admitted : 0,
     };
     for (uint32_t index = 0; index < table->epochs.slots_used; index++) {
         const struct kv_reader_slot *slot = &table->epochs.slots[index];

@@ -49,6 +49,7 @@ struct kv_table_options {
     bool is_ordered;    /* Also maintain an ordered index. */
     bool is_cache;      /* Allow eviction; see kv_table_find_cold. */
     bool can_discard;   /* Allow kv_table_discard. */
+    bool is_larger_than_memory; /* Evict values, but keep their keys; see kv/values.h. */
     const char *name;   /* Names a cache in traces, and must outlive it. May be NULL. */
     /* For a secondary index, its primary table; otherwise NULL. The index shares the primary's
      * memory limit and must be destroyed before the primary. It keeps old versions of its entries
@@ -62,6 +63,8 @@ struct kv_change {
     struct bytes value;
     bool is_deletion;
     int64_t expiry_ms; /* Wall-clock expiry time; 0 for never. */
+    bool is_on_disk;   /* Internal: `value` is a summary (kv/values.h). */
+    uint8_t frequency; /* Internal: how often the key is read. */
 };
 
 struct kv_table_stat {
@@ -77,6 +80,9 @@ struct kv_table_stat {
     uint64_t evicted;
     uint64_t reinserted;
     uint64_t bytes_target; /* Eviction keeps the cache's memory below this. */
+    /* In a table that is larger than memory, `hits`, `misses` and `evicted` count values. */
+    uint64_t values_on_disk;
+    uint64_t values_admitted; /* Values that were cached after a read from the log. */
 };
 
 /** Create an empty table. The caller must free it with kv_table_destroy. Can fail with
@@ -166,9 +172,12 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
  * table must have no readers and no write in progress. */
 bool kv_table_defragment(struct kv_table *table);
 
-/** Remove the old versions and tombstones that no reader can need. No write may be in progress
- * (staged). */
+/** Remove the old versions and tombstones that no reader can need, and evict values if the table is
+ * larger than memory. No write may be in progress (staged). */
 void kv_table_prune(struct kv_table *table);
+
+/** Return the lowest log offset at which a reader sees @table, or will see it in the future. */
+int64_t kv_table_horizon(const struct kv_table *table);
 
 /** Register a reader of @table and return its per-reader state, or NULL if there are already
  * KV_READERS_MAX readers. Free the state with kv_table_remove_reader. */

@@ -15,3 +15,6 @@ test('kv_readers', executable('test_kv_readers', files('test_readers.c'),
 test('kv_snapshot', executable('test_kv_snapshot', files('test_snapshot.c'),
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [kv_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
+test('kv_values', executable('test_kv_values', files('test_values.c'),
+  include_directories: include_directories('..'), implicit_include_directories: false,
+  dependencies: [kv_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')

@@ -148,7 +148,7 @@ static int64_t write_snapshot(struct fixture *fixture, int count, uint32_t keys)
     struct pyr_error error = {0};
     struct kv_reader_slot *slot = kv_table_add_reader(fixture->table);
     CHECK_INT(kv_snapshot_writer_open(&writer, fixture->table, slot, FILE_PATH, &error), PYR_OK);
-    writer.block.count = BLOCK_SMALL;
+    writer.block_bytes = BLOCK_SMALL;
     bool is_done = false;
     while (!is_done) {
         CHECK_INT(kv_snapshot_writer_step(&writer, &is_done, &error), PYR_OK);
