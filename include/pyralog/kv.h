@@ -86,6 +86,9 @@ struct pyr_kv_options {
     size_t index_count;
     /* pyr_kv_connect only: the read level of transactions, of watches and of new readers. */
     enum pyr_level level;
+    /* When full, keep all keys but only the most frequently read values in memory. A read of
+     * another value waits for the log, and can fail. Served tables always work this way. */
+    bool is_larger_than_memory;
 };
 
 /* A key and its value. The pointers refer to the table's memory; see pyr_kv_get for how long they
@@ -181,6 +184,11 @@ struct pyr_kv_stat {
     /* Changes accepted, and changes rejected because the table was full, since it was opened. */
     uint64_t changes_accepted;
     uint64_t changes_rejected;
+    /* With is_larger_than_memory, `hits` counts the lookups that found their value in the value
+     * cache, and `misses` those that had to read the log. */
+    uint64_t values_on_disk;  /* Values that are not in memory now. */
+    uint64_t values_evicted;  /* Values that were removed from memory to make space. */
+    uint64_t values_admitted; /* Values that were kept in memory after a miss. */
 };
 
 struct pyr_kv;

@@ -179,7 +179,8 @@ static enum pyr_err open_batch(struct pyr_log *log, size_t bytes, struct pyr_err
         return err;
     }
     size_t wanted = bytes + BATCH_HEADER_BYTES;
-    size_t bytes_max = wanted > GATHER_BYTES_MAX ? wanted : GATHER_BYTES_MAX;
+    size_t bytes_max = log->gather_bytes_max > 0 ? log->gather_bytes_max : GATHER_BYTES_MAX;
+    bytes_max = wanted > bytes_max ? wanted : bytes_max;
     space.count = space.count < bytes_max ? space.count : bytes_max;
     builder_init(&log->builder, space);
     log->has_open_batch = true;

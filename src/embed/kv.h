@@ -28,10 +28,17 @@
 #include "io/mutex.h"
 #include "kv/engine.h"
 
+/* A table that is larger than memory gathers single writes into batches of at most this size,
+ * because reading one value from the log reads its whole batch. */
+#define KV_BATCH_BYTES_TARGET ((size_t)(8 * KIB))
+
+struct kv_loaded;
+
 struct pyr_kv {
     struct pyr_log *log;
     struct kv_table *table; /* Same as engine.table. */
     bool is_cache;
+    bool is_larger_than_memory;
     uint64_t memory_max; /* Memory limit of the table. */
     bool is_historical;  /* This is a read-only view of a table at a past version. */
     int64_t opened_at;   /* Log end offset when the table was opened. */
@@ -64,6 +71,9 @@ struct pyr_kv_reader {
     struct kv_reader_slot *slot; /* Keeps the entries that point lookups return from being freed. */
     struct kv_reader_slot *scan_slot; /* Keeps the entries that scans return from being freed. */
     struct kv_scan scan;
+    struct pyr_error scan_error; /* Why the scan ended early, if it did. */
+    struct kv_loaded *loaded;    /* Values that the last lookup has read from the log. */
+    struct kv_loaded *scan_loaded;
 };
 
 /* The read set of a transaction; see kv_txn.h. */
@@ -84,6 +94,18 @@ static inline void kv_entry_export(const struct kv_entry *entry, struct pyr_kv_e
     ret_entry->value_bytes = entry->value_bytes;
     ret_entry->version = kv_entry_version(entry);
 }
+
+/** Complete @result, from kv_entry_export, by reading its value from the log if it is on disk. The
+ * value's memory is added to @list. If the reader that has @slot finds the key deleted meanwhile,
+ * the value becomes NULL. The caller must not hold the table lock. */
+MUST_CHECK enum pyr_err kv_load_value(struct pyr_kv *kv,
+                                      const struct kv_reader_slot *slot,
+                                      struct kv_loaded **list,
+                                      struct pyr_kv_entry *result,
+                                      struct pyr_error *reterr);
+
+/** Free the values in @list. */
+void kv_loaded_free(struct pyr_kv *kv, struct kv_loaded **list);
 
 /** End the current scan of @reader, if any. The caller must not hold the table lock. */
 void kv_reader_end_scan(struct pyr_kv_reader *reader);

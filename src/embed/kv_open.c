@@ -50,6 +50,7 @@ static enum pyr_err load_table(struct pyr_kv *kv,
         .bytes_max = effective->memory_max_size,
         .is_ordered = effective->is_ordered,
         .is_cache = effective->is_cache,
+        .is_larger_than_memory = effective->is_larger_than_memory,
         .name = kv->log->partition->name,
     };
     store_lock(store);
@@ -102,6 +103,7 @@ static enum pyr_err open_log(struct pyr_store *store,
     enum pyr_err err = pyr_store_log(store, name, 0, &log_options, ret_log, reterr);
     if (err == PYR_OK) {
         (*ret_log)->allows_keyless = true;
+        (*ret_log)->gather_bytes_max = options->is_larger_than_memory ? KV_BATCH_BYTES_TARGET : 0;
     }
     return err;
 }
@@ -118,9 +120,10 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     struct pyr_kv_options defaults;
     pyr_kv_options_init(&defaults);
     const struct pyr_kv_options *effective = options ? options : &defaults;
-    if (effective->is_cache && effective->index_count > 0) {
+    if (effective->is_cache && (effective->index_count > 0 || effective->is_larger_than_memory)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "table '%s': a cache cannot have secondary indexes", name);
+                       "table '%s': a cache cannot have secondary indexes or be larger than memory",
+                       name);
     }
     if (effective->cache_hit_percent > (effective->is_cache ? 100 : 0)) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -136,6 +139,7 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
         goto fail_free;
     }
     kv->is_cache = effective->is_cache;
+    kv->is_larger_than_memory = effective->is_larger_than_memory;
     kv->memory_max = effective->memory_max_size;
     err = load_table(kv, effective, reterr);
     if (err == PYR_ERR_NO_MEMORY && effective->is_cache) {
@@ -205,11 +209,14 @@ void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat)
         .snapshot_version = kv->snapshot_version,
         .hits = stat.hits,
         .misses = stat.misses,
-        .keys_evicted = stat.evicted,
+        .keys_evicted = kv->is_cache ? stat.evicted : 0,
         .evictions_skipped = stat.reinserted,
         .bytes_target = stat.bytes_target,
         .changes_accepted = kv->accepted,
         .changes_rejected = kv->rejected,
+        .values_on_disk = stat.values_on_disk,
+        .values_evicted = kv->is_cache ? 0 : stat.evicted,
+        .values_admitted = stat.values_admitted,
     };
     kv_unlock(kv);
 }

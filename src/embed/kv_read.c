@@ -52,6 +52,7 @@ void pyr_kv_reader_close(struct pyr_kv_reader *reader)
     kv_table_remove_reader(kv->table, reader->slot);
     kv_table_remove_reader(kv->table, reader->scan_slot);
     kv_unlock(kv);
+    kv_loaded_free(kv, &reader->loaded);
     io_free(kv->log->store->io, reader);
 }
 
@@ -66,6 +67,40 @@ static inline void export_or_null(const struct kv_entry *entry, struct pyr_kv_en
     }
 }
 
+/* Read the values of @entries that are on disk. Any key may point into a previous result until it
+ * has been looked up, so those results are freed only now. */
+static enum pyr_err load_values(struct pyr_kv_reader *reader,
+                                struct pyr_kv_entry *entries,
+                                size_t count,
+                                struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    kv_loaded_free(reader->kv, &reader->loaded);
+    for (size_t index = 0; index < count && err == PYR_OK; index++) {
+        if (entries[index].value) {
+            err = kv_load_value(reader->kv, reader->slot, &reader->loaded, &entries[index], reterr);
+        }
+    }
+    return err;
+}
+
+static __attribute__((noinline)) enum pyr_err get_from_disk(struct pyr_kv_reader *reader,
+                                                            const struct kv_entry *entry,
+                                                            struct pyr_kv_entry *ret_entry,
+                                                            struct pyr_error *reterr)
+{
+    struct pyr_kv_entry result;
+    kv_entry_export(entry, &result);
+    enum pyr_err err = load_values(reader, &result, 1, reterr);
+    if (err == PYR_OK && !result.value) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "the key does not exist");
+    }
+    if (err == PYR_OK) {
+        *ret_entry = result;
+    }
+    return err;
+}
+
 enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
                         const void *key,
                         size_t key_bytes,
@@ -75,6 +110,9 @@ enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
     const struct kv_entry *entry =
         kv_table_get(reader->table, reader->slot, (struct bytes){key, key_bytes});
     if (entry && ret_entry) {
+        if (entry->is_on_disk) {
+            return get_from_disk(reader, entry, ret_entry, reterr);
+        }
         kv_entry_export(entry, ret_entry);
     }
     return entry ? PYR_OK : err_set(reterr, PYR_ERR_NOT_FOUND, "the key does not exist");
@@ -86,7 +124,6 @@ enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
                              struct pyr_kv_entry *ret_entries,
                              struct pyr_error *reterr)
 {
-    (void)reterr;
     const struct kv_entry *entries[KV_GROUP];
     struct bytes wanted[KV_GROUP];
     uint64_t epoch = kv_table_read_begin(reader->table, reader->slot);
@@ -101,7 +138,8 @@ enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
         }
     }
     kv_table_read_end(reader->slot, epoch);
-    return PYR_OK;
+    return reader->kv->is_larger_than_memory ? load_values(reader, ret_entries, count, reterr)
+                                             : PYR_OK;
 }
 
 /* -- Pinning and releasing -- */
@@ -139,4 +177,5 @@ void pyr_kv_release(struct pyr_kv_reader *reader)
     kv_reader_end_scan(reader);
     kv_table_release(reader->scan_slot);
     kv_table_release(reader->slot);
+    kv_loaded_free(reader->kv, &reader->loaded);
 }

@@ -13,6 +13,7 @@ enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
 
     range = range ? range : &all;
     struct pyr_kv *kv = reader->kv;
+    reader->scan_error.code = PYR_OK;
     bool needs_lock = range->index || reader->scan.index;
     if (needs_lock) {
         kv_lock(kv);
@@ -24,16 +25,33 @@ enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
     return err;
 }
 
+/* Export @entry, and return false if its key was deleted before its value could be read. */
+static bool export_entry(struct pyr_kv_reader *reader,
+                         const struct kv_entry *entry,
+                         struct pyr_kv_entry *ret_entry)
+{
+    kv_entry_export(entry, ret_entry);
+    if (!entry->is_on_disk) {
+        return true;
+    }
+    kv_loaded_free(reader->kv, &reader->scan_loaded);
+    return kv_load_value(reader->kv, reader->scan_slot, &reader->scan_loaded, ret_entry,
+                         &reader->scan_error) != PYR_OK ||
+           ret_entry->value;
+}
+
 bool pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry)
 {
     const struct kv_entry *entry = kv_scan_next(&reader->scan);
-    if (!entry) {
+    while (entry && ret_entry && !export_entry(reader, entry, ret_entry)) {
+        entry = kv_scan_next(&reader->scan);
+    }
+    if (!entry || reader->scan_error.code != PYR_OK) {
         kv_reader_end_scan(reader);
         kv_table_release(reader->scan_slot);
-    } else if (ret_entry) {
-        kv_entry_export(entry, ret_entry);
+        return false;
     }
-    return entry;
+    return true;
 }
 
 struct pyr_kv_key pyr_kv_scan_position(const struct pyr_kv_reader *reader)
@@ -44,6 +62,7 @@ struct pyr_kv_key pyr_kv_scan_position(const struct pyr_kv_reader *reader)
 
 void kv_reader_end_scan(struct pyr_kv_reader *reader)
 {
+    kv_loaded_free(reader->kv, &reader->scan_loaded);
     bool needs_lock = reader->scan.index;
     if (needs_lock) {
         kv_lock(reader->kv);

@@ -222,7 +222,9 @@ enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
     kv_lock(kv);
     uint64_t bytes_new = kv->bytes_since_snapshot;
     struct kv_reader_slot *slot = kv_table_add_reader(kv->table);
-    bool has_changes = kv_table_visible_end(kv->table) > kv->snapshot_version;
+    /* Reads change which values are cached, and a snapshot preserves that choice. */
+    bool has_changes =
+        kv_table_visible_end(kv->table) > (kv->is_larger_than_memory ? 0 : kv->snapshot_version);
     /* Reset now, so that a failed snapshot is retried only after another full interval of data. */
     kv->bytes_since_snapshot = 0;
     kv_unlock(kv);

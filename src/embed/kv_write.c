@@ -83,6 +83,12 @@ static enum pyr_err stage_and_append(struct pyr_kv *kv,
         prefetch_key(kv, call, index);
     }
     kv_engine_prune(engine);
+    if (kv->is_larger_than_memory) {
+        /* Pinned readers may need overwritten values from the log. */
+        int64_t horizon = kv_table_horizon(kv->table);
+        atomic_store_explicit(&kv->log->partition->compaction_end, horizon > 0 ? horizon : 1,
+                              memory_order_relaxed);
+    }
     (void)sweep(kv);
     enum pyr_err err = kv_engine_begin(engine, call->count, io_now_wall_ms(engine->io), reterr);
     if (err == PYR_OK && call->reads) {

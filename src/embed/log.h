@@ -38,6 +38,7 @@ struct pyr_log {
     /* Accept records without a key even if the log is compacted. Set if the log backs a key-value
      * table. */
     bool allows_keyless;
+    size_t gather_bytes_max; /* Size limit of a batch of single records; 0 for the default. */
 
     /* The open batch. */
     struct builder builder;

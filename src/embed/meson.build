@@ -10,6 +10,7 @@ embed_sources = files(
   'kv_snapshot.c',
   'kv_scan.c',
   'kv_txn.c',
+  'kv_values.c',
   'kv_watch.c',
   'kv_write.c',
   'open.c',

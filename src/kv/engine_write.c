@@ -18,7 +18,7 @@ enum {
     TTL_TEXT_BYTES = 24,
     KEY_PRINT_BYTES_MAX = 40,
     RECORD_OVERHEAD_BYTES = 16, /* Approximate encoding overhead of a record. */
-    KEY_BYTES_TYPICAL = 128, /* Memory for one key in a table or an index. */
+    KEY_BYTES_TYPICAL = 128,    /* Memory for one key in a table or an index. */
     CAPACITY_KEPT_MAX = 256,    /* The buffers of a write with more changes are freed at its end. */
     PRUNE_INTERVAL = 256,       /* A replay frees overwritten versions after this many records. */
 };
@@ -95,7 +95,8 @@ enum pyr_err kv_engine_begin(struct kv_engine *engine,
     write->depends_on_end = 0;
     write->now_ms = now_ms;
     if (change_count > KV_SWEEP_MAX) { /* Values cannot be evicted in the middle of a write. */
-        kv_values_make_space(engine->table, change_count * KEY_BYTES_TYPICAL * (1 + engine->index_count));
+        kv_values_make_space(engine->table,
+                             change_count * KEY_BYTES_TYPICAL * (1 + engine->index_count));
     }
     if (change_count <= write->capacity) {
         return PYR_OK;

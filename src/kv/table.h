@@ -44,13 +44,13 @@ struct kv_table;
 
 struct kv_table_options {
     struct io *io;
-    uint64_t seed;      /* Hash seed. Keep it secret to prevent collision attacks. */
-    uint64_t bytes_max; /* Memory limit for the whole table. */
-    bool is_ordered;    /* Also maintain an ordered index. */
-    bool is_cache;      /* Allow eviction; see kv_table_find_cold. */
-    bool can_discard;   /* Allow kv_table_discard. */
+    uint64_t seed;              /* Hash seed. Keep it secret to prevent collision attacks. */
+    uint64_t bytes_max;         /* Memory limit for the whole table. */
+    bool is_ordered;            /* Also maintain an ordered index. */
+    bool is_cache;              /* Allow eviction; see kv_table_find_cold. */
+    bool can_discard;           /* Allow kv_table_discard. */
     bool is_larger_than_memory; /* Evict values, but keep their keys; see kv/values.h. */
-    const char *name;   /* Names a cache in traces, and must outlive it. May be NULL. */
+    const char *name;           /* Names a cache in traces, and must outlive it. May be NULL. */
     /* For a secondary index, its primary table; otherwise NULL. The index shares the primary's
      * memory limit and must be destroyed before the primary. It keeps old versions of its entries
      * while a reader of the primary still needs them. */

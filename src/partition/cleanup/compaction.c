@@ -39,12 +39,14 @@
 static int64_t cleanable_end(struct partition *partition)
 {
     uint64_t lag_ms = partition->options.compaction.min_lag_ms;
+    int64_t end = atomic_load_explicit(&partition->compaction_end, memory_order_relaxed);
+    end = end > 0 && end < partition->offset_committed ? end : partition->offset_committed;
     if (lag_ms == 0 || MUTANT(compaction_ignores_min_lag)) {
-        return partition->offset_committed;
+        return end;
     }
     const struct segment_retention lag = {.clock_ms = clock_now_ms(partition),
                                           .age_max_ms = retention_age_ms(lag_ms),
-                                          .offset_limit = partition->offset_committed};
+                                          .offset_limit = end};
     return segment_retention_start(partition->segments, &lag);
 }
 

@@ -186,6 +186,9 @@ struct partition {
     bool has_install_file;
     int64_t cleaned_to; /* The log is compacted below this offset. */
     int64_t thinned_to; /* Compactions since startup may have dropped records below this offset. */
+    /* Unless 0, compaction stays below this offset, so that it keeps the records that were the
+     * newest of their keys at that offset. Any thread may raise it. */
+    _Atomic int64_t compaction_end;
     /* Base offset of the segment in which crash recovery would start, according to the newest
      * checkpoint, which may not be durable yet. */
     int64_t recovery_segment_written;

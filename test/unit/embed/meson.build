@@ -41,5 +41,7 @@ foreach backend : ['posix', 'uring']
   test('embed_kv_' + backend, kv_tests, env: {'PYRALOG_TEST_BACKEND': backend},
     protocol: 'tap', suite: 'unit', timeout: 120)
 endforeach
+test('embed_kv_values', executable('test_embed_kv_values', 'embed_case.c', 'test_kv_values.c',
+  dependencies: [embed_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'], timeout: 120)
 test('embed_profile', executable('test_embed_profile', 'embed_case.c', 'test_profile.c',
   dependencies: [embed_dep, case_dep, dep_threads, dep_cjson]), protocol: 'tap', suite: ['unit', 'threads'], timeout: 120)

@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reads from the log the values that a table has evicted (kv/values.h).
+ *
+ * Compaction removes a value once its key has been overwritten. An ordinary reader that loses this
+ * race reads the newer value instead. A pinned reader never loses it, because writers keep
+ * compaction below the oldest pin.
+ */
+#include <inttypes.h>
+
+#include "embed/kv.h"
+#include "kv/values.h"
+#include "partition/log/reader.h"
+
+/* Attempts at one value. Each failed attempt means that compaction has just replaced a segment. */
+enum { ATTEMPTS_MAX = 100 };
+
+/* The copy of a value that a reader has returned. */
+struct kv_loaded {
+    struct kv_loaded *next;
+    uint8_t data[];
+};
+
+void kv_loaded_free(struct pyr_kv *kv, struct kv_loaded **list)
+{
+    while (*list) {
+        struct kv_loaded *loaded = *list;
+        *list = loaded->next;
+        io_free(kv->engine.io, loaded);
+    }
+}
+
+/* Acquire a view of the log at @offset, whose record may still be in the open batch. */
+static enum pyr_err acquire_view(struct pyr_log *log,
+                                 int64_t offset,
+                                 struct partition_view *ret_view,
+                                 struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    store_lock(log->store);
+    if (offset >= log->partition->offset_committed) {
+        log_flush_for_readers(log);
+    }
+    if (offset >= log->partition->offset_committed) {
+        store_unlock(log->store);
+        err = pyr_log_wait(log, offset + 1, -1, reterr);
+        store_lock(log->store);
+    }
+    struct cache_cursor cursor = {0};
+    if (err == PYR_OK) {
+        err = partition_view_acquire(log->partition, offset, &cursor, ret_view, reterr);
+    }
+    store_unlock(log->store);
+    return err;
+}
+
+static enum pyr_err read_value(struct pyr_log *log,
+                               const struct kv_value_read *read,
+                               struct pyr_error *reterr)
+{
+    struct partition_view view;
+    enum pyr_err err = acquire_view(log, read->version, &view, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct log_reader segments = {.buffer_bytes_min = 4 * KV_BATCH_BYTES_TARGET};
+    struct bytes batches = view.data;
+    if (view.kind == PARTITION_VIEW_SEGMENT) {
+        const struct segment_read want = {.offset = read->version, .offset_end = view.offset_end};
+        err = log_reader_read(&segments, &view.segment, want, reterr);
+        batches = segments.run.data;
+    }
+    size_t count = 1;
+    err = err == PYR_OK ? kv_values_extract(log->store->io, batches, 0, read, &count, reterr) : err;
+    log_reader_deinit(&segments);
+    store_lock(log->store);
+    partition_view_release(log->partition, &view);
+    store_unlock(log->store);
+    return err;
+}
+
+/* Point @result to a buffer in @list that has the size of the value of @entry, and set its version.
+ * Returns the buffer, or NULL if out of memory. */
+static uint8_t *add_buffer(struct pyr_kv *kv,
+                           struct kv_loaded **list,
+                           const struct kv_entry *entry,
+                           struct pyr_kv_entry *result)
+{
+    size_t bytes = kv_entry_value_bytes(entry);
+    struct kv_loaded *loaded =
+        io_alloc_raw(kv->engine.io, sizeof *loaded + bytes, _Alignof(struct kv_loaded));
+    if (!loaded) {
+        return NULL;
+    }
+    loaded->next = *list;
+    *list = loaded;
+    result->value = loaded->data;
+    result->value_bytes = bytes;
+    result->version = kv_entry_version(entry);
+    return loaded->data;
+}
+
+enum pyr_err kv_load_value(struct pyr_kv *kv,
+                           const struct kv_reader_slot *slot,
+                           struct kv_loaded **list,
+                           struct pyr_kv_entry *result,
+                           struct pyr_error *reterr)
+{
+    const struct kv_entry *entry = container_of(bytes_unconst(result->key), struct kv_entry, data);
+    if (!entry->is_on_disk) {
+        return PYR_OK;
+    }
+    struct bytes key = kv_entry_key(entry);
+    uint8_t *buffer = add_buffer(kv, list, entry, result);
+    for (int attempt = 1; buffer; attempt++) {
+        const struct kv_value_read read = {result->version, key, {buffer, result->value_bytes}};
+        struct pyr_error error;
+        enum pyr_err err = read_value(kv->log, &read, &error);
+        if (err != PYR_OK && (err != PYR_ERR_NOT_FOUND || attempt == ATTEMPTS_MAX)) {
+            return err_set(reterr, err == PYR_ERR_NOT_FOUND ? PYR_ERR_CORRUPT : err,
+                           "cannot read the value with version %" PRId64 " from the log: %s",
+                           read.version, error.message);
+        }
+        bool is_done = err == PYR_OK;
+        kv_lock(kv);
+        if (is_done) {
+            kv_values_admit(kv->table, key, read.version, (struct bytes){buffer, read.value.count});
+        } else if (slot->limit == INT64_MAX) { /* The reader is not pinned. */
+            entry = kv_engine_get(&kv->engine, key);
+            if (!entry) {
+                *result = (struct pyr_kv_entry){.version = -1};
+            } else if (kv_entry_version(entry) != read.version) {
+                buffer = add_buffer(kv, list, entry, result);
+            }
+            is_done = !entry || (buffer && !entry->is_on_disk);
+            if (is_done && entry) {
+                memcpy(buffer, kv_entry_value(entry).data, entry->value_bytes);
+            }
+        }
+        kv_unlock(kv);
+        if (is_done) {
+            return PYR_OK;
+        }
+    }
+    return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while reading a value from the log");
+}
