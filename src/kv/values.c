@@ -22,6 +22,7 @@ enum {
     MISSES_PER_PERIOD = 4, /* A period ends after this many misses per cached value. */
     VICTIM_SCALE = 64,     /* Fixed-point scale of victim_frequency. */
     KEPT_PER_EVICTED = 3,
+    BACKLOG_SHARE = 8,
     /* Bytes of pages that the writer may examine per byte that it has allocated. */
     SCAN_FACTOR = 16,
     SCAN_BYTES_MIN = 16 * 1024,
@@ -202,7 +203,10 @@ struct kv_entry *kv_values_make_entry(struct kv_table *table,
     /* A value that replaces a cached one displaces no other key. */
     uint8_t rank = older && older->has_uses && !older->is_on_disk ? UINT8_MAX : wanted.frequency;
     struct kv_entry *entry = NULL;
-    if (!wanted.is_on_disk && should_admit(table, wanted.key.count + wanted.value.count, rank)) {
+    size_t bytes = wanted.key.count + wanted.value.count;
+    /* Entries in the prune queue cannot be evicted, and a pinned reader lets that queue grow. */
+    bool is_backlogged = table->prune_queue.count * bytes > table->pool.bytes_max / BACKLOG_SHARE;
+    if (!wanted.is_on_disk && !is_backlogged && should_admit(table, bytes, rank)) {
         entry = kv_table_make_entry(table, &wanted, older, false);
     }
     if (!entry) { /* KV-30 */
@@ -212,19 +216,18 @@ struct kv_entry *kv_values_make_entry(struct kv_table *table,
     return entry;
 }
 
-/* Return the entry for @key if it may be replaced: it is visible, and neither a link to an older
- * version nor the prune queue would be left dangling. */
-static struct kv_entry *find_movable(const struct kv_table *table, uint64_t hash, struct bytes key)
+/* Return whether @entry may be replaced: it is visible, and neither a link to an older version nor
+ * the prune queue would be left dangling. */
+static bool is_replaceable(const struct kv_table *table, const struct kv_entry *entry)
 {
-    struct kv_entry *entry = kv_index_find(&table->index, hash, key);
-    bool is_visible = entry && kv_entry_version(entry) < kv_table_visible_end(table);
-    return is_visible && kv_table_is_movable(table, entry) ? entry : NULL;
+    return kv_entry_version(entry) < kv_table_visible_end(table) &&
+           kv_table_is_movable(table, entry);
 }
 
 /* Replace @entry with one of the same version that holds @value, or only its summary if
- * @is_on_disk. Returns false if out of memory. */
+ * @is_on_disk. @newer is the key's next version, or NULL. Returns false if out of memory. */
 static bool replace_entry(struct kv_table *table,
-                          uint64_t hash,
+                          struct kv_entry *newer,
                           struct kv_entry *entry,
                           struct bytes value,
                           bool is_on_disk)
@@ -246,7 +249,11 @@ static bool replace_entry(struct kv_table *table,
         atomic_init(kv_entry_older_link(copy), NULL);
     }
     atomic_init(&copy->version, kv_entry_version(entry));
-    kv_table_replace(table, hash, entry, copy);
+    if (newer) {
+        atomic_store_explicit(kv_entry_older_link(newer), copy, memory_order_release);
+    } else {
+        kv_table_replace(table, kv_hash(table->seed, change.key), entry, copy);
+    }
     kv_table_retire(table, entry);
     return true;
 }
@@ -259,11 +266,11 @@ void kv_values_admit(struct kv_table *table, struct bytes key, int64_t version, 
         values->victim_frequency /= 2;
         atomic_fetch_add_explicit(&table->period, 1, memory_order_relaxed);
     }
-    uint64_t hash = kv_hash(table->seed, key);
-    struct kv_entry *entry = find_movable(table, hash, key);
+    struct kv_entry *entry = bytes_unconst(kv_table_newest(table, key));
     if (entry && entry->is_on_disk && kv_entry_version(entry) == version &&
+        is_replaceable(table, entry) &&
         should_admit(table, key.count + value.count, kv_values_frequency(table, entry))) {
-        values->admitted += replace_entry(table, hash, entry, value, false);
+        values->admitted += replace_entry(table, NULL, entry, value, false);
     }
     kv_epochs_collect(&table->epochs, false);
     kv_values_make_space(table, 0);
@@ -287,13 +294,17 @@ static bool is_victim(const struct kv_table *table, const struct kv_entry *entry
 /* Take @entry out of the oldest page, by moving it or by evicting its value. */
 static void move_or_evict(struct kv_table *table, struct kv_entry *entry, bool may_evict)
 {
-    uint64_t hash = kv_hash(table->seed, kv_entry_key(entry));
-    if (find_movable(table, hash, kv_entry_key(entry)) != entry) {
-        return; /* The entry was overwritten, or has to wait for the next pass. */
+    struct kv_entry *newer = NULL;
+    struct kv_entry *at = bytes_unconst(kv_table_newest(table, kv_entry_key(entry)));
+    for (; at && at != entry; at = kv_entry_previous(at)) {
+        newer = at;
+    }
+    if (!at || !is_replaceable(table, entry)) {
+        return; /* The entry has been pruned, or has to wait for the next pass. */
     }
     bool is_kept = !may_evict || !is_victim(table, entry);
-    if (!(is_kept && replace_entry(table, hash, entry, kv_entry_value(entry), false)) &&
-        replace_entry(table, hash, entry, kv_entry_value(entry), true)) {
+    if (!(is_kept && replace_entry(table, newer, entry, kv_entry_value(entry), false)) &&
+        replace_entry(table, newer, entry, kv_entry_value(entry), true)) {
         table->evicted++;
         usage_add(&usage_of(table->io)->totals.caches[USAGE_CACHE_TABLE].evictions, 1);
     }
