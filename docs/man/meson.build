@@ -43,6 +43,7 @@ calls_of_pages = {
     'pyr_kv_delete',
     'pyr_kv_get',
     'pyr_kv_get_many',
+    'pyr_kv_increment',
     'pyr_kv_log',
     'pyr_kv_next',
     'pyr_kv_open',

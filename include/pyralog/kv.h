@@ -323,6 +323,15 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_add(struct pyr_kv *kv,
                                                int64_t *ret_sum,
                                                struct pyr_error *reterr);
 
+/** Like pyr_kv_add, with the key and condition of @write, which must have no value. Its TTL applies
+ * only to a new counter. @ret_receipt is as for pyr_kv_write and may be NULL. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
+                                                     const struct pyr_kv_write *write,
+                                                     int64_t amount,
+                                                     int64_t *ret_sum,
+                                                     struct pyr_receipt *ret_receipt,
+                                                     struct pyr_error *reterr);
+
 /**
  * Write a snapshot of the table, so that the next pyr_kv_open loads it and replays only the records
  * that follow. Blocks the caller, but not other readers or writers. Thread-safe.
@@ -364,7 +373,8 @@ PYR_API void pyr_kv_reader_set_options(struct pyr_kv_reader *reader,
                                        const struct pyr_kv_read_options *options);
 
 /**
- * Look up @key. Returns PYR_ERR_NOT_FOUND if it does not exist.
+ * Look up @key. Returns PYR_ERR_NOT_FOUND if it does not exist, and PYR_ERR_CLOSED if a served
+ * table has been deleted.
  *
  * @ret_entry may be NULL. The entry points into the table's memory. It stays valid and unchanged,
  * even if the key is overwritten or deleted, until the next pyr_kv_get, pyr_kv_get_many or
@@ -495,7 +505,8 @@ struct pyr_kv_watch;
  * pyr_kv_watch_close before closing the table.
  *
  * Errors: PYR_ERR_OUT_OF_RANGE if some changes since @version are no longer in the log (read the
- * table again); PYR_ERR_INVALID if @range sets is_backward, `after` or `index`.
+ * table again); PYR_ERR_INVALID if @range sets is_backward, `after` or `index`. On a served table,
+ * the first of these errors comes from pyr_kv_watch_next.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
                                                       const struct pyr_kv_range *range,
@@ -581,6 +592,11 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_events_done(struct pyr_kv *kv,
  *     pyr_kv_close(kv);
  *     pyr_store_close(store);
  *
+ * On a served table there is no snapshot. Each read returns current data, and the commit checks
+ * that all reads are still true, so even a read-only transaction can conflict. Do not act on what a
+ * transaction read until it has committed. It can scan only a range whose keys all have the same
+ * {tag}, unless the table has one partition.
+ *
  * pyr_kv_transact runs a callback in a transaction and retries it on conflict; see examples/kv.c.
  * An error during a transaction, such as running out of memory, is reported by the commit, which
  * then writes nothing.
@@ -652,7 +668,7 @@ PYR_API void pyr_kv_txn_event(struct pyr_kv_txn *txn, const void *value, size_t 
 
 /**
  * Commit @txn. The transaction is freed whether or not the commit succeeds. A read-only transaction
- * never conflicts. @ret_receipt is as for pyr_kv_write and may be NULL.
+ * on an embedded table never conflicts. @ret_receipt is as for pyr_kv_write and may be NULL.
  *
  * Errors: those of pyr_kv_write, and:
  *   PYR_ERR_CONDITION    A key or range that @txn read has changed since it began. Nothing was

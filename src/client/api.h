@@ -17,6 +17,16 @@ struct callback_thread {
     struct callback_thread *next;
 };
 
+/* A producer ID with which the client writes to one partition of a table; see table/served.h. */
+struct table_session {
+    struct log_id log;
+    int64_t producer;
+    int32_t epoch;
+    int32_t sequence;
+};
+
+enum { TABLE_SESSIONS_MAX = 1024 };
+
 struct pyr_client {
     struct io *io;
     struct client *client;
@@ -24,6 +34,8 @@ struct pyr_client {
 
     pthread_mutex_t lock; /* Innermost lock. Guards the fields below. */
     struct callback_thread *callback_threads;
+    size_t session_count;
+    struct table_session sessions[TABLE_SESSIONS_MAX]; /* Idle; least recently used first. */
 };
 
 /** Return PYR_OK, or PYR_ERR_FORKED in a child of the process that opened @client. Thread-safe. */

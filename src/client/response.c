@@ -8,6 +8,7 @@
  *      sequence gap                    retry if the earlier batch is still pending
  *      unknown producer                retry if the batch cannot be in the log already
  *      timeout or lost connection      outcome unknown: retry if idempotent, else fail
+ *      final result of a table write   complete, whatever the error
  *      anything else                   fail
  */
 #include <string.h>
@@ -28,6 +29,8 @@ struct status {
      * this opaque value in the retried PRODUCE request, to confirm that no earlier batch is
      * pending. */
     int64_t resume_position;
+    bool is_table_write;
+    bool is_final; /* The leader has decided the outcome of every attempt of this table write. */
 };
 
 static struct status response_status(const struct wire_message *response)
@@ -73,6 +76,13 @@ static struct status response_status(const struct wire_message *response)
     case WIRE_GROUP_LEAVE_RESPONSE:
     case WIRE_GROUP_DELETE_RESPONSE:
         return STATUS(group_response, response->as.group_response.leader);
+    case WIRE_TABLE_READ_RESPONSE:
+    case WIRE_TABLE_SCAN_RESPONSE:
+        return STATUS(table_entries, response->as.table_entries.leader);
+    case WIRE_TABLE_WRITE_RESPONSE:
+        return STATUS(table_write_response, response->as.table_write_response.leader);
+    case WIRE_TABLE_STAT_RESPONSE:
+        return STATUS(table_stat_response, response->as.table_stat_response.leader);
     case WIRE_PRODUCER_ID_RESPONSE:
         return STATUS(producer_id_response, none);
     case WIRE_METADATA_RESPONSE:
@@ -203,7 +213,10 @@ static bool call_apply_status(struct client *client,
     }
     (void)err_set(&call->error, status->err, "%.*s", (int)status->message.count,
                   (const char *)status->message.data);
-    if (can_retry(client, call, status)) {
+    /* In these two cases, a table write can continue only with a different request. */
+    bool needs_new_request =
+        status->is_final || (status->is_table_write && status->resume_position > 0);
+    if (!needs_new_request && can_retry(client, call, status)) {
         call_retry(client, call);
         return false;
     }
@@ -213,6 +226,7 @@ static bool call_apply_status(struct client *client,
     bool is_sure = call->is_idempotent && status->err != PYR_ERR_TIMEOUT &&
                    status->resume_position <= 0 &&
                    (call->error.code != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
+    is_sure = status->is_table_write ? status->is_final : is_sure;
     call->is_outcome_unknown = call->is_outcome_unknown && !is_sure;
     return true;
 }
@@ -243,7 +257,8 @@ static bool has_rows(uint32_t kind)
 {
     return kind == WIRE_METADATA_RESPONSE || kind == WIRE_OFFSETS_FETCH_RESPONSE ||
            kind == WIRE_GROUP_JOIN_RESPONSE || kind == WIRE_GROUP_LIST_RESPONSE ||
-           kind == WIRE_GROUP_DESCRIBE_RESPONSE;
+           kind == WIRE_GROUP_DESCRIBE_RESPONSE || kind == WIRE_TABLE_READ_RESPONSE ||
+           kind == WIRE_TABLE_SCAN_RESPONSE;
 }
 
 /* Decode @frame into @response. The caller must free *@ret_rows, which holds its arrays. */
@@ -289,6 +304,10 @@ void calls_on_response(struct client *client,
     status.has_no_metadata = response.kind == WIRE_METADATA_RESPONSE && status.err == PYR_ERR_BUSY;
     if (response.kind == WIRE_PRODUCE_RESPONSE) {
         status.resume_position = response.as.produce_response.resume_position;
+    } else if (response.kind == WIRE_TABLE_WRITE_RESPONSE) {
+        status.resume_position = response.as.table_write_response.resume_position;
+        status.is_table_write = true;
+        status.is_final = response.as.table_write_response.sequence_next >= 0;
     }
     client_lock(client);
     struct client_call *call = call_find(client, response.correlation);

@@ -15,6 +15,9 @@
  *
  * Lock order: the table lock, then the store lock, which guards all logs in the data directory.
  *
+ * A handle from pyr_kv_connect has only the field `served`. Each public function passes such a
+ * handle on to client/table/served.h. Transactions, watch filters and scan limits work on both.
+ *
  * Invariants:
  *   EMB-7  Readers of a table see only records that are as durable as the sync policy requires.
  */
@@ -24,6 +27,7 @@
 #include <pthread.h>
 #include <pyralog/kv.h>
 
+#include "client/table/served.h"
 #include "embed/log.h"
 #include "io/mutex.h"
 #include "kv/engine.h"
@@ -35,6 +39,7 @@
 struct kv_loaded;
 
 struct pyr_kv {
+    struct served_table *served; /* NULL for an embedded table. */
     struct pyr_log *log;
     struct kv_table *table; /* Same as engine.table. */
     bool is_cache;
@@ -70,14 +75,34 @@ struct pyr_kv_reader {
     struct pyr_kv *kv;
     struct kv_reader_slot *slot; /* Keeps the entries that point lookups return from being freed. */
     struct kv_reader_slot *scan_slot; /* Keeps the entries that scans return from being freed. */
+    int64_t pinned_end; /* The result of pyr_kv_pin, or -1 if the reader is not pinned. */
     struct kv_scan scan;
     struct pyr_error scan_error; /* Why the scan ended early, if it did. */
     struct kv_loaded *loaded;    /* Values that the last lookup has read from the log. */
     struct kv_loaded *scan_loaded;
+    struct served_reader *served; /* NULL for an embedded table. */
+    uint64_t scan_left;           /* Entries that the scan may still return. */
+    bool is_keys_only;
 };
 
-/* The read set of a transaction; see kv_txn.h. */
-struct kv_read_set;
+/** Return the allocator and clock of @kv. */
+static inline struct io *kv_io(const struct pyr_kv *kv)
+{
+    return kv->served ? kv->served->client->io : kv->log->store->io;
+}
+
+/** Return the number of partitions of @kv. */
+static inline uint32_t kv_partition_count(const struct pyr_kv *kv)
+{
+    return kv->served ? kv->served->partition_count : 1;
+}
+
+/** Return PYR_OK, or PYR_ERR_FORKED in a child of the process that opened @kv. */
+static inline enum pyr_err kv_check_fork(const struct pyr_kv *kv, struct pyr_error *reterr)
+{
+    return kv->served ? api_check_fork(kv->served->client, reterr)
+                      : store_check_fork(kv->log->store, reterr);
+}
 
 /** Acquire the table lock. */
 #define kv_lock(kv) io_mutex_lock(&(kv)->lock)
@@ -110,18 +135,10 @@ void kv_loaded_free(struct pyr_kv *kv, struct kv_loaded **list);
 /** End the current scan of @reader, if any. The caller must not hold the table lock. */
 void kv_reader_end_scan(struct pyr_kv_reader *reader);
 
-/** Check the read set @reads against @engine, which has begun a write. Fails with PYR_ERR_CONDITION
- * if anything in it has changed. The caller holds the table lock. */
-MUST_CHECK enum pyr_err kv_read_set_check(struct kv_engine *engine,
-                                          const struct kv_read_set *reads,
-                                          struct pyr_error *reterr);
-
-/** Write like pyr_kv_write, but also fail with PYR_ERR_CONDITION if anything in the read set @reads
- * (which may be NULL) has changed. */
+/** Write like pyr_kv_write, but also fail with PYR_ERR_CONDITION if anything in the read set of
+ * @call has changed. */
 MUST_CHECK enum pyr_err kv_write_checked(struct pyr_kv *kv,
-                                         const struct kv_read_set *reads,
-                                         const struct pyr_kv_write *writes,
-                                         size_t count,
+                                         const struct kv_write_call *call,
                                          struct pyr_receipt *ret_receipt,
                                          struct pyr_error *reterr);
 

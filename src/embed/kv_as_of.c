@@ -100,6 +100,11 @@ enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
                                struct pyr_kv **ret_view,
                                struct pyr_error *reterr)
 {
+    if (kv->served) {
+        return err_set(
+            reterr, PYR_ERR_UNSUPPORTED,
+            "a served table has no historical views; read its topic with a consumer instead");
+    }
     struct io *io = kv->log->store->io;
     struct pyr_kv_options defaults;
     pyr_kv_options_init(&defaults);

@@ -171,12 +171,39 @@ fail_free:
     return err;
 }
 
+enum pyr_err pyr_kv_connect(struct pyr_client *client,
+                            const char *name,
+                            const struct pyr_kv_options *options,
+                            struct pyr_kv **ret_kv,
+                            struct pyr_error *reterr)
+{
+    struct served_table *served = NULL;
+    enum pyr_err err =
+        served_connect(client, name, options ? options->level : PYR_LEVEL_LEADER, &served, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct pyr_kv *kv = io_alloc(client->io, sizeof *kv, _Alignof(struct pyr_kv));
+    if (!kv) {
+        served_close(served);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory connecting to table '%s'", name);
+    }
+    kv->served = served;
+    *ret_kv = kv;
+    return PYR_OK;
+}
+
 void pyr_kv_close(struct pyr_kv *kv)
 {
-    if (!kv || store_check_fork(kv->log->store, NULL) != PYR_OK) {
+    if (!kv || kv_check_fork(kv, NULL) != PYR_OK) {
         return; /* A forked child must not touch its parent's table. */
     }
-    struct io *io = kv->log->store->io;
+    struct io *io = kv_io(kv);
+    if (kv->served) {
+        served_close(kv->served);
+        io_free(io, kv);
+        return;
+    }
     if (!kv->is_historical) {
         kv_snapshot_on_close(kv);
     }
@@ -194,8 +221,48 @@ struct pyr_log *pyr_kv_log(struct pyr_kv *kv)
     return kv->log;
 }
 
+void pyr_kv_describe(const struct pyr_kv *kv, struct pyr_kv_info *ret_info)
+{
+    const struct served_table *served = kv->served;
+    *ret_info = (struct pyr_kv_info){
+        .is_served = served != NULL,
+        .is_ordered = served || kv_table_is_ordered(kv->table),
+        .partitions = kv_partition_count(kv),
+        .indexes = served ? served->indexes.items : kv->engine.definitions,
+        .index_count = served ? served->indexes.count : kv->engine.index_count,
+    };
+}
+
+uint32_t pyr_kv_partition(const struct pyr_kv *kv, const void *key, size_t key_bytes)
+{
+    return kv->served ? served_partition(kv->served, (struct bytes){key, key_bytes}) : 0;
+}
+
+enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
+                                   uint32_t partition,
+                                   struct pyr_kv_stat *ret_stat,
+                                   struct pyr_error *reterr)
+{
+    uint32_t count = kv_partition_count(kv);
+    if (partition >= count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "partition %" PRIu32
+                       " does not exist: the table has partitions 0 to %" PRIu32,
+                       partition, count - 1);
+    }
+    if (kv->served) {
+        return served_stat(kv->served, partition, ret_stat, reterr);
+    }
+    pyr_kv_stat(kv, ret_stat);
+    return PYR_OK;
+}
+
 void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat)
 {
+    if (kv->served) {
+        *ret_stat = (struct pyr_kv_stat){0};
+        return;
+    }
     struct kv_table_stat stat;
     kv_lock(kv);
     kv_engine_prune(&kv->engine);

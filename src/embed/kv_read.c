@@ -9,21 +9,11 @@
 
 /* -- Readers -- */
 
-enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
-                                struct pyr_kv_reader **ret_reader,
-                                struct pyr_error *reterr)
+static enum pyr_err reader_register(struct pyr_kv_reader *reader, struct pyr_error *reterr)
 {
-    enum pyr_err err = store_check_fork(kv->log->store, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    struct io *io = kv->log->store->io;
-    struct pyr_kv_reader *reader = io_alloc(io, sizeof *reader, _Alignof(struct pyr_kv_reader));
-    if (!reader) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a table reader");
-    }
-    reader->kv = kv;
+    struct pyr_kv *kv = reader->kv;
     reader->table = kv->table;
+    reader->pinned_end = -1;
     kv_lock(kv);
     reader->slot = kv_table_add_reader(kv->table);
     reader->scan_slot = reader->slot ? kv_table_add_reader(kv->table) : NULL;
@@ -32,10 +22,32 @@ enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
     }
     kv_unlock(kv);
     if (!reader->scan_slot) {
-        io_free(io, reader);
         return err_set(reterr, PYR_ERR_BUSY,
                        "the table already has the maximum of %d readers and transactions",
                        KV_READERS_MAX / 2);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
+                                struct pyr_kv_reader **ret_reader,
+                                struct pyr_error *reterr)
+{
+    enum pyr_err err = kv_check_fork(kv, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct io *io = kv_io(kv);
+    struct pyr_kv_reader *reader = io_alloc(io, sizeof *reader, _Alignof(struct pyr_kv_reader));
+    if (!reader) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a table reader");
+    }
+    reader->kv = kv;
+    err = kv->served ? served_reader_open(kv->served, &reader->served, reterr)
+                     : reader_register(reader, reterr);
+    if (err != PYR_OK) {
+        io_free(io, reader);
+        return err;
     }
     *ret_reader = reader;
     return PYR_OK;
@@ -43,20 +55,64 @@ enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
 
 void pyr_kv_reader_close(struct pyr_kv_reader *reader)
 {
-    if (!reader || store_check_fork(reader->kv->log->store, NULL) != PYR_OK) {
+    if (!reader || kv_check_fork(reader->kv, NULL) != PYR_OK) {
         return;
     }
     struct pyr_kv *kv = reader->kv;
+    if (reader->served) {
+        served_reader_close(reader->served);
+        io_free(kv_io(kv), reader);
+        return;
+    }
     kv_reader_end_scan(reader);
     kv_lock(kv);
     kv_table_remove_reader(kv->table, reader->slot);
     kv_table_remove_reader(kv->table, reader->scan_slot);
     kv_unlock(kv);
     kv_loaded_free(kv, &reader->loaded);
-    io_free(kv->log->store->io, reader);
+    io_free(kv_io(kv), reader);
+}
+
+void pyr_kv_reader_set_options(struct pyr_kv_reader *reader,
+                               const struct pyr_kv_read_options *options)
+{
+    if (reader->served) {
+        served_reader_set_options(reader->served, options);
+    }
+}
+
+enum pyr_err pyr_kv_versions(struct pyr_kv_reader *reader,
+                             int64_t *ret_versions,
+                             struct pyr_error *reterr)
+{
+    if (reader->served) {
+        return served_versions(reader->served, ret_versions, reterr);
+    }
+    ret_versions[0] =
+        reader->pinned_end >= 0 ? reader->pinned_end : kv_table_visible_end(reader->table);
+    return PYR_OK;
 }
 
 /* -- Point lookups -- */
+
+static enum pyr_err get_served(struct pyr_kv_reader *reader,
+                               struct pyr_kv_key key,
+                               struct pyr_kv_entry *ret_entry,
+                               struct pyr_error *reterr)
+{
+    struct pyr_kv_entry entry = {.value = NULL};
+    enum pyr_err err = served_get_many(reader->served, &key, 1, &entry, reterr);
+    if (err == PYR_ERR_NOT_FOUND) { /* The table was deleted, which is not a missing key. */
+        return err_recode(reterr, PYR_ERR_CLOSED);
+    }
+    if (err == PYR_OK && !entry.value) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "the key does not exist");
+    }
+    if (err == PYR_OK && ret_entry) {
+        *ret_entry = entry;
+    }
+    return err;
+}
 
 static inline void export_or_null(const struct kv_entry *entry, struct pyr_kv_entry *ret_entry)
 {
@@ -107,6 +163,9 @@ enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
                         struct pyr_kv_entry *ret_entry,
                         struct pyr_error *reterr)
 {
+    if (reader->served) {
+        return get_served(reader, (struct pyr_kv_key){key, key_bytes}, ret_entry, reterr);
+    }
     const struct kv_entry *entry =
         kv_table_get(reader->table, reader->slot, (struct bytes){key, key_bytes});
     if (entry && ret_entry) {
@@ -124,6 +183,9 @@ enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
                              struct pyr_kv_entry *ret_entries,
                              struct pyr_error *reterr)
 {
+    if (reader->served) {
+        return served_get_many(reader->served, keys, count, ret_entries, reterr);
+    }
     const struct kv_entry *entries[KV_GROUP];
     struct bytes wanted[KV_GROUP];
     uint64_t epoch = kv_table_read_begin(reader->table, reader->slot);
@@ -155,18 +217,26 @@ static void end_index_scan(struct pyr_kv_reader *reader)
 
 int64_t pyr_kv_pin(struct pyr_kv_reader *reader)
 {
+    if (reader->served) {
+        return -1;
+    }
     end_index_scan(reader);
     kv_lock(reader->kv);
     int64_t visible_end = kv_table_pin(reader->kv->table, reader->slot);
     kv_table_pin_same(reader->kv->table, reader->scan_slot, reader->slot);
     kv_unlock(reader->kv);
+    reader->pinned_end = visible_end;
     return visible_end;
 }
 
 void pyr_kv_unpin(struct pyr_kv_reader *reader)
 {
+    if (reader->served) {
+        return;
+    }
     end_index_scan(reader);
     kv_lock(reader->kv);
+    reader->pinned_end = -1;
     kv_table_unpin(reader->kv->table, reader->slot);
     kv_table_unpin(reader->kv->table, reader->scan_slot);
     kv_unlock(reader->kv);
@@ -174,6 +244,10 @@ void pyr_kv_unpin(struct pyr_kv_reader *reader)
 
 void pyr_kv_release(struct pyr_kv_reader *reader)
 {
+    if (reader->served) {
+        served_release(reader->served);
+        return;
+    }
     kv_reader_end_scan(reader);
     kv_table_release(reader->scan_slot);
     kv_table_release(reader->slot);

@@ -1,133 +1,137 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Scans inside a transaction, and conflict detection for its read set.
+ * Scans inside a transaction, and its read set.
  *
- * A scan merges two sorted sources: the transaction's snapshot of the table, and its own writes,
+ * A scan merges two sorted sources: the table, and its own writes,
  * which take precedence. Each scanned range is added to the read set, along with how far it was
  * read, so that the commit can validate it.
  */
+#include <inttypes.h>
+
 #include "embed/kv_txn.h"
 
-/* -- Conflict detection -- */
+/* -- The read set -- */
 
-/* Check the part of @span that was actually read. */
-static enum pyr_err check_span(struct kv_engine *engine,
-                               const struct kv_span *span,
-                               int64_t version,
-                               struct pyr_error *reterr)
+/* Return the smallest key above @key. If @txn fails, the result is empty. */
+static struct bytes key_after(struct pyr_kv_txn *txn, struct bytes key)
 {
-    if ((!span->is_finished && !span->last_key.data) || (span->has_end && span->end.count == 0)) {
-        return PYR_OK; /* The scan never advanced, or its range is empty. */
+    uint8_t *next = kv_txn_alloc(txn, key.count + 1);
+    if (next && key.count > 0) {
+        memcpy(next, key.data, key.count);
     }
-    struct kv_seen_range seen = {span->first, span->end, span->key_count, version};
-    uint8_t *next_key = NULL;
-    if (!span->is_finished && span->is_backward) {
-        seen.first = span->last_key;
-    } else if (!span->is_finished) {
-        /* The range ends at the next possible key: the last one, followed by a zero byte. */
-        next_key = io_alloc(engine->io, span->last_key.count + 1, 1);
-        if (!next_key) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory in a transaction");
-        }
-        memcpy(next_key, span->last_key.data, span->last_key.count);
-        seen.end = (struct bytes){next_key, span->last_key.count + 1};
-    }
-    enum pyr_err err = kv_engine_check_range(engine, &seen, reterr);
-    io_free(engine->io, next_key);
-    return err;
+    return (struct bytes){next, next ? key.count + 1 : 0};
 }
 
-enum pyr_err kv_read_set_check(struct kv_engine *engine,
-                               const struct kv_read_set *reads,
-                               struct pyr_error *reterr)
+/* Return a copy of @bytes that lasts until @txn ends. If @txn fails, the result is empty. */
+static struct bytes keep(struct pyr_kv_txn *txn, struct bytes bytes)
 {
-    enum pyr_err err = PYR_OK;
-    struct kv_view key;
-    bool is_found = kv_map_seek(&reads->keys, (struct bytes){(const uint8_t *)"", 0}, &key);
-    for (; is_found && err == PYR_OK; is_found = kv_map_next(&reads->keys, &key)) {
-        err = kv_engine_check_key(engine, key.key, key.version, reterr);
+    struct bytes copy = key_after(txn, bytes);
+    copy.count -= copy.count > 0;
+    return copy;
+}
+
+void kv_txn_read_set(struct pyr_kv_txn *txn, struct kv_read_set *ret_reads)
+{
+    size_t key_bytes = (size_t)txn->lookups.count * sizeof *ret_reads->keys;
+    uint8_t *memory = kv_txn_alloc(txn, key_bytes + (txn->span_count * sizeof *ret_reads->ranges));
+    if (!memory) {
+        return;
     }
-    for (const struct kv_span *span = reads->spans; span && err == PYR_OK; span = span->next) {
-        err = check_span(engine, span, reads->version, reterr);
+    struct kv_read_set reads = {.keys = (void *)memory, .ranges = (void *)(memory + key_bytes)};
+    struct kv_view view;
+    bool is_found = kv_map_seek(&txn->lookups, (struct bytes){(const uint8_t *)"", 0}, &view);
+    for (; is_found; is_found = kv_map_next(&txn->lookups, &view)) {
+        reads.keys[reads.key_count++] = (struct wire_table_seen_key){view.key, view.version};
     }
-    return err;
+    for (const struct kv_span *span = txn->spans; span; span = span->next) {
+        struct wire_table_seen_range seen = span->seen;
+        if (!span->is_finished && !span->last_key.data) {
+            continue; /* The scan never advanced. */
+        }
+        if (!span->is_finished && span->is_backward) {
+            seen.first = span->last_key;
+        } else if (!span->is_finished) {
+            seen.end = key_after(txn, span->last_key);
+        }
+        if (seen.end.count == 0 || kv_compare(seen.first, seen.end) < 0) {
+            reads.ranges[reads.range_count++] = seen;
+        }
+    }
+    *ret_reads = reads;
 }
 
 /* -- Scans -- */
 
-/* Compute the bounds of the scan that @reader has started. The data of @ret_end is NULL if there is
- * no upper bound. @ret_is_exclusive is set if the lower bound is exclusive. */
-static void scan_bounds(const struct pyr_kv_reader *reader,
-                        struct bytes *ret_first,
-                        struct bytes *ret_end,
-                        bool *ret_is_exclusive)
+/* Add @range to the read set, as a pair of bounds in memory that @txn owns. Returns NULL if @txn
+ * fails. */
+static struct kv_span *span_add(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
 {
-    struct bytes after = reader->scan.after;
-    *ret_first = reader->scan.first;
-    *ret_end = reader->scan.end;
-    if (ret_end->count == 0) {
-        ret_end->data = NULL;
-    }
-    *ret_is_exclusive = false;
-    if (!after.data) {
-        return;
-    }
-    if (!reader->scan.is_backward && kv_compare(after, *ret_first) >= 0) {
-        *ret_first = after;
-        *ret_is_exclusive = true;
-    } else if (reader->scan.is_backward && (!ret_end->data || kv_compare(after, *ret_end) < 0)) {
-        *ret_end = after;
-    }
-}
-
-/* Add the range of the new scan to the read set. If out of memory, fails @txn and returns NULL. */
-static struct kv_span *span_add(struct pyr_kv_txn *txn)
-{
-    struct bytes first;
-    struct bytes end;
-    bool is_exclusive = false;
-    scan_bounds(txn->reader, &first, &end, &is_exclusive);
-    size_t bytes = sizeof(struct kv_span) + first.count + is_exclusive + end.count;
-    struct io *io = txn->kv->log->store->io;
-    struct kv_span *span =
-        kv_txn_charge(txn, bytes) ? io_alloc(io, bytes, _Alignof(struct kv_span)) : NULL;
+    struct kv_span *span = kv_txn_alloc(txn, sizeof *span + range->prefix.bytes);
     if (!span) {
-        struct pyr_error error;
-        (void)err_set(&error, PYR_ERR_NO_MEMORY,
-                      "out of memory while recording a transaction's read set");
-        kv_txn_fail(txn, &error);
         return NULL;
     }
-    if (first.count > 0) {
-        memcpy(span->data, first.data, first.count);
+    struct bytes first = {range->first.data, range->first.bytes};
+    struct bytes end = {range->end.data, range->end.bytes};
+    struct bytes after = {range->after.data, range->after.bytes};
+    kv_bounds_apply_prefix(&first, &end, (struct bytes){range->prefix.data, range->prefix.bytes},
+                           (uint8_t *)(span + 1));
+    if (after.data && !range->is_backward && kv_compare(after, first) >= 0) {
+        first = key_after(txn, after);
+    } else if (after.data && range->is_backward && (end.count == 0 || kv_compare(after, end) < 0)) {
+        end = after;
     }
-    if (end.count > 0) {
-        memcpy(span->data + first.count + is_exclusive, end.data, end.count);
+    *span = (struct kv_span){.next = txn->spans,
+                             .seen = {.first = keep(txn, first), .end = keep(txn, end)},
+                             .is_backward = range->is_backward,
+                             .is_keys_only = range->is_keys_only,
+                             .left = range->limit > 0 ? range->limit : UINT64_MAX};
+    if (after.data && range->is_backward && after.count == 0) {
+        span->left = 0; /* No key is below the empty one. */
     }
-    /* For an exclusive bound, append a zero byte, which gives the next possible key. */
-    span->first = (struct bytes){span->data, first.count + is_exclusive};
-    span->end = (struct bytes){span->data + span->first.count, end.count};
-    span->has_end = end.data;
-    span->is_backward = txn->reader->scan.is_backward;
-    span->next = txn->reads.spans;
-    txn->reads.spans = span;
+    txn->spans = span;
+    txn->span_count++;
     return span;
 }
 
 void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
 {
+    const struct served_table *served = txn->kv->served;
+    struct pyr_kv_range unlimited = range ? *range : (struct pyr_kv_range){.limit = 0};
+    struct kv_span *span = span_add(txn, &unlimited);
     struct pyr_error error = {0};
+    unlimited.limit = 0; /* The transaction's own deletes may hide some of the table's entries. */
     txn->has_lookahead = false;
     txn->is_table_exhausted = false;
-    if (range && range->index) {
+    if (unlimited.index) {
         (void)err_set(&error, PYR_ERR_UNSUPPORTED, "a transaction cannot scan a secondary index");
-        kv_txn_fail(txn, &error);
-        pyr_kv_release(txn->reader);
-    } else if (pyr_kv_scan(txn->reader, range, &error) != PYR_OK) {
-        kv_txn_fail(txn, &error);
-    } else if (!span_add(txn)) {
-        pyr_kv_release(txn->reader);
+    } else if (served && served_range_partition(served, &unlimited) < 0) {
+        (void)err_set(&error, PYR_ERR_INVALID,
+                      "a transaction must stay within one partition, but its scan covers "
+                      "partitions 0 to %" PRIu32 "; scan a prefix that contains a {tag}",
+                      served->partition_count - 1);
+    } else if (span && pyr_kv_scan(txn->reader, &unlimited, &error) == PYR_OK) {
+        span->seen.version_end = served ? served_scan_version(txn->reader->served) : txn->version;
     }
+    if (error.code != PYR_OK) {
+        kv_txn_fail(txn, &error);
+    }
+}
+
+/* Read the next entry of the table into the lookahead of @txn, and return whether there is one. */
+static bool read_ahead(struct pyr_kv_txn *txn)
+{
+    struct pyr_kv_entry *entry = &txn->lookahead;
+    if (!pyr_kv_next(txn->reader, entry)) {
+        if (txn->reader->scan_error.code != PYR_OK) {
+            kv_txn_fail(txn, &txn->reader->scan_error);
+        }
+        return false;
+    }
+    if (txn->copies_entries) {
+        entry->key = keep(txn, (struct bytes){entry->key, entry->key_bytes}).data;
+        entry->value = keep(txn, (struct bytes){entry->value, entry->value_bytes}).data;
+    }
+    return entry->key && entry->value;
 }
 
 /* Find the transaction's next own write in @span, and return whether there is one. */
@@ -140,15 +144,15 @@ static bool find_next_own_write(const struct pyr_kv_txn *txn,
         return false;
     }
     if (span->is_backward) {
-        bool is_bound = span->last_key.data || span->has_end;
-        struct bytes end = span->last_key.data ? span->last_key : span->end;
+        bool is_bound = span->last_key.data || span->seen.end.count > 0;
+        struct bytes end = span->last_key.data ? span->last_key : span->seen.end;
         bool is_found =
             is_bound ? kv_map_before(writes, end, ret_own) : kv_map_last(writes, ret_own);
-        return is_found && kv_compare(ret_own->key, span->first) >= 0;
+        return is_found && kv_compare(ret_own->key, span->seen.first) >= 0;
     }
     bool is_found = span->last_key.data ? kv_map_after(writes, span->last_key, ret_own)
-                                        : kv_map_seek(writes, span->first, ret_own);
-    return is_found && (!span->has_end || kv_compare(ret_own->key, span->end) < 0);
+                                        : kv_map_seek(writes, span->seen.first, ret_own);
+    return is_found && (span->seen.end.count == 0 || kv_compare(ret_own->key, span->seen.end) < 0);
 }
 
 /* Store the next key of the scanned range @span in @ret_entry, merging the table with the
@@ -157,7 +161,7 @@ static bool find_next_own_write(const struct pyr_kv_txn *txn,
 static bool merge_next(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_kv_entry *ret_entry)
 {
     if (!txn->has_lookahead && !txn->is_table_exhausted) {
-        txn->has_lookahead = pyr_kv_next(txn->reader, &txn->lookahead);
+        txn->has_lookahead = read_ahead(txn);
         txn->is_table_exhausted = !txn->has_lookahead;
     }
     struct bytes ahead = {txn->lookahead.key, txn->lookahead.key_bytes};
@@ -168,20 +172,20 @@ static bool merge_next(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_
     if (!has_own || order > 0) {
         span->is_finished = !txn->has_lookahead;
         span->last_key = span->is_finished ? span->last_key : ahead;
-        span->key_count += txn->has_lookahead;
+        span->seen.key_count += txn->has_lookahead;
         *ret_entry = txn->lookahead;
         txn->has_lookahead = false;
         return !span->is_finished;
     }
     /* The transaction's write shadows the table's entry for the same key. */
-    span->key_count += txn->has_lookahead && order == 0;
+    span->seen.key_count += txn->has_lookahead && order == 0;
     txn->has_lookahead = txn->has_lookahead && order != 0;
     span->last_key = own.key;
     const struct kv_txn_write *written = kv_txn_write_of(&own);
     *ret_entry = (struct pyr_kv_entry){.key = own.key.data,
                                        .key_bytes = own.key.count,
                                        .value = written->value,
-                                       .value_bytes = written->bytes,
+                                       .value_bytes = span->is_keys_only ? 0 : written->bytes,
                                        .version = -1};
     return !written->is_deletion;
 }
@@ -189,10 +193,12 @@ static bool merge_next(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_
 bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_entry)
 {
     struct pyr_kv_entry entry;
-    struct kv_span *span = txn->reads.spans;
+    struct kv_span *span = txn->spans;
     bool is_found = false;
-    while (span && !span->is_finished && !is_found && txn->failed.code == PYR_OK) {
+    while (span && span->left > 0 && !span->is_finished && !is_found &&
+           txn->failed.code == PYR_OK) {
         is_found = merge_next(txn, span, &entry);
+        span->left -= is_found;
     }
     if (is_found && ret_entry) {
         *ret_entry = entry;

@@ -1,19 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Range scans of an embedded table. A key scan takes no lock. An index scan takes the table lock at
- * its start and end, to register with the index.
+ * Range scans. On an embedded table, a key scan takes no lock. An index scan takes the table lock
+ * at its start and end, to register with the index.
  */
 #include "embed/kv.h"
+
+static const struct pyr_kv_range all_keys = {.is_backward = false};
 
 enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
                          const struct pyr_kv_range *range,
                          struct pyr_error *reterr)
 {
-    static const struct pyr_kv_range all = {.is_backward = false};
-
-    range = range ? range : &all;
-    struct pyr_kv *kv = reader->kv;
+    range = range ? range : &all_keys;
+    reader->scan_left = range->limit > 0 ? range->limit : UINT64_MAX;
+    reader->is_keys_only = range->is_keys_only;
     reader->scan_error.code = PYR_OK;
+    if (reader->served) {
+        return served_scan(reader->served, range, reterr);
+    }
+    struct pyr_kv *kv = reader->kv;
     bool needs_lock = range->index || reader->scan.index;
     if (needs_lock) {
         kv_lock(kv);
@@ -31,7 +36,8 @@ static bool export_entry(struct pyr_kv_reader *reader,
                          struct pyr_kv_entry *ret_entry)
 {
     kv_entry_export(entry, ret_entry);
-    if (!entry->is_on_disk) {
+    ret_entry->value_bytes = reader->is_keys_only ? 0 : ret_entry->value_bytes;
+    if (!entry->is_on_disk || reader->is_keys_only) {
         return true;
     }
     kv_loaded_free(reader->kv, &reader->scan_loaded);
@@ -40,9 +46,25 @@ static bool export_entry(struct pyr_kv_reader *reader,
            ret_entry->value;
 }
 
+static bool next_served(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry)
+{
+    const struct wire_table_entry *row =
+        reader->scan_left > 0 ? served_next(reader->served, &reader->scan_error) : NULL;
+    if (!row) {
+        served_scan_end(reader->served);
+    } else if (ret_entry) {
+        *ret_entry = served_entry(row);
+    }
+    reader->scan_left -= row != NULL;
+    return row;
+}
+
 bool pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry)
 {
-    const struct kv_entry *entry = kv_scan_next(&reader->scan);
+    if (reader->served) {
+        return next_served(reader, ret_entry);
+    }
+    const struct kv_entry *entry = reader->scan_left > 0 ? kv_scan_next(&reader->scan) : NULL;
     while (entry && ret_entry && !export_entry(reader, entry, ret_entry)) {
         entry = kv_scan_next(&reader->scan);
     }
@@ -51,12 +73,39 @@ bool pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry)
         kv_table_release(reader->scan_slot);
         return false;
     }
+    reader->scan_left--;
     return true;
+}
+
+enum pyr_err pyr_kv_scan_error(const struct pyr_kv_reader *reader, struct pyr_error *reterr)
+{
+    const struct pyr_error *error = &reader->scan_error;
+    return error->code == PYR_OK ? PYR_OK : err_set(reterr, error->code, "%s", error->message);
+}
+
+enum pyr_err pyr_kv_estimate(struct pyr_kv_reader *reader,
+                             const struct pyr_kv_range *range,
+                             uint64_t *ret_count,
+                             struct pyr_error *reterr)
+{
+    if (reader->served) {
+        return served_estimate(reader->served, range ? range : &all_keys, ret_count, reterr);
+    }
+    enum pyr_err err = pyr_kv_scan(reader, range, reterr);
+    if (err == PYR_OK) {
+        kv_lock(reader->kv);
+        *ret_count = kv_scan_estimate(&reader->scan);
+        kv_unlock(reader->kv);
+        kv_reader_end_scan(reader);
+        kv_table_release(reader->scan_slot);
+    }
+    return err;
 }
 
 struct pyr_kv_key pyr_kv_scan_position(const struct pyr_kv_reader *reader)
 {
-    struct bytes position = kv_scan_position(&reader->scan);
+    struct bytes position =
+        reader->served ? served_scan_position(reader->served) : kv_scan_position(&reader->scan);
     return (struct pyr_kv_key){position.data, position.count};
 }
 

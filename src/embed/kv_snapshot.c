@@ -210,6 +210,10 @@ static enum pyr_err write_snapshot(struct pyr_kv *kv,
 
 enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
 {
+    if (kv->served) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "cannot snapshot a served table: its nodes write snapshots automatically");
+    }
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err == PYR_OK && kv->is_historical) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot snapshot a historical view of a table");

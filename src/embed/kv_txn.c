@@ -15,10 +15,12 @@ void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error)
     }
 }
 
-bool kv_txn_charge(struct pyr_kv_txn *txn, uint64_t bytes)
+/* Charge @bytes to the memory limit of @txn. If that exceeds the limit, fail @txn and return
+ * false. */
+static bool charge(struct pyr_kv_txn *txn, uint64_t bytes)
 {
     txn->bytes += bytes;
-    if (txn->bytes + txn->reads.keys.bytes + txn->writes.bytes <= KV_TXN_BYTES_MAX) {
+    if (txn->bytes + txn->lookups.bytes + txn->writes.bytes <= KV_TXN_BYTES_MAX) {
         return true;
     }
     struct pyr_error error;
@@ -38,6 +40,48 @@ struct kv_txn_write *kv_txn_write_of(const struct kv_view *view)
     return buffered;
 }
 
+/* Return a copy of @value, or zeros if its data is NULL. If over the memory limit or out of memory,
+ * fail @txn and return NULL. */
+static struct kv_txn_write *copy_value(struct pyr_kv_txn *txn, struct bytes value)
+{
+    size_t bytes = sizeof(struct kv_txn_write) + value.count;
+    if (!charge(txn, bytes)) {
+        return NULL;
+    }
+    struct kv_txn_write *buffered = io_alloc(kv_io(txn->kv), bytes, _Alignof(struct kv_txn_write));
+    if (!buffered) {
+        struct pyr_error error;
+        (void)err_set(&error, PYR_ERR_NO_MEMORY, "out of memory in a transaction");
+        kv_txn_fail(txn, &error);
+        return NULL;
+    }
+    buffered->bytes = value.count;
+    if (value.data) {
+        memcpy(buffered->value, value.data, value.count);
+    }
+    return buffered;
+}
+
+void *kv_txn_alloc(struct pyr_kv_txn *txn, size_t bytes)
+{
+    struct kv_txn_write *block = copy_value(txn, (struct bytes){NULL, bytes});
+    if (!block) {
+        return NULL;
+    }
+    block->next = txn->kept;
+    txn->kept = block;
+    return block->value;
+}
+
+static void free_list(struct io *io, struct kv_txn_write *first)
+{
+    while (first) {
+        struct kv_txn_write *next = first->next;
+        io_free(io, first);
+        first = next;
+    }
+}
+
 /* -- Begin, commit and abort -- */
 
 enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
@@ -49,7 +93,7 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
     if (err != PYR_OK) {
         return err;
     }
-    struct io *io = kv->log->store->io;
+    struct io *io = kv_io(kv);
     struct pyr_kv_txn *txn = io_alloc(io, sizeof *txn, _Alignof(struct pyr_kv_txn));
     if (!txn) {
         pyr_kv_reader_close(reader);
@@ -57,10 +101,11 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
     }
     txn->kv = kv;
     txn->reader = reader;
-    txn->reads.version = pyr_kv_pin(reader);
+    txn->copies_entries = kv->served || kv->is_larger_than_memory;
+    txn->version = pyr_kv_pin(reader);
     /* With a known seed, chosen keys could turn the skip lists into linear lists. */
     uint64_t seed = io_random_seed(io);
-    kv_map_init(&txn->reads.keys, io, seed, KV_TXN_BYTES_MAX);
+    kv_map_init(&txn->lookups, io, seed, UINT64_MAX); /* charge() enforces the limit. */
     kv_map_init(&txn->writes, io, seed, KV_TXN_BYTES_MAX);
     *ret_txn = txn;
     return PYR_OK;
@@ -68,28 +113,20 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
 
 void pyr_kv_txn_abort(struct pyr_kv_txn *txn)
 {
-    if (!txn || store_check_fork(txn->kv->log->store, NULL) != PYR_OK) {
+    if (!txn || kv_check_fork(txn->kv, NULL) != PYR_OK) {
         return;
     }
-    struct io *io = txn->kv->log->store->io;
+    struct io *io = kv_io(txn->kv);
     pyr_kv_reader_close(txn->reader);
-    kv_map_clear(&txn->reads.keys);
+    kv_map_clear(&txn->lookups);
     struct kv_view view;
     bool is_found = kv_map_seek(&txn->writes, (struct bytes){(const uint8_t *)"", 0}, &view);
     for (; is_found; is_found = kv_map_next(&txn->writes, &view)) {
         io_free(io, kv_txn_write_of(&view));
     }
     kv_map_clear(&txn->writes);
-    while (txn->events) {
-        struct kv_txn_write *event = txn->events;
-        txn->events = event->next;
-        io_free(io, event);
-    }
-    while (txn->reads.spans) {
-        struct kv_span *span = txn->reads.spans;
-        txn->reads.spans = span->next;
-        io_free(io, span);
-    }
+    free_list(io, txn->events);
+    free_list(io, txn->kept);
     io_free(io, txn);
 }
 
@@ -117,30 +154,46 @@ static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_write *wr
     }
 }
 
+/* End @txn. Validate its reads and, if @has_effect, apply its writes. */
+static enum pyr_err txn_end(struct pyr_kv_txn *txn,
+                            bool has_effect,
+                            struct pyr_receipt *ret_receipt,
+                            struct pyr_error *reterr)
+{
+    enum pyr_err err = kv_check_fork(txn->kv, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct kv_read_set reads = {0};
+    struct kv_write_call call = {
+        .reads = &reads,
+        .count = has_effect ? (size_t)(txn->writes.count + txn->event_count) : 0};
+    bool is_needed = call.count > 0 || txn->version < 0; /* Reads of a snapshot are consistent. */
+    struct pyr_kv_write *writes =
+        call.count > 0 ? kv_txn_alloc(txn, call.count * sizeof *writes) : NULL;
+    if (writes) {
+        collect_writes(txn, writes);
+        call.writes = writes;
+    }
+    if (is_needed) {
+        kv_txn_read_set(txn, &reads);
+    }
+    if (txn->failed.code != PYR_OK) {
+        err = err_set(reterr, txn->failed.code, "%s", txn->failed.message);
+    } else if (is_needed) {
+        err = kv_write_checked(txn->kv, &call, ret_receipt, reterr);
+    } else if (ret_receipt) {
+        *ret_receipt = (struct pyr_receipt){0};
+    }
+    pyr_kv_txn_abort(txn);
+    return err;
+}
+
 enum pyr_err pyr_kv_txn_commit(struct pyr_kv_txn *txn,
                                struct pyr_receipt *ret_receipt,
                                struct pyr_error *reterr)
 {
-    struct io *io = txn->kv->log->store->io;
-    struct pyr_kv_write *writes = NULL;
-    enum pyr_err err = store_check_fork(txn->kv->log->store, reterr);
-    if (err == PYR_OK && txn->failed.code != PYR_OK) {
-        err = err_set(reterr, txn->failed.code, "%s", txn->failed.message);
-    } else if (err == PYR_OK && txn->writes.count + txn->event_count > 0) {
-        size_t count = (size_t)(txn->writes.count + txn->event_count);
-        writes = io_alloc(io, count * sizeof *writes, _Alignof(struct pyr_kv_write));
-        if (writes) {
-            collect_writes(txn, writes);
-            err = kv_write_checked(txn->kv, &txn->reads, writes, count, ret_receipt, reterr);
-        } else {
-            err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory in a transaction");
-        }
-    } else if (err == PYR_OK && ret_receipt) {
-        *ret_receipt = (struct pyr_receipt){0};
-    }
-    io_free(io, writes);
-    pyr_kv_txn_abort(txn);
-    return err;
+    return txn_end(txn, true, ret_receipt, reterr);
 }
 
 enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
@@ -155,16 +208,33 @@ enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
         if (!txn) {
             return err;
         }
-        if (!body(txn, arg) && txn->failed.code == PYR_OK) {
-            pyr_kv_txn_abort(txn);
-            return PYR_OK;
-        }
-        err = pyr_kv_txn_commit(txn, NULL, reterr);
+        /* Even the decision to abort must rest on consistent reads. */
+        err = txn_end(txn, body(txn, arg), NULL, reterr);
     }
     return err;
 }
 
 /* -- Reads and writes -- */
+
+/* Look up @key in the table, and add it to the read set unless @is_known. Leaves @entry unchanged
+ * if the key does not exist. On error, fails @txn and returns false. */
+static bool look_up(struct pyr_kv_txn *txn,
+                    struct bytes key,
+                    bool is_known,
+                    struct pyr_kv_entry *entry)
+{
+    struct pyr_error error;
+    enum pyr_err err = pyr_kv_get(txn->reader, key.data, key.count, entry, &error);
+    struct bytes value = {entry->value, txn->copies_entries ? entry->value_bytes : 0};
+    err = err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
+    if (err == PYR_OK && !is_known && charge(txn, 0)) {
+        err = kv_map_put(&txn->lookups, key, value, entry->version, &error);
+    }
+    if (err != PYR_OK) {
+        kv_txn_fail(txn, &error);
+    }
+    return err == PYR_OK && charge(txn, 0);
+}
 
 bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
                     const void *key,
@@ -184,45 +254,19 @@ bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
         }
         return !buffered->is_deletion;
     }
-    struct pyr_error error = {0};
-    struct bytes nothing = {(const uint8_t *)"", 0};
     struct pyr_kv_entry entry = {.version = -1};
-    bool is_found = pyr_kv_get(txn->reader, key, key_bytes, &entry, NULL) == PYR_OK;
-    if (!kv_map_get(&txn->reads.keys, wanted, &view)) {
-        if (!kv_txn_charge(txn, 0)) {
-            return false;
-        }
-        if (kv_map_put(&txn->reads.keys, wanted, nothing, entry.version, &error) != PYR_OK) {
-            kv_txn_fail(txn, &error);
-            return false;
-        }
+    bool is_known = kv_map_get(&txn->lookups, wanted, &view);
+    if ((!is_known || !txn->copies_entries) && !look_up(txn, wanted, is_known, &entry)) {
+        return false;
     }
-    if (is_found && ret_entry) {
+    if (txn->copies_entries && kv_map_get(&txn->lookups, wanted, &view)) {
+        entry = (struct pyr_kv_entry){view.key.data, view.key.count, view.value.data,
+                                      view.value.count, view.version};
+    }
+    if (entry.version >= 0 && ret_entry) {
         *ret_entry = entry;
     }
-    return is_found;
-}
-
-/* Return a copy of @value. If over the memory limit or out of memory, fail @txn and return NULL. */
-static struct kv_txn_write *copy_value(struct pyr_kv_txn *txn, struct bytes value)
-{
-    size_t bytes = sizeof(struct kv_txn_write) + value.count;
-    if (!kv_txn_charge(txn, bytes)) {
-        return NULL;
-    }
-    struct kv_txn_write *buffered =
-        io_alloc(txn->kv->log->store->io, bytes, _Alignof(struct kv_txn_write));
-    if (!buffered) {
-        struct pyr_error error;
-        (void)err_set(&error, PYR_ERR_NO_MEMORY, "out of memory in a transaction");
-        kv_txn_fail(txn, &error);
-        return NULL;
-    }
-    buffered->bytes = value.count;
-    if (value.count > 0) {
-        memcpy(buffered->value, value.data, value.count);
-    }
-    return buffered;
+    return entry.version >= 0;
 }
 
 static void buffer_write(struct pyr_kv_txn *txn,
@@ -245,7 +289,7 @@ static void buffer_write(struct pyr_kv_txn *txn,
         older = buffered;
     }
     txn->bytes -= older ? sizeof *older + older->bytes : 0;
-    io_free(txn->kv->log->store->io, older);
+    io_free(kv_io(txn->kv), older);
 }
 
 void pyr_kv_txn_event(struct pyr_kv_txn *txn, const void *value, size_t value_bytes)

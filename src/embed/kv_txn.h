@@ -1,18 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Optimistic, serializable transactions on an embedded table. A transaction pins (holds) a snapshot
- * of the table when it begins. Each write to the table has a version, which is its log offset. In
- * this example, the transaction begins when the next write would get version 70:
+ * Optimistic, serializable transactions, on embedded and served tables.
  *
- *     begin                                   commit
- *       | pin: reads see versions below 70      | lock; is everything in the read set
- *       |                                       | unchanged? If so, append the writes.
+ * A transaction records the version of each key that it looks up, and the extent of each scan. Its
+ * own writes are buffered in a map, which lookups check first and scans merge with the table. The
+ * commit passes this read set and the writes to the engine, which appends the writes only if the
+ * read set is still true (KV-18).
  *
- * The engine validates the read set (KV-18).
- *
- * The pin keeps every entry that the transaction has read valid until it ends. The
- * transaction's own writes are buffered in a map, which lookups check first and scans merge with
- * the table.
+ * On an embedded table, a transaction pins a snapshot when it begins, so its reads are consistent
+ * with each other. On a served table they are not until a commit has validated them.
  *
  * A transaction is used by one thread. Its read and write sets are limited to KV_TXN_BYTES_MAX.
  */
@@ -25,39 +21,38 @@
 /* A key range that a transaction has scanned. */
 struct kv_span {
     struct kv_span *next;
-    struct bytes first; /* Inclusive lower bound, stored in `data`. */
-    struct bytes end;
-    bool has_end; /* If false, the range has no upper bound. */
+    /* The bounds; `end` is empty if there is no upper bound. Only key_count is updated during the
+     * scan. */
+    struct wire_table_seen_range seen;
     bool is_backward;
+    bool is_keys_only;
     bool is_finished; /* The scan reached the end of the range. */
+    uint64_t left;    /* Entries that the scan may still return. */
     /* The last key read; its data is NULL if none was. Valid until the transaction ends. */
     struct bytes last_key;
-    uint64_t key_count; /* Number of keys read from the table. */
-    uint8_t data[];
-};
-
-/* The read set of a transaction. */
-struct kv_read_set {
-    int64_t version; /* The transaction sees versions below this one. */
-    struct kv_map
-        keys; /* Keys looked up, each with the version found or -1. The values are empty. */
-    struct kv_span *spans;
 };
 
 /* A buffered put, delete or event of a transaction. */
 struct kv_txn_write {
-    /* Links the transaction's events (records without a key) in a list. Unused for puts and
-     * deletes. */
+    /* Links the lists `events` and `kept`. Unused for puts and deletes. */
     struct kv_txn_write *next;
     bool is_deletion;
     size_t bytes;
-    uint8_t value[];
+    _Alignas(void *) uint8_t value[];
 };
 
 struct pyr_kv_txn {
     struct pyr_kv *kv;
     struct pyr_kv_reader *reader; /* Holds the table snapshot that the transaction reads. */
-    struct kv_read_set reads;
+    int64_t version;              /* The version of that snapshot; -1 for a served table. */
+    /* The reader's entries are valid only until its next read, so the transaction copies them. */
+    bool copies_entries;
+    /* The keys looked up, each with the version found or -1. A value is stored only if
+     * copies_entries is set. */
+    struct kv_map lookups;
+    struct kv_span *spans; /* The scans, newest first. */
+    size_t span_count;
+    struct kv_txn_write *kept; /* The allocations of kv_txn_alloc. */
     /* Maps each key to its buffered write. The map stores only a pointer, so writing the key again
      * with a value of another size does not reallocate the map node. */
     struct kv_map writes;
@@ -74,9 +69,12 @@ struct pyr_kv_txn {
     bool is_table_exhausted; /* The scan has no more entries in the table. */
 };
 
-/** Charge @bytes to the memory limit of @txn. If that exceeds the limit, fail @txn and return
- * false. */
-bool kv_txn_charge(struct pyr_kv_txn *txn, uint64_t bytes);
+/** Allocate @bytes of zeroed memory that lasts until @txn ends. If over the memory limit or out of
+ * memory, fail @txn and return NULL. */
+void *kv_txn_alloc(struct pyr_kv_txn *txn, size_t bytes);
+
+/** Fill @ret_reads with the read set of @txn, in memory that @txn owns. On error, fail @txn. */
+void kv_txn_read_set(struct pyr_kv_txn *txn, struct kv_read_set *ret_reads);
 
 /** Record @error in @txn, unless an earlier error is already recorded. */
 void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error);

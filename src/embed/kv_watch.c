@@ -17,12 +17,14 @@
 
 struct pyr_kv_watch {
     struct pyr_kv *kv;
-    struct pyr_reader *log;
-    struct bytes prefix; /* `prefix`, `first` and `end` point into `data`. */
+    struct pyr_reader *log;      /* For an embedded table. */
+    struct served_watch *served; /* For a served table. */
+    uint32_t partition;          /* Partition of the last change. */
+    struct bytes prefix;         /* `prefix`, `first` and `end` are stored after `positions`. */
     struct bytes first;
     struct bytes end; /* Empty if there is no upper bound. */
     bool has_range;
-    uint8_t data[];
+    int64_t positions[]; /* The next version of each partition. */
 };
 
 /* Copy @key to *@at, advance *@at, and return the copy. */
@@ -36,9 +38,11 @@ static struct bytes copy_key(const struct pyr_kv_key *key, uint8_t **at)
     return copy;
 }
 
-enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
+/* Open a watch in which partition i starts at @versions[i * @stride]. */
+static enum pyr_err watch_open(struct pyr_kv *kv,
                                const struct pyr_kv_range *range,
-                               int64_t version,
+                               const int64_t *versions,
+                               size_t stride,
                                struct pyr_kv_watch **ret_watch,
                                struct pyr_error *reterr)
 {
@@ -49,40 +53,90 @@ enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
                        "a watch does not support the range fields 'is_backward', 'after' and "
                        "'index'");
     }
-    struct pyr_reader *log = NULL;
-    enum pyr_err err = pyr_reader_open(kv->log, version, &log, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    struct io *io = kv->log->store->io;
+    size_t count = kv_partition_count(kv);
     size_t bytes = wanted->prefix.bytes + wanted->first.bytes + wanted->end.bytes;
-    struct pyr_kv_watch *watch = io_alloc(io, sizeof *watch + bytes, _Alignof(struct pyr_kv_watch));
+    struct pyr_kv_watch *watch =
+        io_alloc(kv_io(kv), sizeof *watch + (count * sizeof *versions) + bytes,
+                 _Alignof(struct pyr_kv_watch));
     if (!watch) {
-        pyr_reader_close(log);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a watch");
     }
-    uint8_t *at = watch->data;
+    uint8_t *at = (uint8_t *)(watch->positions + count);
     watch->kv = kv;
-    watch->log = log;
     watch->prefix = copy_key(&wanted->prefix, &at);
     watch->first = copy_key(&wanted->first, &at);
     watch->end = copy_key(&wanted->end, &at);
     watch->has_range = bytes > 0;
+    for (size_t index = 0; index < count; index++) {
+        watch->positions[index] = versions[index * stride];
+    }
+    enum pyr_err err = kv->served
+                           ? served_watch_open(kv->served, watch->positions, &watch->served, reterr)
+                           : pyr_reader_open(kv->log, versions[0], &watch->log, reterr);
+    if (err != PYR_OK) {
+        io_free(kv_io(kv), watch);
+        return err;
+    }
+    if (watch->log && versions[0] == PYR_READ_END) {
+        watch->positions[0] = pyr_reader_position(watch->log).offset;
+    }
     *ret_watch = watch;
     return PYR_OK;
 }
 
+enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
+                               const struct pyr_kv_range *range,
+                               int64_t version,
+                               struct pyr_kv_watch **ret_watch,
+                               struct pyr_error *reterr)
+{
+    return version > 0 ? pyr_kv_watch_resume(kv, range, &version, 1, ret_watch, reterr)
+                       : watch_open(kv, range, &version, 0, ret_watch, reterr);
+}
+
+enum pyr_err pyr_kv_watch_resume(struct pyr_kv *kv,
+                                 const struct pyr_kv_range *range,
+                                 const int64_t *versions,
+                                 size_t version_count,
+                                 struct pyr_kv_watch **ret_watch,
+                                 struct pyr_error *reterr)
+{
+    if (version_count != kv_partition_count(kv)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a watch needs one version for each of the table's %" PRIu32
+                       " partitions, but got %zu",
+                       kv_partition_count(kv), version_count);
+    }
+    return watch_open(kv, range, versions, 1, ret_watch, reterr);
+}
+
+const int64_t *pyr_kv_watch_position(const struct pyr_kv_watch *watch)
+{
+    return watch->positions;
+}
+
+uint32_t pyr_kv_watch_partition(const struct pyr_kv_watch *watch)
+{
+    return watch->partition;
+}
+
 void pyr_kv_watch_close(struct pyr_kv_watch *watch)
 {
-    if (!watch || store_check_fork(watch->kv->log->store, NULL) != PYR_OK) {
+    if (!watch || kv_check_fork(watch->kv, NULL) != PYR_OK) {
         return;
     }
     pyr_reader_close(watch->log);
-    io_free(watch->kv->log->store->io, watch);
+    served_watch_close(watch->served);
+    io_free(kv_io(watch->kv), watch);
 }
 
 enum pyr_err pyr_kv_events_done(struct pyr_kv *kv, int64_t version, struct pyr_error *reterr)
 {
+    if (kv->served) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "cannot release the events of a served table; write outbox messages as "
+                       "keys, and delete them once they are processed");
+    }
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err == PYR_OK && kv->is_historical) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
@@ -125,10 +179,30 @@ static void publish_committed(struct pyr_kv *kv)
     kv_unlock(kv);
 }
 
-static int64_t remaining_ms(struct io *io, uint64_t deadline_ns)
+/* Return the rest of a timeout of @timeout_ms that began at @start_ns. */
+static int64_t remaining_ms(struct io *io, uint64_t start_ns, int64_t timeout_ms)
 {
-    uint64_t now_ns = io_now_mono_ns(io);
-    return now_ns < deadline_ns ? (int64_t)((deadline_ns - now_ns) / NS_A_MS) + 1 : 0;
+    if (timeout_ms <= 0) {
+        return timeout_ms;
+    }
+    int64_t elapsed_ms = (int64_t)((io_now_mono_ns(io) - start_ns) / NS_A_MS);
+    return elapsed_ms < timeout_ms ? timeout_ms - elapsed_ms : 0;
+}
+
+/* Read the next change to any key. */
+static enum pyr_err read_change(struct pyr_kv_watch *watch,
+                                int64_t timeout_ms,
+                                struct pyr_record *ret_change,
+                                struct pyr_error *reterr)
+{
+    if (watch->served) {
+        return served_watch_next(watch->served, timeout_ms, ret_change, &watch->partition, reterr);
+    }
+    enum pyr_err err = pyr_reader_next(watch->log, timeout_ms, ret_change, reterr);
+    if (err == PYR_OK) {
+        watch->positions[0] = ret_change->offset + 1;
+    }
+    return err;
 }
 
 enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch,
@@ -136,18 +210,17 @@ enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch,
                                struct pyr_record *ret_change,
                                struct pyr_error *reterr)
 {
-    struct pyr_store *store = watch->kv->log->store;
-    uint64_t deadline_ns = timeout_ms > 0 ? store_deadline_ns(store, timeout_ms) : 0;
+    struct io *io = kv_io(watch->kv);
+    uint64_t start_ns = timeout_ms > 0 ? io_now_mono_ns(io) : 0;
     struct pyr_record record;
-    enum pyr_err err = pyr_reader_next(watch->log, timeout_ms, &record, reterr);
+    enum pyr_err err = read_change(watch, timeout_ms, &record, reterr);
     while (err == PYR_OK && !is_watched(watch, &record)) {
-        int64_t wait_ms = timeout_ms > 0 ? remaining_ms(store->io, deadline_ns) : timeout_ms;
-        err = pyr_reader_next(watch->log, wait_ms, &record, reterr);
+        err = read_change(watch, remaining_ms(io, start_ns, timeout_ms), &record, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    if (record.offset >= kv_table_visible_end(watch->kv->table)) {
+    if (watch->log && record.offset >= kv_table_visible_end(watch->kv->table)) {
         publish_committed(watch->kv);
     }
     *ret_change = record;

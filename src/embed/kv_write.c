@@ -11,14 +11,23 @@
 
 enum { PREFETCH_DISTANCE = 4 }; /* Number of upcoming keys to prefetch. */
 
-/* The arguments of one write call. */
-struct write_call {
-    const struct kv_read_set *reads; /* Read set to validate, or NULL. */
-    const struct pyr_kv_write *writes;
-    size_t count;
-    int64_t *sum; /* If not NULL, the only change is an increment by `amount`. */
-    int64_t amount;
-};
+static enum pyr_err check_read_set(struct kv_engine *engine,
+                                   const struct kv_read_set *reads,
+                                   struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    for (size_t index = 0; index < reads->key_count && err == PYR_OK; index++) {
+        err =
+            kv_engine_check_key(engine, reads->keys[index].key, reads->keys[index].version, reterr);
+    }
+    for (size_t index = 0; index < reads->range_count && err == PYR_OK; index++) {
+        const struct wire_table_seen_range *seen = &reads->ranges[index];
+        const struct kv_seen_range range = {seen->first, seen->end, seen->key_count,
+                                            seen->version_end};
+        err = kv_engine_check_range(engine, &range, reterr);
+    }
+    return err;
+}
 
 /* -- Under the table lock -- */
 
@@ -64,7 +73,7 @@ static bool sweep(struct pyr_kv *kv)
 /* Prefetch the hash bucket of change number @index, if there is one. Without this, the cache miss
  * is a fifth of the cost of a put. */
 static inline void prefetch_key(const struct pyr_kv *kv,
-                                const struct write_call *call,
+                                const struct kv_write_call *call,
                                 size_t index)
 {
     const struct pyr_kv_write *write = index < call->count ? &call->writes[index] : NULL;
@@ -74,7 +83,7 @@ static inline void prefetch_key(const struct pyr_kv *kv,
 }
 
 static enum pyr_err stage_and_append(struct pyr_kv *kv,
-                                     const struct write_call *call,
+                                     const struct kv_write_call *call,
                                      struct pyr_receipt *ret_receipt,
                                      struct pyr_error *reterr)
 {
@@ -92,7 +101,7 @@ static enum pyr_err stage_and_append(struct pyr_kv *kv,
     (void)sweep(kv);
     enum pyr_err err = kv_engine_begin(engine, call->count, io_now_wall_ms(engine->io), reterr);
     if (err == PYR_OK && call->reads) {
-        err = kv_read_set_check(engine, call->reads, reterr);
+        err = check_read_set(engine, call->reads, reterr);
     }
     for (size_t index = 0; index < call->count && err == PYR_OK; index++) {
         prefetch_key(kv, call, index + PREFETCH_DISTANCE);
@@ -141,7 +150,7 @@ static bool reclaim_memory(struct pyr_kv *kv)
 }
 
 static enum pyr_err write_once(struct pyr_kv *kv,
-                               const struct write_call *call,
+                               const struct kv_write_call *call,
                                struct pyr_receipt *ret_receipt,
                                struct pyr_error *reterr)
 {
@@ -203,17 +212,20 @@ static enum pyr_err check_cache_write_limit(struct pyr_kv *kv,
 }
 
 /* Write, retrying while a full table can free memory by expiry or eviction. */
-static enum pyr_err write_with_retry(struct pyr_kv *kv,
-                                     const struct write_call *call,
-                                     struct pyr_receipt *ret_receipt,
-                                     struct pyr_error *reterr)
+enum pyr_err kv_write_checked(struct pyr_kv *kv,
+                              const struct kv_write_call *call,
+                              struct pyr_receipt *ret_receipt,
+                              struct pyr_error *reterr)
 {
+    if (!call->reads && (!call->writes || call->count == 0)) {
+        return err_set(reterr, PYR_ERR_INVALID, "a write must contain at least one change");
+    }
+    if (kv->served) {
+        return served_write(kv->served, call, ret_receipt, reterr);
+    }
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err == PYR_OK && kv->is_historical) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
-    }
-    if (err == PYR_OK && (!call->writes || call->count == 0)) {
-        err = err_set(reterr, PYR_ERR_INVALID, "a write must contain at least one change");
     }
     if (err == PYR_OK && kv->is_cache) {
         err = check_cache_write_limit(kv, call->writes, call->count, reterr);
@@ -234,24 +246,14 @@ static enum pyr_err write_with_retry(struct pyr_kv *kv,
 
 /* -- Public API -- */
 
-enum pyr_err kv_write_checked(struct pyr_kv *kv,
-                              const struct kv_read_set *reads,
-                              const struct pyr_kv_write *writes,
-                              size_t count,
-                              struct pyr_receipt *ret_receipt,
-                              struct pyr_error *reterr)
-{
-    const struct write_call call = {.reads = reads, .writes = writes, .count = count};
-    return write_with_retry(kv, &call, ret_receipt, reterr);
-}
-
 enum pyr_err pyr_kv_write(struct pyr_kv *kv,
                           const struct pyr_kv_write *writes,
                           size_t count,
                           struct pyr_receipt *ret_receipt,
                           struct pyr_error *reterr)
 {
-    return kv_write_checked(kv, NULL, writes, count, ret_receipt, reterr);
+    const struct kv_write_call call = {.writes = writes, .count = count};
+    return kv_write_checked(kv, &call, ret_receipt, reterr);
 }
 
 enum pyr_err pyr_kv_put(struct pyr_kv *kv,
@@ -287,10 +289,23 @@ enum pyr_err pyr_kv_add(struct pyr_kv *kv,
                         int64_t *ret_sum,
                         struct pyr_error *reterr)
 {
-    int64_t sum = 0;
     const struct pyr_kv_write write = {.key = key, .key_bytes = key_bytes};
-    const struct write_call call = {.writes = &write, .count = 1, .sum = &sum, .amount = amount};
-    enum pyr_err err = write_with_retry(kv, &call, NULL, reterr);
+    return pyr_kv_increment(kv, &write, amount, ret_sum, NULL, reterr);
+}
+
+enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
+                              const struct pyr_kv_write *write,
+                              int64_t amount,
+                              int64_t *ret_sum,
+                              struct pyr_receipt *ret_receipt,
+                              struct pyr_error *reterr)
+{
+    if (write->value || write->is_event) {
+        return err_set(reterr, PYR_ERR_INVALID, "an increment cannot have a value or be an event");
+    }
+    int64_t sum = 0;
+    const struct kv_write_call call = {.writes = write, .count = 1, .sum = &sum, .amount = amount};
+    enum pyr_err err = kv_write_checked(kv, &call, ret_receipt, reterr);
     if (err == PYR_OK && ret_sum) {
         *ret_sum = sum;
     }

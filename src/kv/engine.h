@@ -219,6 +219,13 @@ MUST_CHECK enum pyr_err kv_scan_begin(struct kv_scan *scan,
                                       const struct pyr_kv_range *range,
                                       struct pyr_error *reterr);
 
+/** Narrow the bounds *@first and *@end (unbounded if empty) to the keys that start with @prefix.
+ * @out has space for a copy of @prefix. The bounds may point into either afterward. */
+void kv_bounds_apply_prefix(struct bytes *first,
+                            struct bytes *end,
+                            struct bytes prefix,
+                            uint8_t *out);
+
 /** Return the next published entry of the table, or NULL at the end. The entry is valid until the
  * next call. Any thread may call this. */
 const struct kv_entry *kv_scan_next(struct kv_scan *scan);

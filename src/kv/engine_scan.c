@@ -48,10 +48,12 @@ static enum pyr_err encode_bound(const struct kv_scan *scan,
     return kv_field_encode_bound(&scan->index->field, text, is_prefix, out, &bound->count, reterr);
 }
 
-/* Narrow the bounds of @scan to the keys that start with @prefix. @out can hold a copy of it. */
-static void apply_prefix(struct kv_scan *scan, struct bytes prefix, uint8_t *out)
+void kv_bounds_apply_prefix(struct bytes *first,
+                            struct bytes *end,
+                            struct bytes prefix,
+                            uint8_t *out)
 {
-    scan->first = kv_compare(scan->first, prefix) < 0 ? prefix : scan->first;
+    *first = kv_compare(*first, prefix) < 0 ? prefix : *first;
     while (prefix.count > 0 && prefix.data[prefix.count - 1] == UINT8_MAX) {
         prefix.count--;
     }
@@ -60,8 +62,8 @@ static void apply_prefix(struct kv_scan *scan, struct bytes prefix, uint8_t *out
     }
     memcpy(out, prefix.data, prefix.count);
     out[prefix.count - 1]++;
-    struct bytes end = {out, prefix.count};
-    scan->end = scan->end.count == 0 || kv_compare(end, scan->end) < 0 ? end : scan->end;
+    struct bytes above = {out, prefix.count};
+    *end = end->count == 0 || kv_compare(above, *end) < 0 ? above : *end;
 }
 
 /* Convert the bounds of @scan and @prefix to one range of keys of the scanned table. */
@@ -93,7 +95,7 @@ static enum pyr_err resolve_bounds(struct kv_scan *scan,
         at += scan->after.count;
     }
     if (err == PYR_OK) {
-        apply_prefix(scan, prefix, at);
+        kv_bounds_apply_prefix(&scan->first, &scan->end, prefix, at);
     }
     return err;
 }

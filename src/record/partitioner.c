@@ -50,8 +50,7 @@ int32_t partitioner_partition(struct bytes key, int32_t partition_count)
     return partition;
 }
 
-/* Return the tag of @key, or the whole key if it has none. */
-static struct bytes tag_or_key(struct bytes key)
+struct bytes partitioner_tag(struct bytes key)
 {
     const uint8_t *open = key.count > 0 ? memchr(key.data, '{', key.count) : NULL;
     const uint8_t *close = open ? memchr(open, '}', key.count - (size_t)(open - key.data)) : NULL;
@@ -65,6 +64,6 @@ int32_t partitioner_table_partition(enum pyr_table_partitioner partitioner,
     if (partitioner == PYR_TABLE_CRC32) {
         return (int32_t)(crc32_z(0, key.data, key.count) % (uint32_t)partition_count);
     }
-    return partitioner_partition(partitioner == PYR_TABLE_TAGGED ? tag_or_key(key) : key,
+    return partitioner_partition(partitioner == PYR_TABLE_TAGGED ? partitioner_tag(key) : key,
                                  partition_count);
 }

@@ -32,6 +32,9 @@ static inline const char *partitioner_name(uint32_t partitioner)
     return partitioner < PARTITIONER_COUNT ? partitioner_names[partitioner] : "unknown";
 }
 
+/** Return the tag of @key, or the whole key if it has none. */
+struct bytes partitioner_tag(struct bytes key);
+
 /** Return the partition for @key in a table that uses @partitioner. A key's tag is the text between
  * its first '{' and the next '}', if that is not empty, as in Redis Cluster. */
 int32_t partitioner_table_partition(enum pyr_table_partitioner partitioner,

@@ -3,6 +3,8 @@
 test('client_api', executable('test_client_api', 'test_client_api.c', 'test_consumer_groups.c',
   dependencies: [server_dep, client_dep, case_dep]), env: in_memory, protocol: 'tap', suite: ['cluster', 'threads'],
   timeout: 300, priority: 1)
+test('table_api', executable('test_table_api', 'test_table_api.c', dependencies: [server_dep, embed_dep, case_dep]),
+  env: in_memory, protocol: 'tap', suite: ['cluster', 'threads'], timeout: 300)
 foreach name : ['catch_up', 'disk_replace', 'protocol']
   test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
     protocol: 'tap', suite: 'cluster', timeout: 300)

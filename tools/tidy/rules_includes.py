@@ -29,9 +29,11 @@ MAY_INCLUDE = {
     "kv": _TO_4,
     "metadata": _TO_5 + ["transport"],
     "group": _TO_5 + ["transport", "metadata"],
-    "embed": _TO_5,
+    # The pyr_kv_* functions pass the calls on a served table to client/table.
+    "embed": _TO_5 + ["client"],
     "node": _TO_5 + ["metadata", "group"],
-    "client": ["base", "record", "wire", "transport", "io"],
+    # client/table merges scans in the key order that kv defines.
+    "client": ["base", "record", "wire", "transport", "io", "kv"],
     "admin": _TO_6 + ["client"],
     "protocol": _TO_7,
     "protocol/http": ["base", "record", "wire", "io", "transport", "client", "admin", "protocol"],

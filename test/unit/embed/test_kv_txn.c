@@ -465,7 +465,7 @@ TEST(kv_txn, seeds_each_transaction_differently)
     struct pyr_kv_txn *first = begin(&fixture);
     struct pyr_kv_txn *second = begin(&fixture);
     CHECK(first->writes.seed != second->writes.seed);
-    CHECK(first->reads.keys.seed != second->reads.keys.seed);
+    CHECK(first->lookups.seed != second->lookups.seed);
     pyr_kv_txn_abort(first);
     pyr_kv_txn_abort(second);
     close_fixture(&fixture);

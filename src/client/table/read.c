@@ -1,0 +1,585 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reads a served table: lookups, merged scans, estimates and versions.
+ *
+ * Each response is copied into a page and released at once, so that idle readers hold none of the
+ * memory that the client needs for requests in flight.
+ */
+#include "client/result_arena.h"
+#include "client/table/served.h"
+#include "io/io.h"
+#include "kv/entry.h"
+
+enum {
+    CONCURRENT_MAX = 16,        /* Partitions that a reader asks at the same time. */
+    REQUEST_KEYS_MAX = 256,     /* This many keys of the maximum size fit in one request. */
+    LOOKUP_BYTES_MAX = 1 << 28, /* The result of one multi-get. */
+    /* A scan starts with small pages, in case the caller stops early, and doubles their size. */
+    PAGE_ROWS_FIRST = 128,
+    SCAN_BYTES_MAX = 4 << 20, /* The pages of all partitions together, unless entries are larger. */
+};
+
+/* The entries of one response, followed by the bytes that they point to. */
+struct page {
+    struct page *next;
+    size_t bytes;
+    struct bytes resume;
+    uint32_t row_count;
+    struct wire_table_entry rows[];
+};
+
+/* The progress of a reader in one partition. */
+struct cursor {
+    size_t key_next; /* The keys that a multi-get has yet to look up, as indexes into its arrays. */
+    size_t key_end;
+    struct page *page; /* The scan's current page, or NULL. */
+    uint32_t row_next;
+    uint32_t rows_max; /* Size of the scan's next page. */
+    bool has_more;
+};
+
+struct served_reader {
+    struct served_table *table;
+    struct io *io;
+    struct pyr_kv_read_options options;
+    struct client_request *requests; /* Space for the concurrent requests. */
+    struct page *found;              /* The pages of the last lookup. */
+    struct pyr_kv_range range;
+    struct cursor *current; /* The cursor that supplied the scan's last entry, or NULL. */
+    int64_t scan_version;
+    struct cursor cursors[];
+};
+
+/* One kind of read. `prepare` fills in a request to @partition and returns its query, or returns
+ * NULL to skip the partition. `accept` processes a successful response. */
+struct read_steps {
+    struct wire_table_query *(*prepare)(struct served_reader *reader,
+                                        uint32_t partition,
+                                        struct wire_message *message,
+                                        void *arg);
+    enum pyr_err (*accept)(struct served_reader *reader,
+                           uint32_t partition,
+                           const struct wire_table_entries *response,
+                           void *arg,
+                           struct pyr_error *reterr);
+};
+
+/* -- Readers -- */
+
+enum pyr_err served_reader_open(struct served_table *table,
+                                struct served_reader **ret_reader,
+                                struct pyr_error *reterr)
+{
+    struct io *io = table->client->io;
+    size_t count = table->partition_count;
+    struct served_reader *reader = io_alloc(io, sizeof *reader + (count * sizeof(struct cursor)),
+                                            _Alignof(struct served_reader));
+    count = count < CONCURRENT_MAX ? count : CONCURRENT_MAX;
+    struct client_request *requests =
+        io_alloc_raw(io, count * sizeof *requests, _Alignof(struct client_request));
+    if (!reader || !requests) {
+        io_free(io, reader);
+        io_free(io, requests);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a table reader");
+    }
+    reader->table = table;
+    reader->io = io;
+    reader->requests = requests;
+    reader->options.level = table->level;
+    *ret_reader = reader;
+    return PYR_OK;
+}
+
+void served_reader_close(struct served_reader *reader)
+{
+    served_release(reader);
+    io_free(reader->io, reader->requests);
+    io_free(reader->io, reader);
+}
+
+void served_reader_set_options(struct served_reader *reader,
+                               const struct pyr_kv_read_options *options)
+{
+    reader->options = *options;
+}
+
+static void pages_free(struct io *io, struct page *page)
+{
+    while (page) {
+        struct page *next = page->next;
+        io_free(io, page);
+        page = next;
+    }
+}
+
+void served_release(struct served_reader *reader)
+{
+    served_scan_end(reader);
+    pages_free(reader->io, reader->found);
+    reader->found = NULL;
+}
+
+/* -- Requests and responses -- */
+
+static struct wire_table_query query_of(const struct served_table *table,
+                                        const struct pyr_kv_read_options *options,
+                                        uint32_t partition)
+{
+    const char *label = options->label ? options->label : "";
+    struct wire_table_query query = {
+        .log = table->partitions[partition].log,
+        .level = options->level == PYR_LEVEL_QUORUM ? WIRE_LEVEL_QUORUM : WIRE_LEVEL_LEADER,
+        .timeout_ms = client_request_timeout_ms(table->client->client),
+        .label = {(const uint8_t *)label, strnlen(label, WIRE_NAME_BYTES_MAX)}};
+    if (options->level == PYR_LEVEL_LOCAL) { /* The other levels imply CLI-5. */
+        query.level = WIRE_LEVEL_LOCAL;
+        query.version_min = atomic_load(&table->partitions[partition].version_seen);
+    }
+    for (size_t index = 0; index < options->min_version_count; index++) {
+        const struct pyr_receipt *receipt = &options->min_versions[index];
+        if (receipt->partition == partition && receipt->offset_end > query.version_min) {
+            query.version_min = receipt->offset_end;
+        }
+    }
+    return query;
+}
+
+/* Send the first @count requests of @reader, which go to @partitions, and accept the responses. */
+static enum pyr_err requests_run(struct served_reader *reader,
+                                 const struct read_steps *steps,
+                                 void *arg,
+                                 const uint32_t *partitions,
+                                 uint32_t count,
+                                 struct pyr_error *reterr)
+{
+    struct client *client = reader->table->client->client;
+    enum pyr_err err = PYR_OK;
+    client_call_sync_all(client, reader->requests, count);
+    for (uint32_t index = 0; index < count; index++) {
+        struct client_call *call = &reader->requests[index].call;
+        const struct wire_table_entries *response = &call->response.as.table_entries;
+        if (err == PYR_OK && call->error.code != PYR_OK) {
+            err = err_set(reterr, call->error.code, "%s", call->error.message);
+        } else if (err == PYR_OK &&
+                   call->response.kind != reader->requests[index].message.kind + 1) {
+            err = err_set(reterr, PYR_ERR_CORRUPT,
+                          "a node sent the wrong kind of response to a read");
+        } else if (err == PYR_OK) {
+            served_observe(reader->table, partitions[index], response->version_end);
+            err = steps->accept(reader, partitions[index], response, arg, reterr);
+        }
+        client_call_release(client, call);
+    }
+    return err;
+}
+
+/* Run @steps, passing them @arg, once for each partition. */
+static enum pyr_err read_partitions(struct served_reader *reader,
+                                    const struct read_steps *steps,
+                                    void *arg,
+                                    struct pyr_error *reterr)
+{
+    const struct served_table *table = reader->table;
+    uint32_t partitions[CONCURRENT_MAX];
+    uint32_t count = 0;
+    enum pyr_err err = PYR_OK;
+    for (uint32_t partition = 0; partition < table->partition_count && err == PYR_OK; partition++) {
+        struct client_request *request = &reader->requests[count];
+        struct wire_table_query *query = steps->prepare(reader, partition, &request->message, arg);
+        if (query) {
+            *query = query_of(table, &reader->options, partition);
+            err = served_call_init(table, partition, &request->call, reterr);
+            partitions[count++] = partition;
+        }
+        if (err == PYR_OK && (count == CONCURRENT_MAX || partition + 1 == table->partition_count)) {
+            err = requests_run(reader, steps, arg, partitions, count, reterr);
+            count = 0;
+        }
+    }
+    return err;
+}
+
+static struct bytes arena_copy(struct result_arena *arena, struct bytes bytes)
+{
+    uint8_t *copy = result_arena_alloc(arena, bytes.count, 1);
+    if (bytes.count > 0) {
+        memcpy(copy, bytes.data, bytes.count);
+    }
+    return (struct bytes){copy, bytes.count};
+}
+
+/* Copy @response into a new page, or return NULL if out of memory. The response to a lookup has no
+ * keys; they come from @keys, which is NULL for a scan. */
+static struct page *page_copy(struct io *io,
+                              const struct wire_table_entries *response,
+                              const struct wire_table_key *keys)
+{
+    size_t bytes = response->resume.count;
+    for (uint32_t index = 0; index < response->row_count; index++) {
+        const struct wire_table_entry *row = &response->rows[index];
+        bytes += sizeof *row + (keys ? keys[index].key : row->key).count + row->value.count +
+                 row->position.count;
+    }
+    struct page *page = io_alloc_raw(io, sizeof *page + bytes, _Alignof(struct page));
+    if (!page) {
+        return NULL;
+    }
+    struct result_arena arena = {(uint8_t *)(page->rows + response->row_count),
+                                 (uint8_t *)page->rows + bytes};
+    *page = (struct page){.bytes = bytes, .row_count = response->row_count};
+    page->resume = arena_copy(&arena, response->resume);
+    for (uint32_t index = 0; index < response->row_count; index++) {
+        struct wire_table_entry row = response->rows[index];
+        row.key = arena_copy(&arena, keys ? keys[index].key : row.key);
+        row.value = arena_copy(&arena, row.value);
+        row.position = row.position.count > 0 ? arena_copy(&arena, row.position) : row.key;
+        page->rows[index] = row;
+    }
+    return page;
+}
+
+/* -- Lookups -- */
+
+/* A multi-get. `keys` is sorted by partition, and the result for keys[i] goes to
+ * entries[slots[i]]. */
+struct lookup {
+    struct wire_table_key *keys;
+    size_t *slots;
+    struct pyr_kv_entry *entries;
+    size_t pending;
+    size_t bytes;
+};
+
+static struct wire_table_query *lookup_prepare(struct served_reader *reader,
+                                               uint32_t partition,
+                                               struct wire_message *message,
+                                               void *arg)
+{
+    const struct lookup *lookup = arg;
+    const struct cursor *cursor = &reader->cursors[partition];
+    size_t count = cursor->key_end - cursor->key_next;
+    if (count == 0) {
+        return NULL;
+    }
+    *message = (struct wire_message){.kind = WIRE_TABLE_READ,
+                                     .as.table_read = {.keys = lookup->keys + cursor->key_next,
+                                                       .key_count = count < REQUEST_KEYS_MAX
+                                                                        ? (uint32_t)count
+                                                                        : REQUEST_KEYS_MAX}};
+    return &message->as.table_read.query;
+}
+
+static enum pyr_err lookup_accept(struct served_reader *reader,
+                                  uint32_t partition,
+                                  const struct wire_table_entries *response,
+                                  void *arg,
+                                  struct pyr_error *reterr)
+{
+    struct lookup *lookup = arg;
+    struct cursor *cursor = &reader->cursors[partition];
+    if (response->row_count == 0 || response->row_count > cursor->key_end - cursor->key_next) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "a node sent the wrong number of entries for a lookup");
+    }
+    struct page *page = page_copy(reader->io, response, lookup->keys + cursor->key_next);
+    if (!page) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the result of a lookup");
+    }
+    page->next = reader->found;
+    reader->found = page;
+    for (const struct wire_table_entry *row = page->rows; row < page->rows + page->row_count;
+         row++) {
+        lookup->entries[lookup->slots[cursor->key_next++]] =
+            row->version >= 0 ? served_entry(row) : (struct pyr_kv_entry){.version = -1};
+    }
+    lookup->pending -= page->row_count;
+    lookup->bytes += page->bytes;
+    return lookup->bytes <= LOOKUP_BYTES_MAX
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_TOO_LARGE,
+                         "the result of a multi-get exceeds %d bytes; look up fewer keys at a time",
+                         LOOKUP_BYTES_MAX);
+}
+
+/* Sort @keys into @lookup by partition, with a counting sort. */
+static void lookup_sort(struct served_reader *reader,
+                        const struct pyr_kv_key *keys,
+                        struct lookup *lookup)
+{
+    const struct served_table *table = reader->table;
+    struct cursor *cursors = reader->cursors;
+    for (uint32_t index = 0; index < table->partition_count; index++) {
+        cursors[index].key_end = 0;
+    }
+    for (size_t index = 0; index < lookup->pending; index++) {
+        cursors[served_partition(table, (struct bytes){keys[index].data, keys[index].bytes})]
+            .key_end++;
+    }
+    for (uint32_t index = 0; index < table->partition_count; index++) {
+        cursors[index].key_end += index > 0 ? cursors[index - 1].key_end : 0;
+        cursors[index].key_next = cursors[index].key_end;
+    }
+    for (size_t index = 0; index < lookup->pending; index++) {
+        struct bytes key = {keys[index].data, keys[index].bytes};
+        size_t at = --cursors[served_partition(table, key)].key_next;
+        lookup->keys[at].key = key;
+        lookup->slots[at] = index;
+    }
+}
+
+enum pyr_err served_get_many(struct served_reader *reader,
+                             const struct pyr_kv_key *keys,
+                             size_t count,
+                             struct pyr_kv_entry *ret_entries,
+                             struct pyr_error *reterr)
+{
+    static const struct read_steps steps = {lookup_prepare, lookup_accept};
+    enum pyr_err err = PYR_OK;
+    for (size_t index = 0; index < count && err == PYR_OK; index++) {
+        err = served_check_key(keys[index].bytes, reterr);
+    }
+    if (err != PYR_OK || count == 0) {
+        return err;
+    }
+    struct lookup lookup = {.entries = ret_entries, .pending = count};
+    lookup.keys = io_alloc_raw(reader->io, count * (sizeof *lookup.keys + sizeof *lookup.slots),
+                               _Alignof(struct wire_table_key));
+    if (!lookup.keys) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a lookup");
+    }
+    lookup.slots = (void *)(lookup.keys + count);
+    lookup_sort(reader, keys, &lookup);
+    struct page *previous = reader->found; /* The keys may point into these pages. */
+    reader->found = NULL;
+    while (lookup.pending > 0 && err == PYR_OK) {
+        err = read_partitions(reader, &steps, &lookup, reterr);
+    }
+    pages_free(reader->io, previous);
+    io_free(reader->io, lookup.keys);
+    return err;
+}
+
+/* -- Scans -- */
+
+static bool cursor_has_row(const struct cursor *cursor)
+{
+    return cursor->page && cursor->row_next < cursor->page->row_count;
+}
+
+/* Request the next page, if the current one is used up. If @arg is not NULL, request an
+ * estimate. */
+static struct wire_table_query *scan_prepare(struct served_reader *reader,
+                                             uint32_t partition,
+                                             struct wire_message *message,
+                                             void *arg)
+{
+    const struct cursor *cursor = &reader->cursors[partition];
+    const struct pyr_kv_range *range = &reader->range;
+    if (!cursor->has_more || cursor_has_row(cursor)) {
+        return NULL;
+    }
+    struct bytes after =
+        cursor->page ? cursor->page->resume : (struct bytes){range->after.data, range->after.bytes};
+    *message = (struct wire_message){
+        .kind = WIRE_TABLE_SCAN,
+        .as.table_scan = {.index = bytes_of_text(range->index ? range->index : ""),
+                          .prefix = {range->prefix.data, range->prefix.bytes},
+                          .first = {range->first.data, range->first.bytes},
+                          .end = {range->end.data, range->end.bytes},
+                          .has_after = after.data != NULL,
+                          .after = after,
+                          .is_backward = range->is_backward,
+                          .is_keys_only = range->is_keys_only,
+                          .is_estimate = arg != NULL,
+                          .rows_max = cursor->rows_max,
+                          .bytes_max = SCAN_BYTES_MAX / reader->table->partition_count}};
+    return &message->as.table_scan.query;
+}
+
+/* Install the next page or, if @arg is not NULL, add the estimate to the count that it points
+ * to. */
+static enum pyr_err scan_accept(struct served_reader *reader,
+                                uint32_t partition,
+                                const struct wire_table_entries *response,
+                                void *arg,
+                                struct pyr_error *reterr)
+{
+    struct cursor *cursor = &reader->cursors[partition];
+    if (arg) {
+        *(uint64_t *)arg += response->estimate;
+        return PYR_OK;
+    }
+    struct page *page = page_copy(reader->io, response, NULL);
+    if (!page) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a page of a scan");
+    }
+    reader->scan_version = cursor->page ? reader->scan_version : response->version_end;
+    io_free(reader->io, cursor->page);
+    cursor->page = page;
+    cursor->row_next = 0;
+    cursor->rows_max *= cursor->rows_max < WIRE_TABLE_ROWS_MAX ? 2 : 1;
+    cursor->has_more = response->has_more;
+    return PYR_OK;
+}
+
+static const struct read_steps scan_steps = {scan_prepare, scan_accept};
+
+/* Send the first request for @range to each partition that may have keys in it. */
+static enum pyr_err scan_begin(struct served_reader *reader,
+                               const struct pyr_kv_range *range,
+                               uint64_t *estimate,
+                               struct pyr_error *reterr)
+{
+    /* The range may point into the last entry of the previous scan. */
+    struct page *previous = reader->current ? reader->current->page : NULL;
+    if (previous) {
+        reader->current->page = NULL;
+    }
+    served_scan_end(reader);
+    reader->range = *range;
+    int32_t only = served_range_partition(reader->table, range);
+    bool is_short = range->limit > 0 && range->limit < PAGE_ROWS_FIRST;
+    for (uint32_t index = 0; index < reader->table->partition_count; index++) {
+        reader->cursors[index].has_more = only < 0 || (uint32_t)only == index;
+        reader->cursors[index].rows_max = is_short ? (uint32_t)range->limit : PAGE_ROWS_FIRST;
+    }
+    enum pyr_err err = read_partitions(reader, &scan_steps, estimate, reterr);
+    io_free(reader->io, previous);
+    if (err != PYR_OK || estimate) {
+        served_scan_end(reader);
+    }
+    return err;
+}
+
+enum pyr_err served_scan(struct served_reader *reader,
+                         const struct pyr_kv_range *range,
+                         struct pyr_error *reterr)
+{
+    return scan_begin(reader, range, NULL, reterr);
+}
+
+enum pyr_err served_estimate(struct served_reader *reader,
+                             const struct pyr_kv_range *range,
+                             uint64_t *ret_count,
+                             struct pyr_error *reterr)
+{
+    uint64_t count = 0;
+    enum pyr_err err = scan_begin(reader, range, &count, reterr);
+    if (err == PYR_OK) {
+        *ret_count = count;
+    }
+    return err;
+}
+
+const struct wire_table_entry *served_next(struct served_reader *reader, struct pyr_error *reterr)
+{
+    const struct wire_table_entry *best = NULL;
+    reader->current = NULL;
+    for (uint32_t index = 0; index < reader->table->partition_count; index++) {
+        struct cursor *cursor = &reader->cursors[index];
+        /* This replaces only pages that are used up, so `best` stays valid. */
+        while (cursor->has_more && !cursor_has_row(cursor)) {
+            if (read_partitions(reader, &scan_steps, NULL, reterr) != PYR_OK) {
+                served_scan_end(reader);
+                return NULL;
+            }
+        }
+        if (!cursor_has_row(cursor)) {
+            continue;
+        }
+        const struct wire_table_entry *row = &cursor->page->rows[cursor->row_next];
+        if (!best || (kv_compare(row->position, best->position) < 0) != reader->range.is_backward) {
+            best = row;
+            reader->current = cursor;
+        }
+    }
+    if (reader->current) {
+        reader->current->row_next++;
+    }
+    return best;
+}
+
+void served_scan_end(struct served_reader *reader)
+{
+    for (uint32_t index = 0; index < reader->table->partition_count; index++) {
+        io_free(reader->io, reader->cursors[index].page);
+        reader->cursors[index] = (struct cursor){0};
+    }
+    reader->current = NULL;
+}
+
+struct bytes served_scan_position(const struct served_reader *reader)
+{
+    const struct cursor *cursor = reader->current;
+    return cursor ? cursor->page->rows[cursor->row_next - 1].position : (struct bytes){0};
+}
+
+int64_t served_scan_version(const struct served_reader *reader)
+{
+    return reader->scan_version;
+}
+
+/* -- Versions and statistics -- */
+
+static struct wire_table_query *version_prepare(struct served_reader *reader,
+                                                uint32_t partition,
+                                                struct wire_message *message,
+                                                void *arg)
+{
+    (void)reader;
+    (void)partition;
+    (void)arg;
+    *message = (struct wire_message){.kind = WIRE_TABLE_READ};
+    return &message->as.table_read.query;
+}
+
+static enum pyr_err version_accept(struct served_reader *reader,
+                                   uint32_t partition,
+                                   const struct wire_table_entries *response,
+                                   void *arg,
+                                   struct pyr_error *reterr)
+{
+    (void)reader;
+    (void)reterr;
+    ((int64_t *)arg)[partition] = response->version_end;
+    return PYR_OK;
+}
+
+enum pyr_err served_versions(struct served_reader *reader,
+                             int64_t *ret_versions,
+                             struct pyr_error *reterr)
+{
+    static const struct read_steps steps = {version_prepare, version_accept};
+    return read_partitions(reader, &steps, ret_versions, reterr);
+}
+
+enum pyr_err served_stat(struct served_table *table,
+                         uint32_t partition,
+                         struct pyr_kv_stat *ret_stat,
+                         struct pyr_error *reterr)
+{
+    const struct pyr_kv_read_options options = {.level = table->level};
+    struct wire_message message = {.kind = WIRE_TABLE_STAT,
+                                   .as.table_stat.query = query_of(table, &options, partition)};
+    struct client_call call;
+    enum pyr_err err = served_call_init(table, partition, &call, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    err = client_call_sync(table->client->client, &call, &message, NULL, reterr);
+    if (err == PYR_OK) {
+        const struct wire_table_stat_response *stat = &call.response.as.table_stat_response;
+        *ret_stat = (struct pyr_kv_stat){.keys = stat->keys,
+                                         .bytes = stat->bytes,
+                                         .bytes_max = stat->bytes_max,
+                                         .bytes_target = stat->bytes_max,
+                                         .version_end = stat->version_end,
+                                         .snapshot_version = stat->snapshot_version,
+                                         .hits = stat->hits,
+                                         .misses = stat->misses,
+                                         .changes_accepted = stat->changes_accepted,
+                                         .changes_rejected = stat->changes_rejected};
+    }
+    client_call_release(table->client->client, &call);
+    return err;
+}

@@ -1,0 +1,145 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/table/served.h"
+
+#include "io/io.h"
+#include "record/partitioner.h"
+
+/* Create a handle for the open @topic, whose configuration is @options. */
+static enum pyr_err served_create(struct pyr_client *client,
+                                  struct client_topic *topic,
+                                  const struct pyr_topic_options *options,
+                                  struct served_table **ret_table,
+                                  struct pyr_error *reterr)
+{
+    const char *name = client_topic_name(topic);
+    uint32_t count = client_topic_partitions(client->client, topic);
+    if (!options->table.is_enabled) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "topic '%s' is not a table; a compacted topic becomes one with `pyralog "
+                       "topic alter %s --table`",
+                       name, name);
+    }
+    if (count != options->partitions) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the partitions of table '%s' have just changed; retry", name);
+    }
+    struct served_table *table =
+        io_alloc(client->io, sizeof *table + (count * sizeof table->partitions[0]),
+                 _Alignof(struct served_table));
+    if (!table) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory connecting to table '%s'", name);
+    }
+    table->client = client;
+    table->topic = topic;
+    table->partitioner = options->table.partitioner;
+    table->partition_count = count;
+    for (uint32_t index = 0; index < count; index++) {
+        struct served_partition *partition = &table->partitions[index];
+        partition->route = client_topic_partition(client->client, topic, index);
+        partition->log = client_partition_log(client->client, partition->route);
+    }
+    const char *indexes = options->table.indexes ? options->table.indexes : "";
+    enum pyr_err err = table_indexes_parse(bytes_of_text(indexes), &table->indexes, reterr);
+    if (err != PYR_OK) {
+        io_free(client->io, table);
+        return err;
+    }
+    *ret_table = table;
+    return PYR_OK;
+}
+
+enum pyr_err served_connect(struct pyr_client *client,
+                            const char *name,
+                            enum pyr_level level,
+                            struct served_table **ret_table,
+                            struct pyr_error *reterr)
+{
+    struct client_topic *topic = NULL;
+    struct pyr_cluster *cluster = NULL;
+    enum pyr_err err = api_topic_open(client, name, &topic, reterr);
+    if (err == PYR_OK) {
+        err = pyr_cluster_read(client, name, &cluster, reterr);
+    }
+    if (err == PYR_OK) {
+        err = served_create(client, topic, &cluster->topics[0].options, ret_table, reterr);
+    }
+    pyr_cluster_free(cluster);
+    if (err != PYR_OK) {
+        client_topic_close(client->client, topic);
+        return err == PYR_ERR_NOT_FOUND ? err_set(reterr, err, "there is no table '%s'", name)
+                                        : err;
+    }
+    (*ret_table)->level = level;
+    return PYR_OK;
+}
+
+void served_close(struct served_table *table)
+{
+    client_topic_close(table->client->client, table->topic);
+    io_free(table->client->io, table);
+}
+
+uint32_t served_partition(const struct served_table *table, struct bytes key)
+{
+    return (uint32_t)partitioner_table_partition(table->partitioner, key,
+                                                 (int32_t)table->partition_count);
+}
+
+int32_t served_range_partition(const struct served_table *table, const struct pyr_kv_range *range)
+{
+    if (table->partition_count == 1) {
+        return 0;
+    }
+    /* Every key in the range starts with the prefix, and with the bytes that both bounds share. */
+    struct bytes shared = {range->first.data, 0};
+    const uint8_t *end = range->end.data;
+    while (shared.count < range->first.bytes && shared.count < range->end.bytes &&
+           shared.data[shared.count] == end[shared.count]) {
+        shared.count++;
+    }
+    if (range->prefix.bytes > shared.count) {
+        shared = (struct bytes){range->prefix.data, range->prefix.bytes};
+    }
+    bool has_tag =
+        table->partitioner == PYR_TABLE_TAGGED && partitioner_tag(shared).count < shared.count;
+    return has_tag && !range->index ? (int32_t)served_partition(table, shared) : -1;
+}
+
+enum pyr_err served_call_init(const struct served_table *table,
+                              uint32_t partition,
+                              struct client_call *ret_call,
+                              struct pyr_error *reterr)
+{
+    const struct served_partition *target = &table->partitions[partition];
+    enum pyr_err err = api_check_fork(table->client, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct log_id log = client_partition_log(table->client->client, target->route);
+    if (!log_id_equal(&log, &target->log)) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "table '%s' was deleted and created again; connect to the new table",
+                       client_topic_name(table->topic));
+    }
+    *ret_call = (struct client_call){.target = CLIENT_LEADER,
+                                     .partition = target->route,
+                                     .is_idempotent = true};
+    return PYR_OK;
+}
+
+void served_observe(struct served_table *table, uint32_t partition, int64_t version_end)
+{
+    _Atomic int64_t *seen = &table->partitions[partition].version_seen;
+    int64_t before = atomic_load(seen);
+    while (before < version_end && !atomic_compare_exchange_weak(seen, &before, version_end)) {
+        /* The failed exchange has reloaded `before`. */
+    }
+}
+
+enum pyr_err served_check_key(size_t bytes, struct pyr_error *reterr)
+{
+    return bytes <= KV_KEY_BYTES_MAX
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_TOO_LARGE, "a key has %zu bytes, but the maximum is %zu",
+                         bytes, KV_KEY_BYTES_MAX);
+}

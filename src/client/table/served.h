@@ -1,0 +1,191 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The client side of served tables. The pyr_kv_* functions in src/embed call these functions for a
+ * handle that came from pyr_kv_connect, and include/pyralog/kv.h states their contracts.
+ *
+ * A request goes to the leader of its key's partition. A multi-get or a scan asks several
+ * partitions concurrently and merges their responses. Nodes keep no state for a scan or a
+ * transaction, so both continue on a new leader after a failover.
+ *
+ * A write borrows a session from the client: a producer ID and its next sequence number in one
+ * partition. The write is resent with the same numbers until a leader gives a final result, so that
+ * the log recognizes duplicates.
+ *
+ * Invariants:
+ *   CLI-4  a session has at most one write in flight, and is reused only after a final result
+ *   CLI-5  a read through a table handle sees every version that the handle has written or seen
+ *          before
+ */
+#ifndef TABLE_SERVED_H
+#define TABLE_SERVED_H
+
+#include <stdatomic.h>
+
+#include "client/api.h"
+#include "record/table_indexes.h"
+
+struct served_reader;
+struct served_watch;
+
+struct served_partition {
+    struct client_partition *route;
+    struct log_id log;
+    _Atomic int64_t version_seen; /* The handle has seen the versions below this one (CLI-5). */
+};
+
+/* A connected table. Only version_seen changes, so any number of threads can use it. */
+struct served_table {
+    struct pyr_client *client;
+    struct client_topic *topic;
+    enum pyr_level level;
+    enum pyr_table_partitioner partitioner;
+    struct table_indexes indexes;
+    uint32_t partition_count;
+    struct served_partition partitions[];
+};
+
+/* -- Tables -- */
+
+/** Connect to the table @name. The caller must close it with served_close. */
+MUST_CHECK enum pyr_err served_connect(struct pyr_client *client,
+                                       const char *name,
+                                       enum pyr_level level,
+                                       struct served_table **ret_table,
+                                       struct pyr_error *reterr);
+
+/** Free @table. */
+void served_close(struct served_table *table);
+
+/** Return the partition that holds @key. */
+uint32_t served_partition(const struct served_table *table, struct bytes key);
+
+/** Return the one partition that can hold keys of @range, or -1 if several can. */
+int32_t served_range_partition(const struct served_table *table, const struct pyr_kv_range *range);
+
+/** Initialize @ret_call for an idempotent request to @partition. Fails in a forked child, and with
+ * PYR_ERR_NOT_FOUND if another topic has replaced the table. */
+MUST_CHECK enum pyr_err served_call_init(const struct served_table *table,
+                                         uint32_t partition,
+                                         struct client_call *ret_call,
+                                         struct pyr_error *reterr);
+
+/** Make all later reads of @partition see the versions below @version_end. */
+void served_observe(struct served_table *table, uint32_t partition, int64_t version_end);
+
+/** Return PYR_ERR_TOO_LARGE if a key or bound of @bytes cannot be in a table. */
+MUST_CHECK enum pyr_err served_check_key(size_t bytes, struct pyr_error *reterr);
+
+/* -- Writing -- */
+
+/* The keys and ranges that a transaction has read; see kv/engine.h. */
+struct kv_read_set {
+    struct wire_table_seen_key *keys;
+    size_t key_count;
+    struct wire_table_seen_range *ranges; /* None is empty, and each lies in one partition. */
+    size_t range_count;
+};
+
+/* The arguments of one atomic write, to a served or an embedded table. */
+struct kv_write_call {
+    const struct kv_read_set *reads; /* May be NULL. */
+    const struct pyr_kv_write *writes;
+    size_t count;
+    /* Unless this is NULL, the only change adds `amount` to a counter, and the result goes here. */
+    int64_t *sum;
+    int64_t amount;
+};
+
+/** Perform @call exactly once. @ret_receipt may be NULL. */
+MUST_CHECK enum pyr_err served_write(struct served_table *table,
+                                     const struct kv_write_call *call,
+                                     struct pyr_receipt *ret_receipt,
+                                     struct pyr_error *reterr);
+
+/* -- Reading -- */
+
+/** Convert @row to the public struct pyr_kv_entry. */
+static inline struct pyr_kv_entry served_entry(const struct wire_table_entry *row)
+{
+    return (struct pyr_kv_entry){row->key.data, row->key.count, row->value.data, row->value.count,
+                                 row->version};
+}
+
+/** Open a reader of @table. The caller must close it with served_reader_close. */
+MUST_CHECK enum pyr_err served_reader_open(struct served_table *table,
+                                           struct served_reader **ret_reader,
+                                           struct pyr_error *reterr);
+
+/** Free @reader and its entries. */
+void served_reader_close(struct served_reader *reader);
+
+/** See pyr_kv_reader_set_options. */
+void served_reader_set_options(struct served_reader *reader,
+                               const struct pyr_kv_read_options *options);
+
+/** See pyr_kv_release. */
+void served_release(struct served_reader *reader);
+
+/** See pyr_kv_get_many. */
+MUST_CHECK enum pyr_err served_get_many(struct served_reader *reader,
+                                        const struct pyr_kv_key *keys,
+                                        size_t count,
+                                        struct pyr_kv_entry *ret_entries,
+                                        struct pyr_error *reterr);
+
+/** Start a scan of @range, and fetch the first page of each partition. The limit of @range only
+ * sizes the pages; the caller enforces it. */
+MUST_CHECK enum pyr_err served_scan(struct served_reader *reader,
+                                    const struct pyr_kv_range *range,
+                                    struct pyr_error *reterr);
+
+/** Return the scan's next entry, or NULL at its end or after an error, which is stored in @reterr.
+ * The entry is valid until the next call that advances or ends the scan. */
+const struct wire_table_entry *served_next(struct served_reader *reader, struct pyr_error *reterr);
+
+/** End the scan of @reader, if any. */
+void served_scan_end(struct served_reader *reader);
+
+/** Return the position of the entry that served_next just returned; its data is NULL if there is
+ * none. */
+struct bytes served_scan_position(const struct served_reader *reader);
+
+/** Return the version at which a scan of one partition read its first page. */
+int64_t served_scan_version(const struct served_reader *reader);
+
+/** See pyr_kv_estimate. */
+MUST_CHECK enum pyr_err served_estimate(struct served_reader *reader,
+                                        const struct pyr_kv_range *range,
+                                        uint64_t *ret_count,
+                                        struct pyr_error *reterr);
+
+/** See pyr_kv_versions. */
+MUST_CHECK enum pyr_err served_versions(struct served_reader *reader,
+                                        int64_t *ret_versions,
+                                        struct pyr_error *reterr);
+
+/** See pyr_kv_partition_stat. @partition must exist. */
+MUST_CHECK enum pyr_err served_stat(struct served_table *table,
+                                    uint32_t partition,
+                                    struct pyr_kv_stat *ret_stat,
+                                    struct pyr_error *reterr);
+
+/* -- Watching -- */
+
+/** Watch all changes from @positions, one for each partition. The array must outlive the watch,
+ * which keeps it up to date. The caller must close the watch with served_watch_close. */
+MUST_CHECK enum pyr_err served_watch_open(struct served_table *table,
+                                          int64_t *positions,
+                                          struct served_watch **ret_watch,
+                                          struct pyr_error *reterr);
+
+/** Free @watch (NULL does nothing). */
+void served_watch_close(struct served_watch *watch);
+
+/** Return the next change to any key, and its partition. See pyr_kv_watch_next. */
+MUST_CHECK enum pyr_err served_watch_next(struct served_watch *watch,
+                                          int64_t timeout_ms,
+                                          struct pyr_record *ret_change,
+                                          uint32_t *ret_partition,
+                                          struct pyr_error *reterr);
+
+#endif /* TABLE_SERVED_H */
