@@ -521,7 +521,11 @@ enum pyr_err client_call_start(struct client *client,
         return err_set(reterr, PYR_ERR_BUSY, "too many requests in flight (maximum %d)",
                        CLIENT_CALLS_MAX);
     }
-    message->version = WIRE_VERSION_MIN;
+    /* A request is encoded before its node is known, so it uses the oldest version that has all its
+     * fields. Only topic settings have grown. */
+    bool has_settings = message->kind == WIRE_METADATA || message->kind == WIRE_TOPIC_CREATE ||
+                        message->kind == WIRE_TOPIC_ALTER;
+    message->version = has_settings ? WIRE_VERSION : WIRE_VERSION_MIN;
     message->correlation = call->correlation;
     if (call->target == CLIENT_LEADER) {
         message->shard = call->partition->key;
