@@ -10,7 +10,7 @@
 
 enum {
     WORD_BYTES = 32,
-    NAMES_MAX = 32,
+    NAMES_MAX = 64,
 };
 
 /* In help order. Commands with the same first word must be adjacent. */
@@ -30,6 +30,18 @@ static const struct args_command *const commands[] = {
     &group_describe_command,
     &group_reset_command,
     &group_delete_command,
+    &kv_create_command,
+    &kv_list_command,
+    &kv_describe_command,
+    &kv_get_command,
+    &kv_put_command,
+    &kv_del_command,
+    &kv_cas_command,
+    &kv_incr_command,
+    &kv_scan_command,
+    &kv_watch_command,
+    &kv_import_command,
+    &kv_export_command,
     &why_command,
     &doctor_command,
     &top_command,
@@ -58,6 +70,7 @@ static const struct {
 } nouns[] = {
     {"topic", "create, inspect and delete topics"},
     {"group", "manage consumer groups and their offsets"},
+    {"kv", "read and write tables by key"},
     {"cluster", "inspect and administer a cluster"},
     {"config", "validate and print a node's configuration"},
     {"log", "inspect and repair a data directory offline"},

@@ -24,6 +24,18 @@ extern const struct args_command group_list_command;
 extern const struct args_command group_describe_command;
 extern const struct args_command group_reset_command;
 extern const struct args_command group_delete_command;
+extern const struct args_command kv_create_command;
+extern const struct args_command kv_list_command;
+extern const struct args_command kv_describe_command;
+extern const struct args_command kv_get_command;
+extern const struct args_command kv_put_command;
+extern const struct args_command kv_del_command;
+extern const struct args_command kv_cas_command;
+extern const struct args_command kv_incr_command;
+extern const struct args_command kv_scan_command;
+extern const struct args_command kv_watch_command;
+extern const struct args_command kv_import_command;
+extern const struct args_command kv_export_command;
 extern const struct args_command why_command;
 extern const struct args_command doctor_command;
 extern const struct args_command top_command;
@@ -68,8 +80,8 @@ const char *commands_group_summary(const char *noun, size_t bytes);
 void commands_help(const char *noun, FILE *out);
 
 /** Return the completion hints for the operands of @command, one word per operand; the last word
- * applies to all remaining operands. "topic" and "group" complete names, "-f" files and "-d"
- * directories. An empty string means no completion. */
+ * applies to all remaining operands. "topic", "group" and "kv" complete names, "-f" files and
+ * "-d" directories. An empty string, or a last word of two single quotes, means no completion. */
 const char *complete_operands(const struct args_command *command);
 
 /** Print the zsh completion script for pyralog. */

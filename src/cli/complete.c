@@ -51,6 +51,9 @@ const char *complete_operands(const struct args_command *command)
 
                                            {"GROUP TOPIC", "group topic"},
                                            {"TOPIC", "topic"},
+                                           {"TABLE", "kv"},
+                                           {"TABLE KEY", "kv ''"},
+                                           {"TABLE KEY VERSION", "kv ''"},
                                            {"NODE", ""},
                                            {"KIND", ""}};
     size_t kind = 0;
@@ -62,9 +65,13 @@ const char *complete_operands(const struct args_command *command)
         kind++;
         ASSERT(kind < sizeof kinds / sizeof *kinds);
     }
-    if (command == &topic_create_command || command == &topic_restore_command) {
+    if (command == &topic_create_command || command == &topic_restore_command ||
+        command == &kv_create_command) {
         /* These commands name a topic that does not exist yet, so there is nothing to complete. */
         return "";
+    }
+    if (command == &kv_import_command) {
+        return "kv -f";
     }
     return command == &produce_command ? "topic -f" : kinds[kind][1];
 }

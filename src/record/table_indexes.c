@@ -47,6 +47,16 @@ static enum pyr_err parse_definition(char *name,
     return err;
 }
 
+static bool has_index(const struct table_indexes *indexes, const char *name)
+{
+    for (size_t index = 0; index < indexes->count; index++) {
+        if (strcmp(indexes->items[index].name, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 enum pyr_err table_indexes_parse(struct bytes text,
                                  struct table_indexes *indexes,
                                  struct pyr_error *reterr)
@@ -75,10 +85,8 @@ enum pyr_err table_indexes_parse(struct bytes text,
                      name);
             return err;
         }
-        for (size_t other = 0; other < indexes->count; other++) {
-            if (strcmp(indexes->items[other].name, name) == 0) {
-                return err_set(reterr, PYR_ERR_INVALID, "two indexes are named '%s'", name);
-            }
+        if (has_index(indexes, name)) {
+            return err_set(reterr, PYR_ERR_INVALID, "two indexes are named '%s'", name);
         }
     }
     return PYR_OK;

@@ -128,6 +128,10 @@ class Docs(unittest.TestCase):
         """docs: the guide for Kafka users matches the actual output"""
         self.follow("docs/guides/coming-from-kafka.md")
 
+    def test_served_tables(self):
+        """docs: the guide to served tables matches the actual output"""
+        self.follow("docs/guides/served-tables.md")
+
     def test_operations(self):
         """docs: every command in the operations guide succeeds, and its configuration is valid"""
         text = (harness.ROOT / "docs" / "guides" / "operations.md").read_text()

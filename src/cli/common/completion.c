@@ -135,7 +135,7 @@ static void put_option(const struct args_option *option, FILE *out)
 static void put_operands(const char *kinds, FILE *out)
 {
     int number = 0;
-    while (*kinds) {
+    while (*kinds && *kinds != '\'') {
         size_t bytes = strcspn(kinds, " ");
         bool is_last = kinds[bytes] == '\0';
         (void)fprintf(out, " \\\n      '");

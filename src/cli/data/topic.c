@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog topic create`, `alter`, `delete` and `restore`.
+ * `pyralog topic create`, `alter`, `delete` and `restore`, and `pyralog kv create`.
  *
  * Each request carries a unique ID, so that a retry after a lost response is applied only once.
  */
@@ -83,6 +83,7 @@ static int change_begin(const struct args_command *command,
     if (indexes && table_indexes_parse(bytes_of_text(indexes), &parsed, &error) != PYR_OK) {
         return args_fail(command, &error);
     }
+    ret_change->options.is_table |= command == &kv_create_command;
     ret_change->name = found.operands[0];
     return connect_open(command, &ret_change->options.reach, &ret_change->reach);
 }
@@ -526,6 +527,28 @@ const struct args_command topic_create_command = {
     .operands_min = 1,
     .operands_max = 1,
     .examples = create_examples,
+    .run = create_run,
+};
+
+static const char *const kv_create_usage[] = {"pyralog kv create [options] TABLE", NULL};
+static const char *const kv_create_about[] = {
+    "Creates a table: a compacted topic that the nodes serve by key. This is short for",
+    "pyralog topic create --table. Change or delete a table with pyralog topic.", NULL};
+static const char *const kv_create_examples[] = {
+    "pyralog kv create settings",
+    "pyralog kv create --partitions=4 --indexes=city:text,born:number users", NULL};
+
+const struct args_command kv_create_command = {
+    .words = "pyralog kv create",
+    .summary = "create a table",
+    .usage = kv_create_usage,
+    .about = kv_create_about,
+    .options = create_table,
+    .option_count = sizeof create_table / sizeof *create_table,
+    .operand = "TABLE",
+    .operands_min = 1,
+    .operands_max = 1,
+    .examples = kv_create_examples,
     .run = create_run,
 };
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog topic list` and `pyralog topic describe`.
+ * `pyralog topic list`, `pyralog topic describe` and `pyralog kv list`.
  */
 #include <inttypes.h>
 
@@ -13,13 +13,15 @@
 /* -- List -- */
 
 static void list_print(const struct wire_metadata_response *response,
-                       const struct connect_options *options)
+                       const struct connect_options *options,
+                       bool only_tables)
 {
     uint32_t listed = 0;
     (void)printf("%s", options->is_json ? "{\"topics\":[" : "");
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *topic = &response->topics[index];
-        if (topic_is_internal(topic) && !options->lists_internal) {
+        if ((topic_is_internal(topic) && !options->lists_internal) ||
+            (only_tables && topic->settings.table != WIRE_TABLE_ON)) {
             continue;
         }
         bool is_first = listed++ == 0;
@@ -30,8 +32,8 @@ static void list_print(const struct wire_metadata_response *response,
             continue;
         }
         if (is_first) {
-            (void)printf("%-32s %10s %8s %12s  %s\n", "TOPIC", "PARTITIONS", "REPLICAS",
-                         "WRITE QUORUM", "SYNC");
+            (void)printf("%-32s %10s %8s %12s  %s\n", only_tables ? "TABLE" : "TOPIC", "PARTITIONS",
+                         "REPLICAS", "WRITE QUORUM", "SYNC");
         }
         (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %12" PRIu32 "  %s\n",
                      (int)topic->name.count, (const char *)topic->name.data, topic->partition_count,
@@ -41,7 +43,8 @@ static void list_print(const struct wire_metadata_response *response,
     if (options->is_json) {
         (void)printf("]}\n");
     } else if (listed == 0) {
-        (void)printf("no topics; create one with pyralog topic create\n");
+        (void)printf(only_tables ? "no tables; create one with pyralog kv create\n"
+                                 : "no topics; create one with pyralog topic create\n");
     }
 }
 
@@ -61,7 +64,8 @@ static int list_run(const struct args_command *command, int argc, char **argv)
     }
     enum pyr_err err = connect_get_metadata(&reach, NULL, &call, &error);
     if (err == PYR_OK) {
-        list_print(&call.response.as.metadata_response, &options.reach);
+        list_print(&call.response.as.metadata_response, &options.reach,
+                   command == &kv_list_command);
     }
     client_call_release(reach.client, &call);
     connect_close(&reach);
@@ -146,6 +150,22 @@ const struct args_command topic_list_command = {
     .option_count = sizeof list_table / sizeof *list_table,
     .operand = "argument",
     .examples = list_examples,
+    .run = list_run,
+};
+
+static const char *const kv_list_usage[] = {"pyralog kv list [options]", NULL};
+static const char *const kv_list_about[] = {"Lists the topics that are served as tables.", NULL};
+static const char *const kv_list_examples[] = {"pyralog kv list", NULL};
+
+const struct args_command kv_list_command = {
+    .words = "pyralog kv list",
+    .summary = "list all tables",
+    .usage = kv_list_usage,
+    .about = kv_list_about,
+    .options = describe_table,
+    .option_count = sizeof describe_table / sizeof *describe_table,
+    .operand = "argument",
+    .examples = kv_list_examples,
     .run = list_run,
 };
 
