@@ -450,13 +450,14 @@ static void check_increments_count_once(struct fixture *fixture)
         CHECK_INT(pthread_create(&threads[index], NULL, increment_until_disrupted, fixture), 0);
     }
     for (long long seen = 0; fixture->disruptions < ROUNDS; (void)usleep(200)) {
-        if (fixture->increments > seen + THREADS && lose_responses(fixture->client->client) > 0) {
-            if (fixture->disruptions == ROUNDS / 2) {
-                OK(pyr_leader_move(fixture->client, "users", partition, 0, &fixture->error));
-            }
-            seen = fixture->increments;
-            fixture->disruptions++;
+        if (fixture->increments <= seen + THREADS || lose_responses(fixture->client->client) == 0) {
+            continue;
         }
+        if (fixture->disruptions == ROUNDS / 2) {
+            OK(pyr_leader_move(fixture->client, "users", partition, 0, &fixture->error));
+        }
+        seen = fixture->increments;
+        fixture->disruptions++;
     }
     for (int index = 0; index < THREADS; index++) {
         CHECK_INT(pthread_join(threads[index], NULL), 0);
@@ -472,6 +473,27 @@ static void check_increments_count_once(struct fixture *fixture)
         CHECK_INT(get_be64(expect_change(fixture, watch, "count")), index);
     }
     pyr_kv_watch_close(watch);
+}
+
+/* A log forgets idle producers. Their next write must still succeed. */
+static void check_forgotten_producer(struct fixture *fixture)
+{
+    put(fixture, "forgotten", "1");
+    for (size_t index = 0; index < fixture->client->session_count; index++) {
+        fixture->client->sessions[index].producer += INT32_MAX;
+    }
+    put(fixture, "forgotten", "2");
+    expect(fixture, "forgotten", "2");
+}
+
+static void check_oversized_write(struct fixture *fixture)
+{
+    static const char key[KV_KEY_BYTES_MAX] = "{big}";
+    static struct pyr_kv_write writes[ROWS];
+    for (size_t index = 0; index < ROWS; index++) {
+        writes[index] = (struct pyr_kv_write){.key = key, .key_bytes = sizeof key};
+    }
+    CHECK_INT(pyr_kv_write(fixture->kv, writes, ROWS, NULL, NULL), PYR_ERR_TOO_LARGE);
 }
 
 /* The deletion of the table must not look like the end of a scan, or like a missing key. */
@@ -524,6 +546,8 @@ TEST(table_api, works_on_a_served_table)
     check_abort_validates_reads(fixture);
     check_local_reads_see_own_writes(fixture);
     check_increments_count_once(fixture);
+    check_forgotten_producer(fixture);
+    check_oversized_write(fixture);
     check_deleted_table(fixture);
     pyr_kv_reader_close(fixture->reader);
     pyr_kv_close(fixture->kv);

@@ -478,11 +478,13 @@ const struct wire_table_entry *served_next(struct served_reader *reader, struct 
     for (uint32_t index = 0; index < reader->table->partition_count; index++) {
         struct cursor *cursor = &reader->cursors[index];
         /* This replaces only pages that are used up, so `best` stays valid. */
-        while (cursor->has_more && !cursor_has_row(cursor)) {
-            if (read_partitions(reader, &scan_steps, NULL, reterr) != PYR_OK) {
-                served_scan_end(reader);
-                return NULL;
-            }
+        enum pyr_err err = PYR_OK;
+        while (err == PYR_OK && cursor->has_more && !cursor_has_row(cursor)) {
+            err = read_partitions(reader, &scan_steps, NULL, reterr);
+        }
+        if (err != PYR_OK) {
+            served_scan_end(reader);
+            return NULL;
         }
         if (!cursor_has_row(cursor)) {
             continue;

@@ -217,6 +217,7 @@ enum pyr_err served_write(struct served_table *table,
     }
     struct wire_message message = {
         .kind = WIRE_TABLE_WRITE,
+        .version = WIRE_VERSION_MIN,
         .as.table_write = {.changes = rows,
                            .change_count = (uint32_t)call->count,
                            .seen_keys = reads.keys,
@@ -228,6 +229,12 @@ enum pyr_err served_write(struct served_table *table,
     enum pyr_err err = encode_changes(&placement, call, rows, reterr);
     if (err == PYR_OK) {
         err = place_read_set(&placement, &reads, reterr);
+    }
+    if (err == PYR_OK && wire_head_bytes(&message) > FRAME_FIELDS_BYTES_MAX) {
+        err =
+            err_set(reterr, PYR_ERR_TOO_LARGE,
+                    "the keys and values of a write exceed %" PRIu32 " bytes; write less at a time",
+                    FRAME_FIELDS_BYTES_MAX);
     }
     if (err == PYR_OK && (call->count > 0 || placement.has_key)) {
         err = write_send(table, placement.partition, &message, &result, reterr);
