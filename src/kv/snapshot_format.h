@@ -46,9 +46,15 @@ struct kv_snapshot_position {
     int64_t offset;       /* Replay starts at this offset after loading. */
     int64_t offset_end;   /* The log was durable up to this offset when the snapshot was written. */
     int32_t epoch;        /* Leader epoch of the batch that contains offset_end - 1. */
+
     /* Checksum of the batch that contains offset_end - 1. This and `epoch` are 0 if there is no
      * such batch. */
-    uint32_t crc;
+    union {
+        uint32_t crc;
+        /* In a served table, offset_start and `offset` are record offsets, and this is the number
+         * of internal entries before `offset` (partition/log/offsets.h). */
+        uint32_t internal_count;
+    };
 };
 
 /* The snapshot file header. */

@@ -447,9 +447,10 @@ void kv_table_prune(struct kv_table *table)
     }
 }
 
-void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max)
+void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max, uint64_t headroom_bytes)
 {
-    table->pool.bytes_max = bytes_max;
+    table->pool.bytes_max = bytes_max + headroom_bytes;
+    table->pages.bytes_target = bytes_max;
 }
 
 bool kv_table_has_expiring(const struct kv_table *table)

@@ -104,8 +104,8 @@ const struct kv_entry *kv_table_newest(const struct kv_table *table, struct byte
 void kv_table_prefault(struct kv_table *table, uint64_t bytes);
 
 /** Change the memory limit of @table, which must not be a cache. If the table already uses more, it
- * is full until it has shrunk. */
-void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max);
+ * is full until it has shrunk. Keys, but not cached values, may use another @headroom_bytes. */
+void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max, uint64_t headroom_bytes);
 
 /** Return whether any entry of @table has an expiry time. */
 bool kv_table_has_expiring(const struct kv_table *table);

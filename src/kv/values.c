@@ -26,6 +26,7 @@ enum {
     /* Bytes of pages that the writer may examine per byte that it has allocated. */
     SCAN_FACTOR = 16,
     SCAN_BYTES_MIN = 16 * 1024,
+    SHRINK_SCAN_BYTES = 1024 * 1024,
     PAGE_BYTES_MAX = 256 * 1024,
 };
 
@@ -167,13 +168,13 @@ void kv_values_set_frequency(const struct kv_table *table,
 /* Return the memory that eviction keeps free, for the keys that arrive until it next runs. */
 static uint64_t margin_bytes(const struct kv_table *table)
 {
-    return table->pool.bytes_max / KV_PAGES_SHARE + 2 * table->pages.page_bytes;
+    return table->pages.bytes_target / KV_PAGES_SHARE + 2 * table->pages.page_bytes;
 }
 
 static uint64_t free_bytes(const struct kv_table *table)
 {
     uint64_t held = table->pool.bytes + table->pool.bytes_children - table->pages.spare_bytes;
-    return held < table->pool.bytes_max ? table->pool.bytes_max - held : 0;
+    return held < table->pages.bytes_target ? table->pages.bytes_target - held : 0;
 }
 
 /* Return whether less than a fifth of the pages is holes, so that freeing memory takes eviction. */
@@ -205,7 +206,8 @@ struct kv_entry *kv_values_make_entry(struct kv_table *table,
     struct kv_entry *entry = NULL;
     size_t bytes = wanted.key.count + wanted.value.count;
     /* Entries in the prune queue cannot be evicted, and a pinned reader lets that queue grow. */
-    bool is_backlogged = table->prune_queue.count * bytes > table->pool.bytes_max / BACKLOG_SHARE;
+    bool is_backlogged =
+        table->prune_queue.count * bytes > table->pages.bytes_target / BACKLOG_SHARE;
     if (!wanted.is_on_disk && !is_backlogged && should_admit(table, bytes, rank)) {
         entry = kv_table_make_entry(table, &wanted, older, false);
     }
@@ -339,4 +341,18 @@ void kv_values_make_space(struct kv_table *table, uint64_t bytes)
         }
     }
     values->allocated_bytes = 0;
+}
+
+bool kv_values_shrink(struct kv_table *table)
+{
+    uint64_t count = table->pages.count;
+    uint64_t evicted = table->evicted;
+    if (table->pool.bytes + table->pool.bytes_children <= table->pages.bytes_target) {
+        return false;
+    }
+    table->values->allocated_bytes += SHRINK_SCAN_BYTES / SCAN_FACTOR;
+    kv_values_make_space(table, 0);
+    kv_epochs_collect(&table->epochs, true);
+    kv_pages_trim(&table->pages);
+    return table->pages.count < count || table->evicted > evicted;
 }

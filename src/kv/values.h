@@ -71,4 +71,8 @@ void kv_values_admit(struct kv_table *table, struct bytes key, int64_t version, 
  * larger than memory. Otherwise like kv_values_admit. */
 void kv_values_make_space(struct kv_table *table, uint64_t bytes);
 
+/** If @table, which is larger than memory, exceeds its lowered limit, evict some values.
+ * Return whether to call this again. Otherwise like kv_values_admit. */
+bool kv_values_shrink(struct kv_table *table);
+
 #endif /* KV_VALUES_H */

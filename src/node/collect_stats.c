@@ -80,6 +80,7 @@ static void collect_table(const struct table_host *table,
         kv_table_stat(table->engine.table, &stat);
     }
     summary->table_keys += stat.keys;
+    summary->table_values_on_disk += stat.values_on_disk;
     summary->table_bytes += stat.bytes;
     summary->table_bytes_max += table->bytes_max;
     summary->table_backlog += (uint64_t)(committed - table->published.version);

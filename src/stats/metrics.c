@@ -98,6 +98,8 @@ static const struct metric shard_table[] = {
      "Latency of reads of served tables."},
     {"pyralog_table_keys", NULL, NODE(summary.table_keys),
      "Keys in the shard's replicas of served tables."},
+    {"pyralog_table_values_on_disk", NULL, NODE(summary.table_values_on_disk),
+     "Values of the shard's served tables that are not in memory, and must be read from the log."},
     {"pyralog_table_memory_bytes", NULL, NODE(summary.table_bytes),
      "Memory that the shard's replicas of served tables use."},
     {"pyralog_table_memory_max_bytes", NULL, NODE(summary.table_bytes_max),

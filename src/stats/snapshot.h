@@ -94,6 +94,7 @@ struct stats_summary {
     uint64_t replication_lag_ns; /* The maximum. */
     uint64_t group_lag;
     uint64_t table_keys;
+    uint64_t table_values_on_disk;
     uint64_t table_bytes;
     uint64_t table_bytes_max;
     uint64_t table_backlog;

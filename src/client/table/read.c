@@ -580,7 +580,10 @@ enum pyr_err served_stat(struct served_table *table,
                                          .hits = stat->hits,
                                          .misses = stat->misses,
                                          .changes_accepted = stat->changes_accepted,
-                                         .changes_rejected = stat->changes_rejected};
+                                         .changes_rejected = stat->changes_rejected,
+                                         .values_on_disk = stat->values_on_disk,
+                                         .values_evicted = stat->values_evicted,
+                                         .values_admitted = stat->values_admitted};
     }
     client_call_release(table->client->client, &call);
     return err;

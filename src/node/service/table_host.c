@@ -72,18 +72,14 @@ static uint64_t memory_share(const struct table_host *table)
 
 void table_use_headroom(struct table_host *table, bool is_used)
 {
-    kv_table_set_limit(table->engine.table,
-                       table->bytes_max + (is_used ? table->bytes_max / 4 : 0));
+    kv_table_set_limit(table->engine.table, table->bytes_max, is_used ? table->bytes_max / 4 : 0);
 }
 
 /* -- The engine -- */
 
 static void engine_destroy(struct table_host *table)
 {
-    if (table->slot) {
-        kv_table_remove_reader(table->engine.table, table->slot);
-        table->slot = NULL;
-    }
+    table_snapshot_cancel(table);
     kv_engine_deinit(&table->engine);
 }
 
@@ -96,7 +92,9 @@ static void engine_create(struct table_host *table, struct table_position start)
                                              .seed = prng_next(&broker->prng),
                                              .bytes_max = table->bytes_max,
                                              .is_ordered = true,
-                                             .can_discard = true};
+                                             .can_discard = true,
+                                             .is_larger_than_memory = true,
+                                             .name = table->hosted->partition->name};
 
     engine_destroy(table);
     table->applied = start;
@@ -199,6 +197,7 @@ static void apply_batches(struct table_host *table, struct bytes batches, int64_
         publish_committed(table);
         internal_count += batch_internal_count(batches.data);
         table->turn_bytes += header.bytes;
+        table->unsaved_bytes += header.bytes;
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
     }
     if (table->turn_bytes >= TURN_BYTES_MAX) {
@@ -256,6 +255,13 @@ static void engine_prepare(struct table_host *table)
         apply_failed(table);
         return;
     }
+    if (!table->has_tried_snapshot && table->hosted->partition->offset_end > 0) {
+        table_snapshot_load(table);
+    }
+    table->has_tried_snapshot = true;
+    if (!table->engine.table) {
+        return;
+    }
     if (table->applied.raw > table->published.raw && !tail_is_valid(table)) {
         rewind_to_published(table); /* TBL-2 */
     }
@@ -265,6 +271,10 @@ static void engine_prepare(struct table_host *table)
     }
     table_use_headroom(table, false);
     table->needs_discard = table->failure.code != PYR_OK;
+    table->is_shrinking = kv_values_shrink(table->engine.table);
+    if (table->is_shrinking) {
+        continue_soon(table);
+    }
 }
 
 enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *reterr)
@@ -284,12 +294,13 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     table->turn = broker->turns;
     if (table->applier.retry_ns > broker->now_ns) {
         hosted_wake_at(hosted, table->applier.retry_ns);
-    } else if (!table->applier.is_reading) {
+    } else if (!table->applier.is_reading && !table_snapshot_is_loading(table)) {
         engine_prepare(table);
-        if (table->failure.code == PYR_OK) {
+        bool is_ready = table->failure.code == PYR_OK && table->engine.table;
+        if (is_ready) {
             publish_committed(table);
         }
-        if (table->failure.code == PYR_OK && table->turn_bytes < TURN_BYTES_MAX &&
+        if (is_ready && !table->is_shrinking && table->turn_bytes < TURN_BYTES_MAX &&
             table->applied.raw < hosted->partition->offset_committed) {
             applier_step(&table->applier);
         }
@@ -326,7 +337,8 @@ enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_err
     if (err != PYR_OK) {
         return err;
     }
-    bool is_ready = !table->applier.is_reading && table->applier.retry_ns <= hosted->broker->now_ns;
+    bool is_ready = table->engine.table && !table->is_shrinking && !table->applier.is_reading &&
+                    table->applier.retry_ns <= hosted->broker->now_ns;
     /* The cache holds everything from the commit offset on. */
     for (int64_t before = -1; is_ready && table->applied.raw > before &&
                               table->applied.raw >= partition->offset_committed &&
@@ -349,6 +361,7 @@ void table_confirm(struct table_host *table, const struct replica_response *resp
     int64_t count = (int64_t)table->engine.write.record_count;
     ASSERT(response->record_offset == table->applied.version);
 
+    table->unsaved_bytes += table->engine.write.bytes;
     kv_engine_confirm(&table->engine, response->record_offset);
     table->applied =
         (struct table_position){response->proposal.offset_end, response->record_offset + count};
@@ -403,6 +416,7 @@ bool table_poll(struct hosted_partition *hosted)
 
     if (table_advance(hosted, NULL) == PYR_OK) {
         table_sweep(table);
+        table_snapshot_save_if_due(table);
     }
     bool has_reads = table_reads_poll(table);
     if (!table->settings.is_enabled && !has_reads && !table->applier.is_reading) {

@@ -26,6 +26,7 @@
 #define SERVICE_TABLE_HOST_H
 
 #include "kv/engine.h"
+#include "kv/values.h"
 #include "node/applier.h"
 #include "node/service/table_ops.h"
 
@@ -52,10 +53,15 @@ struct table_host {
     uint64_t turn;            /* The event loop iteration in which `turn_bytes` were applied. */
     size_t turn_bytes;
 
+    bool is_shrinking; /* The engine is evicting values because its memory limit was lowered. */
+    bool has_tried_snapshot;
+    struct table_snapshot *snapshot; /* The save or load in progress, or NULL. */
+    int64_t snapshot_version;
+    uint64_t snapshot_bytes;
+    uint64_t unsaved_bytes; /* Applied since the last snapshot. */
+
     struct op_queue reading; /* Reads that wait for their consistency level or version. */
     uint64_t sweep_ns;       /* When the leader next looks for expired keys. */
-    uint64_t hits;
-    uint64_t misses;
     uint64_t changes_accepted;
     uint64_t changes_rejected;
 };
@@ -108,6 +114,30 @@ bool table_reads_poll(struct table_host *table);
 
 /** Fail the waiting reads of @hosted, if it is a table, with @error. */
 void table_reads_drop(struct hosted_partition *hosted, const struct pyr_error *error);
+
+/* -- table_values.c -- */
+
+/** Return a buffer in the results of @read for the value of @entry, which is on disk. The caller
+ * must later call table_values_load. */
+struct bytes table_value_defer(struct table_read_op *read, const struct kv_entry *entry);
+
+/** Read the deferred values of @read from the log, and then complete the operation. */
+void table_values_load(struct hosted_partition *hosted, struct table_read_op *read);
+
+/* -- table_snapshot.c -- */
+
+/** Start filling the empty engine of @table from its snapshot. The table has no engine until
+ * table_snapshot_is_loading returns false, and has none then if there was no usable snapshot. */
+void table_snapshot_load(struct table_host *table);
+
+/** Adopt the loaded snapshot if it is ready. Return whether @table must keep waiting for it. */
+bool table_snapshot_is_loading(struct table_host *table);
+
+/** Start saving a snapshot of @table if enough has changed since the last one. */
+void table_snapshot_save_if_due(struct table_host *table);
+
+/** Give up any save or load, so that the engine of @table can be destroyed. */
+void table_snapshot_cancel(struct table_host *table);
 
 /* -- table_write.c -- */
 

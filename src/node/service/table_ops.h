@@ -10,6 +10,19 @@
 #include "node/service/partition_ops.h"
 #include "wire/messages.h"
 
+/* A result ends once it has this many values that must be read from the log. */
+#define TABLE_LOADS_MAX 256
+
+/* The values that a read has yet to get from the log; see table_values.c. */
+struct table_loads {
+    struct kv_value_read *items;
+    uint32_t count;
+    uint32_t retries;
+    bool is_reading;   /* A segment read is in progress. */
+    bool is_suspended; /* The completion of that read continues the operation. */
+    struct pyr_error error;
+};
+
 /* OP_TABLE_READ, OP_TABLE_SCAN and OP_TABLE_STAT. */
 struct table_read_op {
     struct op op;
@@ -33,6 +46,7 @@ struct table_read_op {
     struct read_check check;
     int64_t committed;           /* The raw commit offset when the consistency level was met. */
     struct fetch_result *charge; /* Counts a large result against the fetch memory. */
+    struct table_loads *loads;   /* NULL if all values are in memory. */
 };
 
 /* OP_TABLE_WRITE. It waits in the same queues as a produce, and returns the same receipt. */

@@ -24,11 +24,17 @@ ASSERT_STATIC(WIRE_TABLE_ROWS_MAX * sizeof(struct wire_table_entry) <= BROKER_RO
 
 /* -- Results -- */
 
-/* Copy the value of @entry into the results of @read. */
+/* Copy the value of @entry into the results of @read, or leave a hole for it. */
 static struct bytes value_copy(struct table_read_op *read, const struct kv_entry *entry)
 {
-    read->bytes += kv_entry_value(entry).count;
-    return region_copy(&read->op.results, kv_entry_value(entry));
+    read->bytes += kv_entry_value_bytes(entry);
+    return entry->is_on_disk ? table_value_defer(read, entry)
+                             : region_copy(&read->op.results, kv_entry_value(entry));
+}
+
+static bool has_space(const struct table_read_op *read, size_t bytes_max)
+{
+    return read->bytes < bytes_max && (!read->loads || read->loads->count < TABLE_LOADS_MAX);
 }
 
 static void read_keys(struct table_host *table, struct table_read_op *read)
@@ -37,13 +43,13 @@ static void read_keys(struct table_host *table, struct table_read_op *read)
     struct wire_table_entry *rows = region_alloc(&read->op.results, args->key_count, sizeof *rows);
     uint32_t count = 0;
 
-    for (; rows && count < args->key_count && read->bytes < PAGE_BYTES_MAX; count++) {
-        const struct kv_entry *entry = kv_engine_get(&table->engine, args->keys[count].key);
+    for (; rows && count < args->key_count && has_space(read, PAGE_BYTES_MAX); count++) {
+        const struct kv_entry *entry =
+            kv_table_get(table->engine.table, table->slot, args->keys[count].key);
         rows[count].version = entry ? kv_entry_version(entry) : -1;
         rows[count].value = entry ? value_copy(read, entry) : (struct bytes){0};
-        table->hits += entry != NULL;
-        table->misses += entry == NULL;
     }
+    kv_table_release(table->slot);
     read->result.entries.rows = rows;
     read->result.entries.row_count = count;
     read->result.entries.has_more = count < args->key_count;
@@ -60,7 +66,7 @@ static void read_page(struct table_host *table, struct table_read_op *read, stru
     const struct kv_entry *entry = kv_scan_next(scan);
 
     while (entry && result->row_count < (has_row_limit ? args->rows_max : WIRE_TABLE_ROWS_MAX) &&
-           read->bytes < (has_byte_limit ? args->bytes_max : PAGE_BYTES_MAX)) {
+           has_space(read, has_byte_limit ? args->bytes_max : PAGE_BYTES_MAX)) {
         struct wire_table_entry *row = &rows[result->row_count++];
         *row = (struct wire_table_entry){.key = region_copy(region, kv_entry_key(entry)),
                                          .version = kv_entry_version(entry)};
@@ -121,10 +127,14 @@ static void read_stat(const struct table_host *table, struct table_read_op *read
                                           .keys = stat.keys,
                                           .bytes = stat.bytes,
                                           .bytes_max = stat.bytes_max,
-                                          .hits = table->hits,
-                                          .misses = table->misses,
+                                          .hits = stat.hits,
+                                          .snapshot_version = table->snapshot_version,
+                                          .misses = stat.misses,
                                           .changes_accepted = table->changes_accepted,
-                                          .changes_rejected = table->changes_rejected};
+                                          .changes_rejected = table->changes_rejected,
+                                          .values_on_disk = stat.values_on_disk,
+                                          .values_evicted = stat.evicted,
+                                          .values_admitted = stat.values_admitted};
 }
 
 /* Complete @read with its result, or with @error unless that is NULL. */
@@ -143,7 +153,12 @@ static void read_complete(struct hosted_partition *hosted,
     if (is_charged) { /* The encoded response is a second copy. */
         read->charge = fetch_result_reserve(hosted->broker, op, 2 * op->results.bytes);
     }
-    op_complete(hosted->broker, op, is_charged && !read->charge ? STATUS_NO_MEMORY : STATUS_OK);
+    bool has_memory = (!is_charged || read->charge) && !op->results.has_failed;
+    if (has_memory && read->loads) {
+        table_values_load(hosted, read);
+    } else {
+        op_complete(hosted->broker, op, has_memory ? STATUS_OK : STATUS_NO_MEMORY);
+    }
 }
 
 /* -- Waiting -- */

@@ -2,7 +2,8 @@
 /*
  * Tests of served tables on a simulated cluster, through the native protocol.
  *
- * Covers node/service/table_host.c, node/service/table_read.c and node/service/table_write.c.
+ * Covers node/service/table_host.c, node/service/table_read.c, node/service/table_write.c,
+ * node/service/table_values.c and node/service/table_snapshot.c.
  */
 #include <stdio.h>
 
@@ -478,5 +479,124 @@ TEST(table_host, full_table_rejects_writes_and_recovers_with_a_higher_limit)
     world.settings.table_memory_bytes = 64 * MIB;
     alter(&world);
     CHECK_INT(stat_of(&world, 0).keys, count - 2 + 60);
+    cluster_sim_destroy(world.cluster);
+}
+
+/* -- Larger than memory -- */
+
+enum { BIG_KEYS = 1500, BIG_BYTES = 4000, BIG_KEY_BYTES = 8 };
+
+static const char *big_key(int number)
+{
+    static char key[BIG_KEY_BYTES];
+    (void)snprintf(key, sizeof key, "%04u", (unsigned)number % BIG_KEYS);
+    return key;
+}
+
+/* The value that is written as record number @version. */
+static struct bytes big_value(int64_t version)
+{
+    static uint8_t value[BIG_BYTES];
+    memset(value, (int)(version % 251), sizeof value);
+    memcpy(value, &version, sizeof version);
+    return (struct bytes){value, sizeof value};
+}
+
+/* Write the records [@first, @end) in batches of 5, with some internal entries between them. */
+static void put_big(struct world *world, int first, int end)
+{
+    static uint8_t values[5][BIG_BYTES];
+    char keys[5][BIG_KEY_BYTES];
+    struct wire_table_change changes[5];
+    struct wire_table_change failing = put_of("absent", "");
+    failing.condition = PYR_KV_IF_PRESENT;
+    for (int version = first; version < end; version += 5) {
+        for (int index = 0; index < 5; index++) {
+            memcpy(keys[index], big_key(version + index), BIG_KEY_BYTES);
+            memcpy(values[index], big_value(version + index).data, BIG_BYTES);
+            changes[index] = (struct wire_table_change){.key = ask_text(keys[index]),
+                                                        .value = {values[index], BIG_BYTES}};
+        }
+        struct wire_message request = {.kind = WIRE_TABLE_WRITE, .as.table_write = world->next};
+        request.as.table_write.changes = changes;
+        request.as.table_write.change_count = 5;
+        struct wire_table_write_response response =
+            ask(world, world->leader, request).as.table_write_response;
+        CHECK_INT(response.error, PYR_OK);
+        world->next.sequence = response.sequence_next;
+        CHECK(version % 35 != 0 || apply(world, failing).error == PYR_ERR_CONDITION);
+    }
+}
+
+/* Check that a scan on node @number returns the last BIG_KEYS of the records below @end. */
+static void expect_big(struct world *world, int32_t number, int end)
+{
+    struct wire_table_entries page = {.has_more = true};
+    for (int count = 0; count < BIG_KEYS || page.has_more;) {
+        page = scan(world, number,
+                    (struct wire_table_scan){.after = ask_text(big_key(count - 1)),
+                                             .has_after = count > 0});
+        CHECK_INT(page.error, PYR_OK);
+        CHECK(page.row_count > 0);
+        for (uint32_t index = 0; index < page.row_count; index++, count++) {
+            const struct wire_table_entry *row = &page.rows[index];
+            CHECK(row->version >= end - BIG_KEYS && row->version % BIG_KEYS == count);
+            CHECK(bytes_equal(row->value, big_value(row->version)));
+        }
+    }
+}
+
+static void get_big(struct world *world, int version)
+{
+    struct wire_table_entries found =
+        lookup(world, world->leader, query_of(world, WIRE_LEVEL_LEADER), big_key(version));
+    CHECK_INT(found.error, PYR_OK);
+    CHECK(bytes_equal(found.rows[0].value, big_value(version)));
+}
+
+TEST(table_host, reads_evicted_values_from_the_log)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){.table_memory_bytes = 16 * MIB,
+                                               .segment_bytes = 256 * KIB,
+                                               .dirty_percent = 1});
+    put_big(&world, 0, BIG_KEYS);
+    CHECK_INT(stat_of(&world, world.leader).values_on_disk, 0);
+    world.settings.table_memory_bytes = 2 * MIB;
+    alter(&world);
+    struct wire_table_stat_response stat = stat_of(&world, world.leader);
+    CHECK(stat.bytes <= 2 * MIB && stat.values_on_disk > BIG_KEYS / 2);
+
+    put_big(&world, BIG_KEYS, BIG_KEYS + 500);
+    expect_big(&world, world.leader, BIG_KEYS + 500);
+    run_ms(&world, 120000);
+    CHECK(hosted_on(&world, 0)->partition->cleaned_to > BIG_KEYS);
+    for (int32_t number = 0; number < NODES; number++) {
+        expect_big(&world, number, BIG_KEYS + 500);
+    }
+    for (int round = 0; round < 5; round++) {
+        get_big(&world, 700);
+    }
+    stat = stat_of(&world, world.leader);
+    CHECK(stat.hits >= 3 && stat.misses >= 1 && stat.values_admitted >= 1);
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, restarts_from_a_snapshot)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){.table_memory_bytes = 3 * MIB});
+    put_big(&world, 0, BIG_KEYS + 100);
+    run_ms(&world, 2000);
+    int64_t saved = stat_of(&world, 1).snapshot_version;
+    CHECK(saved > BIG_KEYS / 2 && saved < BIG_KEYS + 100);
+    restart_all(&world);
+    CHECK_INT(stat_of(&world, 1).snapshot_version, saved);
+    CHECK(hosted_on(&world, 1)->table->unsaved_bytes < BIG_KEYS / 2 * BIG_BYTES);
+    for (int32_t number = 0; number < NODES; number++) {
+        expect_big(&world, number, BIG_KEYS + 100);
+    }
+    put_big(&world, BIG_KEYS + 100, BIG_KEYS + 105);
+    get_big(&world, BIG_KEYS + 104);
     cluster_sim_destroy(world.cluster);
 }
