@@ -4,9 +4,14 @@
 #include <errno.h>
 
 #include "base/time_units.h"
+#include "io/system.h"
 
 /* A site records the stack of this many waits, and from then on of one wait in this many. */
 #define SAMPLE_INTERVAL 64
+
+/* A thread that finds a table's lock taken watches it this long, and may then sleep this long. */
+#define WATCH_NS    (4 * NS_PER_US)
+#define BACK_OFF_NS (100 * NS_PER_US)
 
 static void add_acquisitions(struct usage_source *source, struct usage *usage)
 {
@@ -61,6 +66,23 @@ static struct usage_edge *find_edge(struct io_mutex *mutex, const char *waiter)
     return NULL;
 }
 
+/* Sleep if another thread is taking @mutex again and again. Blocking on the lock instead would cost
+ * that thread a futex call at each release, and each change of owner would move the guarded data to
+ * another core. The caller backs off only once per acquisition, which bounds the added delay. */
+static void back_off_if_busy(struct io_mutex *mutex)
+{
+    static const struct timespec delay = {.tv_nsec = BACK_OFF_NS};
+
+    uint64_t before = atomic_load_explicit(&mutex->acquisitions, memory_order_relaxed);
+    uint64_t until_ns = kernel_now_mono_ns(mutex->io) + WATCH_NS;
+    while (kernel_now_mono_ns(mutex->io) < until_ns) {
+        /* Polling the lock here would take its cache line away from the holder. */
+    }
+    if (atomic_load_explicit(&mutex->acquisitions, memory_order_relaxed) - before >= 2) {
+        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &delay, NULL);
+    }
+}
+
 void io_mutex_lock_contended(struct io_mutex *mutex, const char *caller)
 {
     struct usage_waits *site = &usage_of(mutex->io)->totals.sites[mutex->site];
@@ -75,6 +97,9 @@ void io_mutex_lock_contended(struct io_mutex *mutex, const char *caller)
     }
 
     uint64_t start_ns = io_now_mono_ns(mutex->io);
+    if (mutex->site == USAGE_SITE_TABLE) {
+        back_off_if_busy(mutex);
+    }
     int error = pthread_mutex_lock(&mutex->mutex);
     ASSERT(error == 0);
     uint64_t wait_ns = io_now_mono_ns(mutex->io) - start_ns;
