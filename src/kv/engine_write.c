@@ -355,10 +355,9 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
                                  int64_t *ret_sum,
                                  struct pyr_error *reterr)
 {
-    uint8_t *counter = next_staged(engine)->counter;
     struct pyr_kv_write put = *change;
-    put.value = counter;
-    put.value_bytes = sizeof(int64_t);
+    put.value = ""; /* The sum is not known yet. */
+    put.value_bytes = 0;
     const struct kv_entry *newest = NULL;
     const struct kv_entry *live = NULL;
     enum pyr_err err = check_condition(engine, &put, &newest, &live, reterr);
@@ -376,7 +375,10 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "%" PRId64 " + %" PRId64 " overflows a 64-bit counter", number, amount);
     }
+    uint8_t *counter = next_staged(engine)->counter;
     put_be64(counter, (uint64_t)sum);
+    put.value = counter;
+    put.value_bytes = sizeof(int64_t);
     if (live && live->has_expiry) {
         /* The host's clock may be ahead of the one by which the counter is still live. */
         int64_t left_ms = kv_entry_expiry_ms(live) - engine->write.now_ms;
