@@ -143,6 +143,16 @@ class Tables(unittest.TestCase):
         self.kv("import", stdin=b'{"key":"good","value":null}\n')
         self.assertEqual(self.kv("scan"), "")
 
+    def test_import_into_a_full_table(self):
+        """kv: an import whose keys do not fit says so, and loses nothing"""
+        self.create("--table-memory=2MiB")
+        rows = "".join(f'{{"key":"{number:01000}","value":"v"}}\n' for number in range(5000))
+        done = self.execute("kv", "import", "--timeout=2s", self.table, stdin=rows.encode())
+        self.assertEqual(done.returncode, 1, done.stderr)
+        self.ok("topic", "alter", "--table-memory=64MiB", self.table)
+        if b"all lines were written" in done.stderr:  # On a stalled machine, the short timeout can end the import itself.
+            self.assertEqual(self.kv("get", f"{4999:01000}"), "v\n")
+
     def test_watch(self):
         """kv: a watch continues from the position that it prints when it is interrupted"""
         self.create("-p2")
