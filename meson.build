@@ -53,6 +53,7 @@ dep_isal = dependency('libisal', version: '>=2.30', include_type: 'system')
 dep_xxhash = dependency('libxxhash', version: '>=0.8.1', include_type: 'system')
 dep_zlib = dependency('zlib', include_type: 'system')
 dep_zstd = dependency('libzstd', required: get_option('zstd'), include_type: 'system')
+dep_sqlite = dependency('sqlite3', version: '>=3.38', required: get_option('sqlite'), include_type: 'system')
 dep_nng = cc.find_library('nng', has_headers: 'nng/nng.h') # Its package has no pkg-config file.
 dep_math = cc.find_library('m', required: false)
 dep_snappy = cc.find_library('snappy', has_headers: 'snappy-c.h', required: get_option('snappy'))

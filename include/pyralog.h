@@ -13,6 +13,7 @@
  *   pyralog/producer.h  producing to a topic
  *   pyralog/consumer.h  consuming from topics
  *   pyralog/group.h     inspecting and managing consumer groups
+ *   pyralog/sql.h       SQL queries on tables and topics
  *   pyralog/profile.h   profiling the application and the library
  *
  * The headers are C99 and can be included from C++. Handles are opaque. Every function that can
@@ -32,5 +33,6 @@
 #include <pyralog/log.h>
 #include <pyralog/producer.h>
 #include <pyralog/profile.h>
+#include <pyralog/sql.h>
 
 #endif /* PYRALOG_H */

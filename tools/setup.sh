@@ -25,10 +25,10 @@ lock=${PYRALOG_SETUP_ROOT-}/run/pyralog-setup.lock
 packages_run=(
     gcc libc6-dev meson ninja-build pkg-config python3
     liburing-dev liblz4-dev libcjson-dev libnng-dev libisal-dev libxxhash-dev zlib1g-dev libzstd-dev
-    libsnappy-dev libmicrohttpd-dev libjs-dygraphs
+    libsnappy-dev libmicrohttpd-dev libjs-dygraphs libsqlite3-dev
 )
 packages_test=(
-    chromium
+    chromium sqlite3
     g++ binutils clang-14 clang-format-14 clang-tidy-14 llvm-14 libclang-rt-14-dev
     libcmocka-dev librdkafka-dev kcat mandoc cppcheck spin e2fsprogs mount util-linux procps prometheus
 )

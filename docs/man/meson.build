@@ -141,6 +141,15 @@ calls_of_pages = {
     'pyr_groups_free',
     'pyr_groups_read',
   ],
+  'pyr_sql.3': [
+    'pyr_sql_add_table',
+    'pyr_sql_close',
+    'pyr_sql_execute',
+    'pyr_sql_finalize',
+    'pyr_sql_open',
+    'pyr_sql_options_init',
+    'pyr_sql_prepare',
+  ],
   'pyr_profile.3': [
     'pyr_profile_options_init',
     'pyr_profile_start',

@@ -26,6 +26,7 @@ static const struct args_command *const commands[] = {
     &topic_restore_command,
     &produce_command,
     &consume_command,
+    &sql_command,
     &group_list_command,
     &group_describe_command,
     &group_reset_command,

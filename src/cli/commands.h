@@ -20,6 +20,7 @@ extern const struct args_command topic_delete_command;
 extern const struct args_command topic_restore_command;
 extern const struct args_command produce_command;
 extern const struct args_command consume_command;
+extern const struct args_command sql_command;
 extern const struct args_command group_list_command;
 extern const struct args_command group_describe_command;
 extern const struct args_command group_reset_command;

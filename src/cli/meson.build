@@ -31,6 +31,7 @@ cli_lib = static_library('cli',
   'data/produce.c',
   'data/produce_input.c',
   'data/produce_receipt.c',
+  'data/sql.c',
   'data/topic.c',
   'data/topic_list.c',
   'data/topic_trim.c',
@@ -44,7 +45,7 @@ cli_lib = static_library('cli',
   'log/cursor.c',
   'log/stat.c',
   'log/verify.c',
-  dependencies: [cli_common_dep, dep_zlib], gnu_symbol_visibility: 'hidden')
+  dependencies: [cli_common_dep, sql_dep, dep_zlib], gnu_symbol_visibility: 'hidden')
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_common_dep)
 
 # All three programs are linked here, so that one directory of the build holds them.

@@ -2,11 +2,14 @@
 # The installed library: the embedded engine and the cluster client, as a shared object and as a static archive. Both
 # export only pyr_* symbols.
 library_modules = [base_lib, record_lib, quorum_lib, io_lib, stats_lib, replication_lib, wal_lib, segment_lib, partition_lib,
-  kv_lib, embed_lib, wire_lib, transport_lib, transport_no_nng_lib, client_lib, profile_lib]
+  kv_lib, embed_lib, wire_lib, transport_lib, transport_no_nng_lib, client_lib, profile_lib, sql_lib]
 library_requires = [dep_uring, dep_lz4, dep_isal, dep_zlib]
 library_flags = ['-pthread']
 if dep_zstd.found()
   library_requires += dep_zstd
+endif
+if dep_sqlite.found()
+  library_requires += dep_sqlite
 endif
 if dep_snappy.found()
   library_flags += '-lsnappy'
@@ -24,6 +27,16 @@ pyralog_static = custom_target('pyralog_static', input: library_modules, output:
   env: {'OBJCOPY': find_program('objcopy').full_path(), 'AR': find_program('ar').full_path()},
   build_by_default: true, install: true, install_dir: get_option('libdir'))
 
+# The SQLite extension. It stays mapped after dlclose, because a thread in the resolver may outlive its client.
+sql_extension = []
+if dep_sqlite.found()
+  sql_extension = shared_module('pyralog_sql', sql_vtab_sources, '../sql/extension.c', include_directories: includes,
+    link_with: [client_lib, embed_lib, transport_no_nng_lib],
+    dependencies: [dep_sqlite.partial_dependency(compile_args: true), dep_threads],
+    link_args: ['-Wl,-z,nodelete', '-Wl,--version-script=' + meson.current_source_dir() / '../sql/extension.map'],
+    link_depends: '../sql/extension.map', gnu_symbol_visibility: 'hidden', install: true)
+endif
+
 pyralog_dep = declare_dependency(link_with: pyralog_shared,
   include_directories: include_directories('../../include'))
 
@@ -31,7 +44,7 @@ install_headers('../../include/pyralog.h')
 install_headers('../../include/pyralog/base.h', '../../include/pyralog/client.h',
   '../../include/pyralog/consumer.h', '../../include/pyralog/group.h', '../../include/pyralog/kv.h',
   '../../include/pyralog/log.h', '../../include/pyralog/producer.h', '../../include/pyralog/profile.h',
-  subdir: 'pyralog')
+  '../../include/pyralog/sql.h', subdir: 'pyralog')
 import('pkgconfig').generate(name: 'pyralog', filebase: 'pyralog',
   description: 'An append-only log, embedded or replicated by a cluster', libraries: '-L${libdir} -lpyralog',
   requires_private: library_requires, libraries_private: library_flags)

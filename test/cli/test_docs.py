@@ -132,6 +132,10 @@ class Docs(unittest.TestCase):
         """docs: the guide to served tables matches the actual output"""
         self.follow("docs/guides/served-tables.md")
 
+    def test_sql(self):
+        """docs: the SQL guide matches the actual output"""
+        self.follow("docs/guides/sql.md")
+
     def test_operations(self):
         """docs: every command in the operations guide succeeds, and its configuration is valid"""
         text = (harness.ROOT / "docs" / "guides" / "operations.md").read_text()

@@ -555,6 +555,7 @@ TEST(help, matches_golden_files)
         "pyralog topic create",
         "pyralog produce",
         "pyralog consume",
+        "pyralog sql",
         "pyralog group",
         "pyralog group describe",
         "pyralog group reset",

@@ -16,3 +16,7 @@ foreach name : ['compaction', 'config_effects', 'connect', 'data_loss', 'diagnos
 endforeach
 test('doctor', python, args: [python_runner, 'doctor', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'doctor', timeout: 300)
+if dep_sqlite.found()
+  test('sql', python, args: [python_runner, 'sql', meson.project_build_root()], depends: [programs, sql_extension],
+    env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
+endif

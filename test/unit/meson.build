@@ -22,6 +22,7 @@ foreach module : [
   'protocol',
   'client',
   'embed',
+  'sql',
   'server',
   'cli',
   'load',

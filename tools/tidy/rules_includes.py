@@ -35,6 +35,7 @@ MAY_INCLUDE = {
     # client/table merges scans in the key order that kv defines.
     "client": ["base", "record", "wire", "transport", "io", "kv"],
     "admin": _TO_6 + ["client"],
+    "sql": ["base", "io", "client"],
     "protocol": _TO_7,
     "protocol/http": ["base", "record", "wire", "io", "transport", "client", "admin", "protocol"],
     "console": ["base", "protocol"],
@@ -73,7 +74,7 @@ LIBRARY_MODULES = {
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
     "cjson/": ["admin", "protocol/http", "cli", "load", "config"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
-    "microhttpd.h": ["server"], "openssl/": ["protocol", "transport"],
+    "sqlite3ext.h": ["sql"], "microhttpd.h": ["server"], "openssl/": ["protocol", "transport"],
 }
 
 

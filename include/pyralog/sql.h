@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Read-only SQL queries over tables and topics, run by SQLite inside the calling process.
+ */
+#ifndef PYRALOG_SQL_H
+#define PYRALOG_SQL_H
+
+#include <pyralog/consumer.h>
+#include <pyralog/kv.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * -- SQL --
+ *
+ * Each table and topic is an SQL table of the same name, whose columns are the key and the fields
+ * of its JSON values. See docs/guides/sql.md. Only one thread at a time may use a session.
+ *
+ *     struct pyr_error error;
+ *     struct pyr_sql *sql = NULL;
+ *     struct pyr_sql_statement *statement = NULL;
+ *     struct pyr_sql_result result;
+ *     const char *text = "SELECT count(*) FROM orders WHERE offset >= ?";
+ *     struct pyr_sql_value first = {.type = PYR_SQL_INTEGER, .integer = 0};
+ *     if (pyr_sql_open(client, NULL, &sql, &error) == PYR_OK &&
+ *         pyr_sql_prepare(sql, text, &statement, &error) == PYR_OK &&
+ *         pyr_sql_execute(statement, &first, 1, &result, &error) == PYR_OK) {
+ *         printf("%lld orders\n", (long long)result.values[0].integer);
+ *     } else {
+ *         fprintf(stderr, "%s\n", error.message);
+ *     }
+ *     pyr_sql_finalize(statement);
+ *     pyr_sql_close(sql);
+ */
+
+enum pyr_sql_type {
+    PYR_SQL_NULL = 0,
+    PYR_SQL_INTEGER = 1,
+    PYR_SQL_REAL = 2,
+    PYR_SQL_TEXT = 3,
+    PYR_SQL_BLOB = 4,
+};
+
+/* A parameter, or a value in a result. */
+struct pyr_sql_value {
+    enum pyr_sql_type type;
+    int64_t integer;
+    double real;
+    const char *data; /* A text or a blob. In a result, a NUL byte follows it. */
+    size_t bytes;
+};
+
+/* The rows that a statement returned. */
+struct pyr_sql_result {
+    const struct pyr_sql_value *columns; /* The names of the columns, as texts. */
+    size_t column_count;
+    const struct pyr_sql_value *values; /* row_count * column_count values, row by row. */
+    size_t row_count;
+    bool is_cached; /* The result came from the result cache. */
+};
+
+/** Called often while a statement runs, with the rows that its largest scan has read and is
+ * expected to read. Return false to cancel the statement. Must not use the session. */
+typedef bool pyr_sql_progress_fn(void *ctx, uint64_t rows, uint64_t rows_estimated);
+
+/* Session options. Initialize them with pyr_sql_options_init, then change what you need. */
+struct pyr_sql_options {
+    enum pyr_level level;
+    uint64_t result_bytes_max; /* Memory limit for one result; at most 512 MiB. */
+    /* Memory for the result cache; 0 disables it. A cached result is returned only if no table or
+     * topic that it was read from has a new version. PYR_LEVEL_LOCAL disables the cache. */
+    uint64_t cache_bytes_max;
+    pyr_sql_progress_fn *on_progress; /* May be NULL. */
+    void *ctx;                        /* Passed to on_progress. */
+};
+
+struct pyr_sql;
+struct pyr_sql_statement;
+
+/** Set @options to the defaults: PYR_LEVEL_LEADER, results of up to 256 MiB, and no cache. */
+PYR_API void pyr_sql_options_init(struct pyr_sql_options *options);
+
+/**
+ * Open a session on the tables and topics of @client's cluster. @client may be NULL if all tables
+ * are added with pyr_sql_add_table, and @options may be NULL. Blocks. The caller must close the
+ * session with pyr_sql_close before closing @client.
+ *
+ * Errors: those of pyr_cluster_read; PYR_ERR_UNSUPPORTED if the library was built without SQLite.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_open(struct pyr_client *client,
+                                                 const struct pyr_sql_options *options,
+                                                 struct pyr_sql **ret_sql,
+                                                 struct pyr_error *reterr);
+
+/** Close @sql (NULL does nothing). Finalize its statements first. */
+PYR_API void pyr_sql_close(struct pyr_sql *sql);
+
+/** Make @kv, such as an embedded table, available as @name, which must not be the name of a topic.
+ * @kv must stay open until @sql is closed. Unless @kv is ordered, only lookups by key work. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_add_table(struct pyr_sql *sql,
+                                                      const char *name,
+                                                      struct pyr_kv *kv,
+                                                      struct pyr_error *reterr);
+
+/**
+ * Compile and plan the one statement in @text. Blocks. The caller must free the statement with
+ * pyr_sql_finalize. A query that starts with EXPLAIN is run, but returns its plan, with estimated
+ * and actual rows and times, instead of its rows.
+ *
+ * PYR_ERR_INVALID: @text is malformed, names an unknown table or column, or modifies a table.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
+                                                    const char *text,
+                                                    struct pyr_sql_statement **ret_statement,
+                                                    struct pyr_error *reterr);
+
+/**
+ * Run @statement with one of the @count @parameters for each of its placeholders. Blocks. The
+ * result is valid until the session executes another statement or is closed.
+ *
+ * Errors: those of reading a table or topic; PYR_ERR_INVALID if @count is wrong, or if a field of
+ * a value that is not JSON is read; PYR_ERR_TOO_LARGE if the result exceeds result_bytes_max;
+ * PYR_ERR_CLOSED if on_progress canceled the statement.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
+                                                    const struct pyr_sql_value *parameters,
+                                                    size_t count,
+                                                    struct pyr_sql_result *ret_result,
+                                                    struct pyr_error *reterr);
+
+/** Free @statement (NULL does nothing). */
+PYR_API void pyr_sql_finalize(struct pyr_sql_statement *statement);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif /* PYRALOG_SQL_H */

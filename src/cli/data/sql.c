@@ -1,0 +1,451 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog sql`: runs statements from the command line or standard input, and prints their results.
+ */
+#include <ctype.h>
+#include <errno.h>
+#include <math.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "admin/format.h"
+#include "base/time_units.h"
+#include "cli/commands.h"
+#include "cli/common/connect.h"
+#include "cli/common/json.h"
+#include "cli/common/terminal.h"
+#include "client/api.h"
+#include "io/io.h"
+
+enum { STATEMENT_BYTES_MAX = 1 << 20, PADDING_MAX = 60, PROGRESS_MS = 250 };
+
+enum format { FORMAT_TABLE, FORMAT_CSV, FORMAT_JSON };
+
+struct sql_options {
+    struct connect_options reach;
+    int64_t format;
+    int64_t level;
+    int64_t cache_bytes;
+    int64_t result_bytes;
+    struct args_list parameters;
+};
+
+struct shell {
+    struct sql_options options;
+    struct io *io;
+    struct pyr_client *client;
+    struct pyr_sql *sql;
+    bool is_interactive;
+    sigset_t interrupt;   /* SIGINT, which an interactive shell blocks while a statement runs. */
+    uint64_t progress_ns; /* When to draw the progress bar next. */
+    bool shows_progress;
+};
+
+/* -- Output -- */
+
+/* Format a number or a null. A real gets as few digits as preserve it. */
+static struct formatted format_scalar(const struct pyr_sql_value *value, enum format format)
+{
+    struct formatted out = {""};
+
+    if (value->type == PYR_SQL_INTEGER) {
+        (void)snprintf(out.text, sizeof out.text, "%lld", (long long)value->integer);
+    } else if (value->type == PYR_SQL_NULL) {
+        static const char *const nulls[] = {[FORMAT_TABLE] = "NULL", "", "null"};
+        (void)snprintf(out.text, sizeof out.text, "%s", nulls[format]);
+    } else if (isinf(value->real)) {
+        (void)snprintf(out.text, sizeof out.text, "%s1e999", value->real < 0 ? "-" : "");
+    } else {
+        (void)snprintf(out.text, sizeof out.text, "%.15g", value->real);
+        if (strtod(out.text, NULL) != value->real) {
+            (void)snprintf(out.text, sizeof out.text, "%.17g", value->real);
+        }
+    }
+    return out;
+}
+
+/* Return the columns that @text takes in a table, and print it if @is_printed. */
+static size_t put_text(struct bytes text, bool is_printed)
+{
+    size_t width = 0;
+
+    for (size_t index = 0; index < text.count; index++) {
+        uint8_t byte = text.data[index];
+        width += iscntrl(byte) ? strlen("\\x00") : (byte & 0xc0) != 0x80;
+        if (is_printed) {
+            (void)printf(iscntrl(byte) ? "\\x%02x" : "%c", byte);
+        }
+    }
+    return width;
+}
+
+static void put_csv_text(struct bytes text)
+{
+    const char *string = (const char *)text.data;
+    const char *quote = text.count == 0 || strcspn(string, ",\"\r\n") < text.count ? "\"" : "";
+
+    (void)fputs(quote, stdout);
+    for (size_t index = 0; index < text.count; index++) {
+        (void)printf(string[index] == '"' ? "\"%c" : "%c", string[index]);
+    }
+    (void)fputs(quote, stdout);
+}
+
+/* Return the columns that @value takes in a table, and print it in @format if @is_printed. */
+static size_t put_value(const struct pyr_sql_value *value, enum format format, bool is_printed)
+{
+    struct bytes data = {(const uint8_t *)value->data, value->bytes};
+
+    if (value->type < PYR_SQL_TEXT) {
+        struct formatted scalar = format_scalar(value, format);
+        return put_text(bytes_of_text(scalar.text), is_printed);
+    }
+    if (value->type == PYR_SQL_BLOB || !strbuf_is_utf8(data)) {
+        (void)fputs(!is_printed ? "" : format == FORMAT_JSON ? "\"x'" : "x'", stdout);
+        for (size_t index = 0; is_printed && index < data.count; index++) {
+            (void)printf("%02x", data.data[index]);
+        }
+        (void)fputs(!is_printed ? "" : format == FORMAT_JSON ? "'\"" : "'", stdout);
+        return 2 * data.count + strlen("x''");
+    }
+    if (format == FORMAT_TABLE) {
+        return put_text(data, is_printed);
+    }
+    (format == FORMAT_JSON ? json_string : put_csv_text)(data);
+    return 0;
+}
+
+/* Print @row, which is the column names or one row of @result. */
+static void put_row(const struct pyr_sql_result *result,
+                    const struct pyr_sql_value *row,
+                    enum format format,
+                    const size_t *widths)
+{
+    for (size_t column = 0; column < result->column_count; column++) {
+        bool is_last = column + 1 == result->column_count;
+        if (format == FORMAT_JSON) {
+            (void)fputs(column == 0 ? "{" : "", stdout);
+            (void)put_value(&result->columns[column], format, true);
+            (void)putchar(':');
+        }
+        size_t width = put_value(&row[column], format, true);
+        if (is_last) {
+            (void)puts(format == FORMAT_JSON ? "}" : "");
+        } else if (format == FORMAT_TABLE) {
+            (void)printf("%*s  ", (int)(width < widths[column] ? widths[column] - width : 0), "");
+        } else {
+            (void)putchar(',');
+        }
+    }
+}
+
+static enum pyr_err put_result(const struct pyr_sql_result *result,
+                               enum format format,
+                               struct pyr_error *reterr)
+{
+    size_t count = result->column_count;
+    size_t *widths = calloc(count + 1, sizeof *widths);
+
+    if (!widths) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %zu columns", count);
+    }
+    for (size_t index = 0; format == FORMAT_TABLE && index < (result->row_count + 1) * count;
+         index++) {
+        size_t width =
+            put_value(index < count ? &result->columns[index] : &result->values[index - count],
+                      format, false);
+        width = width < PADDING_MAX ? width : PADDING_MAX;
+        widths[index % count] = width > widths[index % count] ? width : widths[index % count];
+    }
+    if (format != FORMAT_JSON) {
+        put_row(result, result->columns, format, widths);
+    }
+    for (size_t row = 0; row < result->row_count; row++) {
+        put_row(result, &result->values[row * count], format, widths);
+    }
+    free(widths);
+    return PYR_OK;
+}
+
+/* -- Statements -- */
+
+static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
+{
+    struct shell *shell = ctx;
+    uint64_t now_ns = io_now_mono_ns(shell->io);
+
+    if (now_ns < shell->progress_ns) {
+        return true;
+    }
+    shell->progress_ns = now_ns + PROGRESS_MS * NS_PER_MS;
+    if (terminal_can_redraw(stderr)) {
+        shell->shows_progress = true;
+        (void)fprintf(stderr, "\r\x1b[K%s of about %s rows %s", format_count(rows).text,
+                      format_count(rows_estimated).text,
+                      format_bar((double)rows, (double)rows_estimated, 30).text);
+    }
+    return sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0}) != SIGINT;
+}
+
+/* A parameter is a number if it looks like one, and otherwise a text. Quotes force a text. */
+static struct pyr_sql_value parse_parameter(const char *text)
+{
+    size_t bytes = strlen(text);
+    size_t quotes = bytes >= 2 && text[0] == '\'' && text[bytes - 1] == '\'';
+    struct pyr_sql_value value = {.type = PYR_SQL_TEXT,
+                                  .data = text + quotes,
+                                  .bytes = bytes - 2 * quotes};
+    char *end = NULL;
+
+    if (bytes > 0 && strspn(text, "0123456789+-.eE") == bytes) {
+        value.real = strtod(text, &end);
+        value.type = *end ? value.type : PYR_SQL_REAL;
+        errno = 0;
+        value.integer = strtoll(text, &end, 10);
+        value.type = *end || errno ? value.type : PYR_SQL_INTEGER;
+    }
+    return value;
+}
+
+static enum pyr_err run_statement(struct shell *shell, const char *text, struct pyr_error *reterr)
+{
+    const struct args_list *given = &shell->options.parameters;
+    struct pyr_sql_value parameters[ARGS_LIST_MAX];
+    struct pyr_sql_statement *statement = NULL;
+    struct pyr_sql_result result;
+    uint64_t start_ns = io_now_mono_ns(shell->io);
+
+    for (size_t index = 0; index < given->count; index++) {
+        parameters[index] = parse_parameter(given->texts[index]);
+    }
+    shell->progress_ns = start_ns + PROGRESS_MS * NS_PER_MS;
+    (void)pthread_sigmask(SIG_BLOCK, &shell->interrupt, NULL);
+    enum pyr_err err = pyr_sql_prepare(shell->sql, text, &statement, reterr);
+    if (err == PYR_OK) {
+        err = pyr_sql_execute(statement, parameters, given->count, &result, reterr);
+    }
+    (void)sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0});
+    (void)pthread_sigmask(SIG_UNBLOCK, &shell->interrupt, NULL);
+    uint64_t duration_ns = io_now_mono_ns(shell->io) - start_ns;
+    (void)fputs(shell->shows_progress ? "\r\x1b[K" : "", stderr);
+    shell->shows_progress = false;
+    if (err == PYR_OK) {
+        err = put_result(&result, (enum format)shell->options.format, reterr);
+    }
+    if (err == PYR_OK && shell->is_interactive && result.column_count > 0) {
+        (void)printf("(%s in %s%s)\n", plural(result.row_count, "row").text,
+                     format_duration(duration_ns).text, result.is_cached ? ", cached" : "");
+    }
+    pyr_sql_finalize(statement);
+    return err;
+}
+
+static enum pyr_err list_tables(struct shell *shell, struct pyr_error *reterr)
+{
+    struct pyr_cluster *cluster = NULL;
+    enum pyr_err err = pyr_cluster_read(shell->client, NULL, &cluster, reterr);
+
+    for (size_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
+        const struct pyr_topic *topic = &cluster->topics[index];
+        if (strncmp(topic->name, "__", 2) != 0) {
+            (void)printf("%s  %s\n", topic->options.table.is_enabled ? "table" : "topic",
+                         topic->name);
+        }
+    }
+    pyr_cluster_free(cluster);
+    return err;
+}
+
+/* Return the character that will end the quotes or comment that @next is in, or 0 if it is in none.
+ * @closing is the same for @previous. */
+static int track_quotes(int closing, int previous, int next)
+{
+    if (closing) {
+        return next == closing && (next != '/' || previous == '*') ? 0 : closing;
+    }
+    if (previous == '-' && next == '-') {
+        return '\n';
+    }
+    if (previous == '/' && next == '*') {
+        return '/';
+    }
+    return next == '[' ? ']' : strchr("'\"`", next) ? next : 0;
+}
+
+/* Read up to a semicolon outside quotes and comments, or one line that starts with a dot. Comments
+ * and blanks before a statement are dropped. Returns false at the end of @in. */
+static bool read_statement(FILE *in, bool prompts, struct strbuf *text)
+{
+    int closing = 0;
+    int previous = 0;
+
+    strbuf_clear(text);
+    (void)fputs(prompts ? "sql> " : "", stdout);
+    (void)fflush(stdout);
+    for (int next; !text->is_truncated && (next = getc(in)) != EOF; previous = next) {
+        if (text->data[0] == '.' ? next == '\n' : next == ';' && !closing) {
+            return true;
+        }
+        if (text->count > 0 || !isspace(next)) {
+            strbuf_put_bytes(text, (struct bytes){&(uint8_t){(uint8_t)next}, 1});
+        }
+        bool was_quoted = closing;
+        closing = track_quotes(closing, previous, next);
+        if (was_quoted && !closing && strchr("-/", text->data[0])) {
+            strbuf_clear(text);
+        }
+        if (prompts && next == '\n' && text->count > 0) {
+            (void)fputs("...> ", stdout);
+            (void)fflush(stdout);
+        }
+    }
+    return text->count > 0;
+}
+
+/* Run the statements of @in. An interactive shell continues after an error. */
+static enum pyr_err run_input(struct shell *shell, FILE *in, struct pyr_error *reterr)
+{
+    char *buffer = malloc(STATEMENT_BYTES_MAX);
+    enum pyr_err err = PYR_OK;
+
+    if (!buffer) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a statement");
+    }
+    struct strbuf text = strbuf_of(buffer, STATEMENT_BYTES_MAX);
+    while (err == PYR_OK && read_statement(in, shell->is_interactive, &text) &&
+           strcmp(buffer, ".quit") != 0) {
+        if (text.is_truncated || strlen(buffer) < text.count) {
+            err = err_set(reterr, PYR_ERR_INVALID,
+                          "a statement is longer than 1 MiB or has a NUL byte");
+        } else if (strcmp(buffer, ".tables") == 0) {
+            err = list_tables(shell, reterr);
+        } else if (buffer[0] == '.') {
+            err = err_set(reterr, PYR_ERR_INVALID, "unknown command '%.40s'; use .tables or .quit",
+                          buffer);
+        } else if (text.count > 0) {
+            err = run_statement(shell, buffer, reterr);
+        }
+        if (err != PYR_OK && shell->is_interactive) {
+            (void)fprintf(stderr, "error: %s\n", reterr->message);
+            err = PYR_OK;
+        }
+    }
+    free(buffer);
+    return err;
+}
+
+static enum pyr_err run_shell(struct shell *shell, const char *operand, struct pyr_error *reterr)
+{
+    const struct pyr_sql_options options = {.level = (enum pyr_level)shell->options.level,
+                                            .result_bytes_max =
+                                                (uint64_t)shell->options.result_bytes,
+                                            .cache_bytes_max = (uint64_t)shell->options.cache_bytes,
+                                            .on_progress = on_progress,
+                                            .ctx = shell};
+    FILE *in = operand ? fmemopen(bytes_unconst(operand), strlen(operand), "r") : stdin;
+
+    if (!in) {
+        return err_set_errno(reterr, errno, "cannot read the statement");
+    }
+    shell->options.format = shell->options.reach.is_json ? FORMAT_JSON : shell->options.format;
+    shell->is_interactive = !operand && isatty(STDIN_FILENO);
+    (void)sigemptyset(&shell->interrupt);
+    enum pyr_err err = pyr_sql_open(shell->client, &options, &shell->sql, reterr);
+    if (err == PYR_OK && shell->is_interactive) {
+        (void)sigaddset(&shell->interrupt, SIGINT);
+        (void)puts("End each statement with a semicolon. Type .tables to list the tables and\n"
+                   "topics, or .quit to exit. Ctrl-C cancels a running statement.");
+    }
+    err = err == PYR_OK ? run_input(shell, in, reterr) : err;
+    pyr_sql_close(shell->sql);
+    (void)fclose(in);
+    return err;
+}
+
+static int sql_run(const struct args_command *command, int argc, char **argv)
+{
+    struct shell shell = {.sql = NULL};
+    struct args_found found;
+    struct cli_session session;
+    struct pyr_client_options options;
+    struct pyr_error error;
+    int status = args_parse_or_help(command, argc, argv, &shell.options, &found);
+
+    if (status >= 0 || (status = connect_open(command, &shell.options.reach, &session)) >= 0) {
+        return status;
+    }
+    pyr_client_options_init(&options);
+    options.name = "pyralog sql";
+    options.timeout_ms = session.timeout_ms;
+    connect_close(&session);
+    enum pyr_err err =
+        pyr_client_open(shell.options.reach.addresses, &options, &shell.client, &error);
+    if (err == PYR_OK) {
+        shell.io = shell.client->io;
+        err = run_shell(&shell, found.operand_count > 0 ? found.operands[0] : NULL, &error);
+    }
+    pyr_client_close(shell.client);
+    return err == PYR_OK ? 0 : args_fail(command, &error);
+}
+
+static const struct args_option sql_table[] = {
+    {.name = "format",
+     .short_name = 'f',
+     .value = "FORMAT",
+     .default_value = "table",
+     .kind = ARGS_CHOICE,
+     .field = offsetof(struct sql_options, format),
+     .names = (const char *const[]){"table", "csv", "json"},
+     .name_count = 3,
+     .help = "output format: table, csv or json"},
+    {.name = "param",
+     .short_name = 'p',
+     .value = "VALUE",
+     .kind = ARGS_LIST,
+     .field = offsetof(struct sql_options, parameters),
+     .help = "value for the next ? in the statement; may be repeated"},
+    {.name = "level",
+     .value = "LEVEL",
+     .default_value = "leader",
+     .kind = ARGS_CHOICE,
+     .field = offsetof(struct sql_options, level),
+     .names = (const char *const[]){"leader", "local", "quorum"},
+     .name_count = 3,
+     .help = "read consistency: leader, local or quorum"},
+    {.name = "cache",
+     .value = "BYTES",
+     .default_value = "64MiB",
+     .kind = ARGS_BYTES,
+     .field = offsetof(struct sql_options, cache_bytes),
+     .range = {0, INT64_MAX},
+     .help = "memory for the result cache; 0 disables it"},
+    {.name = "max-result",
+     .value = "BYTES",
+     .default_value = "256MiB",
+     .kind = ARGS_BYTES,
+     .field = offsetof(struct sql_options, result_bytes),
+     .range = {1, 512 << 20},
+     .help = "memory limit for one result"},
+    CONNECT_ROWS(offsetof(struct sql_options, reach), "print one JSON object per row"),
+};
+
+const struct args_command sql_command = {
+    .words = "pyralog sql",
+    .summary = "query tables and topics with SQL",
+    .usage = (const char *const[]){"pyralog sql [options] [STATEMENTS]", NULL},
+    .about =
+        (const char *const[]){
+            "Runs read-only SQLite queries on tables and topics, whose columns are the key",
+            "and the fields of the JSON values. Without STATEMENTS, reads standard input,",
+            "as an interactive shell if that is a terminal. EXPLAIN before a query runs it",
+            "and shows its plan, with estimated and actual rows and times.", NULL},
+    .options = sql_table,
+    .option_count = sizeof sql_table / sizeof *sql_table,
+    .operand = "STATEMENTS",
+    .operands_max = 1,
+    .examples =
+        (const char *const[]){"pyralog sql 'SELECT city, count(*) FROM users GROUP BY city'",
+                              "pyralog sql -f csv -p 30 'SELECT * FROM users WHERE age > ?'", NULL},
+    .run = sql_run,
+};

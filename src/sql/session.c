@@ -1,0 +1,605 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The public API: prepared statements, results, the result cache and EXPLAIN.
+ *
+ * The cache is a short list in order of last use. A result is found by its statement's text and
+ * parameters, and is valid while the tables that it was read from have the same versions.
+ */
+#include <ctype.h>
+#include <stdlib.h>
+
+#include "base/strbuf.h"
+#include "io/io.h"
+#include "sql/vtab.h"
+
+enum {
+    RESULTS_MAX = 256,
+    RESULT_BYTES_DEFAULT = 256 << 20,
+    RESULT_BYTES_MAX = 512 << 20,
+    PROGRESS_INSTRUCTIONS = 1000,
+    PLAN_DEPTH_MAX = 32,
+};
+
+/* A result. The strings are used as growing buffers. */
+struct result {
+    sqlite3_str *key;
+    sqlite3_str *values; /* An array of struct pyr_sql_value, starting with the column names. */
+    sqlite3_str *data;   /* The texts and blobs, in the order of `values`. */
+    size_t column_count;
+    uint64_t generation;
+    struct sql_versions versions;
+};
+
+struct pyr_sql {
+    struct sql_catalog catalog;
+    struct pyr_sql_options options;
+    struct io *io;
+    bool saw_volatile; /* Set when SQLite compiles a call such as random(). */
+    size_t result_count;
+    struct result *results[RESULTS_MAX];
+};
+
+struct pyr_sql_statement {
+    struct pyr_sql *sql;
+    sqlite3_stmt *query; /* NULL if the text was empty. */
+    sqlite3_stmt *plan;  /* Only for EXPLAIN. */
+    uint64_t planning_ns;
+    bool is_volatile;
+};
+
+static enum pyr_err statement_error(struct pyr_sql *sql, int status, struct pyr_error *reterr)
+{
+    enum pyr_err err = sql->catalog.err != PYR_OK   ? sql->catalog.err
+                       : status == SQLITE_NOMEM     ? PYR_ERR_NO_MEMORY
+                       : status == SQLITE_TOOBIG    ? PYR_ERR_TOO_LARGE
+                       : status == SQLITE_INTERRUPT ? PYR_ERR_CLOSED
+                                                    : PYR_ERR_INVALID;
+    return err_set(reterr, err, "%s", sqlite3_errmsg(sql->catalog.db));
+}
+
+/* -- Results -- */
+
+static uint64_t result_bytes(const struct result *result)
+{
+    return (uint64_t)sqlite3_str_length(result->values) +
+           (uint64_t)sqlite3_str_length(result->data);
+}
+
+static void result_free(struct result *result)
+{
+    sqlite3_free(sqlite3_str_finish(result->key));
+    sqlite3_free(sqlite3_str_finish(result->values));
+    sqlite3_free(sqlite3_str_finish(result->data));
+    sqlite3_free(result);
+}
+
+static void result_add(struct result *result, struct pyr_sql_value value)
+{
+    sqlite3_str_append(result->values, (const char *)&value, sizeof value);
+    if (value.type >= PYR_SQL_TEXT) {
+        sqlite3_str_append(result->data, value.data ? value.data : "", (int)value.bytes);
+        sqlite3_str_appendchar(result->data, 1, '\0');
+    }
+}
+
+static void result_add_text(struct result *result, const char *text)
+{
+    result_add(result, (struct pyr_sql_value){.type = PYR_SQL_TEXT,
+                                              .data = text,
+                                              .bytes = text ? strlen(text) : 0});
+}
+
+static void result_add_column(struct result *result, sqlite3_stmt *query, int column)
+{
+    struct pyr_sql_value value = {.type = PYR_SQL_NULL};
+    int type = sqlite3_column_type(query, column);
+
+    if (type == SQLITE_INTEGER) {
+        value.type = PYR_SQL_INTEGER;
+        value.integer = sqlite3_column_int64(query, column);
+    } else if (type == SQLITE_FLOAT) {
+        value.type = PYR_SQL_REAL;
+        value.real = sqlite3_column_double(query, column);
+    } else if (type != SQLITE_NULL) {
+        value.type = type == SQLITE_TEXT ? PYR_SQL_TEXT : PYR_SQL_BLOB;
+        value.data = sqlite3_column_blob(query, column);
+        value.bytes = (size_t)sqlite3_column_bytes(query, column);
+    }
+    result_add(result, value);
+}
+
+/* Point the values at their data, which no longer moves, and describe the result. */
+static struct pyr_sql_result result_finish(struct result *result, bool is_cached)
+{
+    struct pyr_sql_value *values = (void *)sqlite3_str_value(result->values);
+    size_t count = (size_t)sqlite3_str_length(result->values) / sizeof *values;
+    const char *data = sqlite3_str_value(result->data);
+
+    if (result->column_count == 0) {
+        return (struct pyr_sql_result){.is_cached = is_cached};
+    }
+    for (size_t index = 0; index < count && !is_cached; index++) {
+        if (values[index].type >= PYR_SQL_TEXT) {
+            values[index].data = data;
+            data += values[index].bytes + 1;
+        }
+    }
+    return (struct pyr_sql_result){.columns = values,
+                                   .column_count = result->column_count,
+                                   .values = values + result->column_count,
+                                   .row_count = count / result->column_count - 1,
+                                   .is_cached = is_cached};
+}
+
+/* -- The result cache -- */
+
+/* Free the results that cannot be used again or do not fit, and leave space for one more. */
+static void cache_trim(struct pyr_sql *sql)
+{
+    uint64_t total = 0;
+    size_t kept = 0;
+
+    for (size_t index = 0; index < sql->result_count; index++) {
+        struct result *result = sql->results[index];
+        uint64_t bytes = result_bytes(result) + (uint64_t)sqlite3_str_length(result->key);
+        if (result->versions.is_complete && result->generation == sql->catalog.generation &&
+            total + bytes <= sql->options.cache_bytes_max && kept < RESULTS_MAX - 1) {
+            total += bytes;
+            sql->results[kept++] = result;
+        } else {
+            result_free(result);
+        }
+    }
+    sql->result_count = kept;
+}
+
+/* Put @result first, moving the results before @index back by one. */
+static void cache_promote(struct pyr_sql *sql, struct result *result, size_t index)
+{
+    for (; index > 0; index--) {
+        sql->results[index] = sql->results[index - 1];
+    }
+    sql->results[0] = result;
+}
+
+static bool is_current(struct sql_versions *versions)
+{
+    for (size_t index = 0; index < versions->count && versions->is_complete; index++) {
+        struct sql_vtab *vtab = versions->vtabs[index];
+        uint64_t sum = 0;
+        versions->is_complete = vtab->source->version(vtab, &sum) && sum == versions->sums[index];
+    }
+    return versions->is_complete;
+}
+
+static struct result *cache_find(struct pyr_sql *sql, sqlite3_str *key)
+{
+    int bytes = sqlite3_str_length(key);
+
+    for (size_t index = 0; index < sql->result_count; index++) {
+        struct result *result = sql->results[index];
+        if (sqlite3_str_length(result->key) == bytes &&
+            memcmp(sqlite3_str_value(result->key), sqlite3_str_value(key), (size_t)bytes) == 0 &&
+            is_current(&result->versions)) {
+            cache_promote(sql, result, index);
+            return result;
+        }
+    }
+    return NULL;
+}
+
+/* SQLite's authorizer, used to notice results that depend on more than the data. */
+static int note_volatile(void *ctx,
+                         int action,
+                         const char *table,
+                         const char *name,
+                         const char *database,
+                         const char *view)
+{
+    static const char *const patterns[] = {"random%", "%date%", "%time%", "julianday", "unixepoch"};
+    struct pyr_sql *sql = ctx;
+
+    (void)table;
+    (void)database;
+    (void)view;
+    sql->saw_volatile |= action == SQLITE_PRAGMA;
+    for (size_t index = 0; index < sizeof patterns / sizeof *patterns; index++) {
+        sql->saw_volatile |=
+            action == SQLITE_FUNCTION && !sqlite3_strlike(patterns[index], name, 0);
+    }
+    return SQLITE_OK;
+}
+
+/* -- Running -- */
+
+/* Bind copies of the parameters, which may be part of an old result, and append them to @key. */
+static int bind_parameters(sqlite3_stmt *query,
+                           const struct pyr_sql_value *parameters,
+                           int count,
+                           sqlite3_str *key)
+{
+    int status = SQLITE_OK;
+
+    for (int number = 1; number <= count && status == SQLITE_OK; number++) {
+        const struct pyr_sql_value *value = &parameters[number - 1];
+        const char *data = value->data ? value->data : "";
+        size_t bytes = value->bytes;
+        if (value->type == PYR_SQL_TEXT) {
+            status = sqlite3_bind_text64(query, number, data, bytes, sql_copy, SQLITE_UTF8);
+        } else if (value->type == PYR_SQL_BLOB) {
+            status = sqlite3_bind_blob64(query, number, data, bytes, sql_copy);
+        } else {
+            status = value->type == PYR_SQL_REAL ? sqlite3_bind_double(query, number, value->real)
+                     : value->type == PYR_SQL_INTEGER
+                         ? sqlite3_bind_int64(query, number, value->integer)
+                         : sqlite3_bind_null(query, number);
+            data = value->type == PYR_SQL_REAL ? (const void *)&value->real : &value->integer;
+            bytes = sizeof(int64_t);
+        }
+        sqlite3_str_appendf(key, "%c%d,%d,", 0, value->type, (int)bytes);
+        sqlite3_str_append(key, data, status == SQLITE_OK ? (int)bytes : 0);
+    }
+    return status;
+}
+
+/* Step through @query, counting its rows in @rows, and adding them to @result unless it is NULL. */
+static enum pyr_err read_rows(struct pyr_sql *sql,
+                              sqlite3_stmt *query,
+                              struct result *result,
+                              uint64_t *rows,
+                              struct pyr_error *reterr)
+{
+    sql->catalog.plan_count = 0; /* SQLite may plan the statement again. */
+    int status = sqlite3_step(query);
+    int count = sqlite3_column_count(query);
+
+    for (int column = 0; result && column < count; column++) {
+        result_add_text(result, sqlite3_column_name(query, column));
+        result->column_count++;
+    }
+    for (; status == SQLITE_ROW; status = sqlite3_step(query), ++*rows) {
+        for (int column = 0; result && column < count; column++) {
+            result_add_column(result, query, column);
+        }
+        if (result && (result_bytes(result) > sql->options.result_bytes_max ||
+                       sqlite3_str_errcode(result->data) == SQLITE_TOOBIG)) {
+            return err_set(reterr, PYR_ERR_TOO_LARGE,
+                           "the result exceeds the limit of %llu bytes after %llu rows; "
+                           "select fewer rows or columns, or raise the limit",
+                           (unsigned long long)sql->options.result_bytes_max,
+                           (unsigned long long)*rows);
+        }
+    }
+    return status == SQLITE_DONE ? PYR_OK : statement_error(sql, status, reterr);
+}
+
+/* Add a row of EXPLAIN. @numbers are the estimated rows, scans, rows and nanoseconds, or -1. */
+static void explain_row(struct result *result, const char *step, const int64_t numbers[4])
+{
+    result_add_text(result, step);
+    for (int index = 0; index < 4; index++) {
+        int64_t number = numbers[index];
+        enum pyr_sql_type type = index < 3 ? PYR_SQL_INTEGER : PYR_SQL_REAL;
+        int64_t microseconds = number / 1000;
+        result_add(result, (struct pyr_sql_value){.type = number < 0 ? PYR_SQL_NULL : type,
+                                                  .integer = number,
+                                                  .real = (double)microseconds / 1000});
+    }
+}
+
+/* Add a step of SQLite's plan. One of ours reads "SCAN t VIRTUAL TABLE INDEX id:~n rows, ...". */
+static void explain_step(struct pyr_sql *sql, struct result *result, int depth, const char *step)
+{
+    static const char mark[] = " VIRTUAL TABLE INDEX ";
+    const char *found = strstr(step, mark);
+    char *rest = NULL;
+    long plan_id = found ? strtol(found + strlen(mark), &rest, 0) : 0;
+    const char *method = found && strncmp(rest, ":~", 2) == 0 ? strchr(rest, ',') : NULL;
+    int64_t numbers[4] = {method ? strtoll(rest + 2, NULL, 10) : -1, -1, -1, -1};
+
+    for (size_t index = 0; method && index < sql->catalog.scan_count; index++) {
+        const struct sql_scan *scan = &sql->catalog.scans[index];
+        if (scan->plan_id == plan_id) {
+            numbers[1] = (int64_t)scan->starts;
+            numbers[2] = (int64_t)scan->rows;
+            numbers[3] = (int64_t)scan->duration_ns;
+        }
+    }
+    char *text =
+        method ? sqlite3_mprintf("%*s%.*s:%s", 2 * depth, "", (int)(found - step), step, method + 1)
+               : sqlite3_mprintf("%*s%s", 2 * depth, "", step);
+    explain_row(result, text ? text : step, numbers);
+    sqlite3_free(text);
+}
+
+static enum pyr_err explain(struct pyr_sql_statement *statement,
+                            struct result *result,
+                            struct pyr_error *reterr)
+{
+    static const char *const columns[] = {"step", "estimated_rows", "scans", "rows", "ms"};
+    struct pyr_sql *sql = statement->sql;
+    int parents[PLAN_DEPTH_MAX] = {0};
+    int depth = 0;
+    uint64_t rows = 0;
+    uint64_t start_ns = io_now_mono_ns(sql->io);
+    enum pyr_err err = read_rows(sql, statement->query, NULL, &rows, reterr);
+    uint64_t duration_ns = io_now_mono_ns(sql->io) - start_ns;
+
+    if (err != PYR_OK) {
+        return err;
+    }
+    while (result->column_count < sizeof columns / sizeof *columns) {
+        result_add_text(result, columns[result->column_count++]);
+    }
+    sql->catalog.plan_count = 0;
+    int status = sqlite3_step(statement->plan);
+    for (; status == SQLITE_ROW; status = sqlite3_step(statement->plan)) {
+        const char *step = (const char *)sqlite3_column_text(statement->plan, 3);
+        while (depth > 0 && parents[depth] != sqlite3_column_int(statement->plan, 1)) {
+            depth--;
+        }
+        explain_step(sql, result, depth, step ? step : "");
+        depth += depth < PLAN_DEPTH_MAX - 1;
+        parents[depth] = sqlite3_column_int(statement->plan, 0);
+    }
+    explain_row(result, "planning", (int64_t[]){-1, -1, -1, (int64_t)statement->planning_ns});
+    explain_row(result, "execution", (int64_t[]){-1, -1, (int64_t)rows, (int64_t)duration_ns});
+    return status == SQLITE_DONE ? PYR_OK : statement_error(sql, status, reterr);
+}
+
+/* Run @statement, whose parameters are bound, and fill @result. */
+static enum pyr_err run_statement(struct pyr_sql_statement *statement,
+                                  struct result *result,
+                                  struct pyr_error *reterr)
+{
+    struct pyr_sql *sql = statement->sql;
+    struct sql_catalog *catalog = &sql->catalog;
+    uint64_t rows = 0;
+
+    /* Local views and tables have no versions, so a change to them empties the cache. */
+    catalog->generation +=
+        !sqlite3_stmt_readonly(statement->query) || sqlite3_column_count(statement->query) == 0;
+    catalog->scan_count = 0;
+    catalog->clock = statement->plan ? sql->io : NULL;
+    catalog->versions = (struct sql_versions){
+        .is_complete = sql->options.cache_bytes_max > 0 && catalog->level != PYR_LEVEL_LOCAL &&
+                       !statement->plan && !statement->is_volatile};
+    result->generation = catalog->generation;
+    sql->saw_volatile = false;
+    enum pyr_err err = statement->plan ? explain(statement, result, reterr)
+                                       : read_rows(sql, statement->query, result, &rows, reterr);
+    if (err == PYR_OK &&
+        (sqlite3_str_errcode(result->values) || sqlite3_str_errcode(result->data))) {
+        err = sql_no_memory(reterr);
+    }
+    statement->is_volatile |= sql->saw_volatile;
+    result->versions = catalog->versions;
+    result->versions.is_complete &= err == PYR_OK && !statement->is_volatile &&
+                                    catalog->versions.count > 0 &&
+                                    sqlite3_stmt_readonly(statement->query);
+    return err;
+}
+
+enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
+                             const struct pyr_sql_value *parameters,
+                             size_t count,
+                             struct pyr_sql_result *ret_result,
+                             struct pyr_error *reterr)
+{
+    struct pyr_sql *sql = statement->sql;
+    int expected = sqlite3_bind_parameter_count(statement->query);
+
+    if (count != (size_t)expected) {
+        return err_set(reterr, PYR_ERR_INVALID, "the statement has %s, but got %s",
+                       plural((uint64_t)expected, "parameter").text, plural(count, "value").text);
+    }
+    if (!statement->query) {
+        *ret_result = (struct pyr_sql_result){.column_count = 0};
+        return PYR_OK;
+    }
+    struct result *result = sqlite3_malloc64(sizeof *result);
+    if (!result) {
+        return sql_no_memory(reterr);
+    }
+    *result = (struct result){.key = sqlite3_str_new(NULL),
+                              .values = sqlite3_str_new(NULL),
+                              .data = sqlite3_str_new(NULL)};
+    sql->catalog.err = PYR_OK;
+    sqlite3_str_appendall(result->key,
+                          sqlite3_sql(statement->plan ? statement->plan : statement->query));
+    int status = bind_parameters(statement->query, parameters, expected, result->key);
+    if (status == SQLITE_OK && statement->plan) {
+        status = bind_parameters(statement->plan, parameters, expected, result->key);
+    }
+    enum pyr_err err = status != SQLITE_OK                ? statement_error(sql, status, reterr)
+                       : sqlite3_str_errcode(result->key) ? sql_no_memory(reterr)
+                                                          : PYR_OK;
+    cache_trim(sql);
+    struct result *cached = err == PYR_OK ? cache_find(sql, result->key) : NULL;
+    if (err == PYR_OK && !cached) {
+        err = run_statement(statement, result, reterr);
+    }
+    (void)sqlite3_reset(statement->query);
+    (void)sqlite3_reset(statement->plan);
+    if (err == PYR_OK) {
+        *ret_result = result_finish(cached ? cached : result, cached != NULL);
+    }
+    if (err == PYR_OK && !cached) {
+        cache_promote(sql, result, sql->result_count++);
+    } else {
+        result_free(result);
+    }
+    return err;
+}
+
+/* -- Statements -- */
+
+/* Return the text after the keyword @word, or NULL if @text does not start with that word. */
+static const char *skip_keyword(const char *text, const char *word)
+{
+    size_t bytes = strlen(word);
+    text += strspn(text, " \t\r\n");
+    return sqlite3_strnicmp(text, word, (int)bytes) == 0 && isspace((unsigned char)text[bytes])
+               ? text + bytes
+               : NULL;
+}
+
+static enum pyr_err compile(struct pyr_sql *sql,
+                            const char *text,
+                            sqlite3_stmt **ret_query,
+                            struct pyr_error *reterr)
+{
+    struct sql_catalog *catalog = &sql->catalog;
+    sqlite3_stmt *second = NULL;
+    const char *tail = NULL;
+
+    /* If the last statement missed a table or an index, it may have been deleted or replaced. */
+    bool is_stale =
+        (catalog->err == PYR_ERR_NOT_FOUND || catalog->err == PYR_ERR_CLOSED) && catalog->client;
+    catalog->err = PYR_OK;
+    catalog->plan_count = 0;
+    int status =
+        is_stale ? SQLITE_ERROR : sqlite3_prepare_v2(catalog->db, text, -1, ret_query, &tail);
+    /* A table or a field may also be newer than the catalog. */
+    if (is_stale || (status == SQLITE_ERROR && catalog->client &&
+                     sqlite3_strglob("no such *", sqlite3_errmsg(catalog->db)) == 0)) {
+        enum pyr_err err = sql_catalog_refresh(catalog, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+        catalog->plan_count = 0;
+        status = sqlite3_prepare_v2(catalog->db, text, -1, ret_query, &tail);
+    }
+    if (status != SQLITE_OK) {
+        return statement_error(sql, status, reterr);
+    }
+    if (sqlite3_prepare_v2(catalog->db, tail, -1, &second, NULL) != SQLITE_OK || second) {
+        (void)sqlite3_finalize(second);
+        return err_set(reterr, PYR_ERR_INVALID, "expected one statement, but found more: %.60s",
+                       tail);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
+                             const char *text,
+                             struct pyr_sql_statement **ret_statement,
+                             struct pyr_error *reterr)
+{
+    const char *explained = skip_keyword(text, "EXPLAIN");
+    const char *analyzed = explained ? skip_keyword(explained, "ANALYZE") : NULL;
+    bool is_explain = explained && !skip_keyword(explained, "QUERY");
+    const char *query = !is_explain ? text : analyzed ? analyzed : explained;
+    struct pyr_sql_statement *statement = sqlite3_malloc64(sizeof *statement);
+    uint64_t start_ns = io_now_mono_ns(sql->io);
+
+    if (!statement) {
+        return sql_no_memory(reterr);
+    }
+    *statement = (struct pyr_sql_statement){.sql = sql};
+    sql->saw_volatile = false;
+    enum pyr_err err = compile(sql, query, &statement->query, reterr);
+    statement->is_volatile = sql->saw_volatile;
+    statement->planning_ns = io_now_mono_ns(sql->io) - start_ns;
+    if (err == PYR_OK && is_explain) {
+        char *plan = sqlite3_mprintf("EXPLAIN QUERY PLAN %s", query);
+        err = plan ? compile(sql, plan, &statement->plan, reterr) : sql_no_memory(reterr);
+        sqlite3_free(plan);
+    }
+    if (err != PYR_OK) {
+        pyr_sql_finalize(statement);
+        return err;
+    }
+    *ret_statement = statement;
+    return PYR_OK;
+}
+
+void pyr_sql_finalize(struct pyr_sql_statement *statement)
+{
+    if (statement) {
+        (void)sqlite3_finalize(statement->query);
+        (void)sqlite3_finalize(statement->plan);
+        sqlite3_free(statement);
+    }
+}
+
+/* -- Sessions -- */
+
+static int report_progress(void *ctx)
+{
+    const struct pyr_sql *sql = ctx;
+    struct sql_scan largest = {.rows = 0};
+
+    for (size_t index = 0; index < sql->catalog.scan_count; index++) {
+        const struct sql_scan *scan = &sql->catalog.scans[index];
+        if (scan->starts == 1 && scan->rows_estimated >= largest.rows_estimated) {
+            largest = *scan;
+        }
+    }
+    return !sql->options.on_progress(sql->options.ctx, largest.rows, largest.rows_estimated);
+}
+
+void pyr_sql_options_init(struct pyr_sql_options *options)
+{
+    *options = (struct pyr_sql_options){.result_bytes_max = RESULT_BYTES_DEFAULT};
+}
+
+enum pyr_err pyr_sql_open(struct pyr_client *client,
+                          const struct pyr_sql_options *options,
+                          struct pyr_sql **ret_sql,
+                          struct pyr_error *reterr)
+{
+    const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
+
+    if (options &&
+        (options->result_bytes_max > RESULT_BYTES_MAX || options->level > PYR_LEVEL_QUORUM)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "result_bytes_max (%llu) exceeds 512 MiB, or the level (%d) is unknown",
+                       (unsigned long long)options->result_bytes_max, (int)options->level);
+    }
+    struct pyr_sql *sql = sqlite3_malloc64(sizeof *sql);
+    if (!sql) {
+        return sql_no_memory(reterr);
+    }
+    memset(sql, 0, sizeof *sql);
+    pyr_sql_options_init(&sql->options);
+    sql->options = options ? *options : sql->options;
+    sql->catalog.client = client;
+    sql->catalog.level = sql->options.level;
+    enum pyr_err err = sqlite3_open(":memory:", &sql->catalog.db) == SQLITE_OK
+                           ? sql_catalog_init(&sql->catalog, sql->catalog.db, reterr)
+                           : sql_no_memory(reterr);
+    err = err == PYR_OK ? io_create(&io_options, &sql->io, reterr) : err;
+    err = err == PYR_OK && client ? sql_catalog_refresh(&sql->catalog, reterr) : err;
+    if (err != PYR_OK) {
+        pyr_sql_close(sql);
+        return err;
+    }
+    (void)sqlite3_limit(sql->catalog.db, SQLITE_LIMIT_ATTACHED, 0); /* No access to databases. */
+    (void)sqlite3_set_authorizer(sql->catalog.db, note_volatile, sql);
+    sqlite3_progress_handler(sql->catalog.db, PROGRESS_INSTRUCTIONS,
+                             sql->options.on_progress ? report_progress : NULL, sql);
+    *ret_sql = sql;
+    return PYR_OK;
+}
+
+void pyr_sql_close(struct pyr_sql *sql)
+{
+    if (sql) {
+        (void)sqlite3_close(sql->catalog.db);
+        while (sql->result_count > 0) {
+            result_free(sql->results[--sql->result_count]);
+        }
+        sql_catalog_deinit(&sql->catalog);
+        io_destroy(sql->io);
+        sqlite3_free(sql);
+    }
+}
+
+enum pyr_err pyr_sql_add_table(struct pyr_sql *sql,
+                               const char *name,
+                               struct pyr_kv *kv,
+                               struct pyr_error *reterr)
+{
+    return sql_catalog_add(&sql->catalog, name, &sql_table_source, kv, reterr);
+}

@@ -1,0 +1,285 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A key-value table, embedded or served, as a virtual table. A plan is a lookup of one key, or a
+ * scan of a range of the keys or of one secondary index.
+ */
+#include <math.h>
+
+#include "sql/vtab.h"
+
+enum { KEY, VALUE, VERSION };
+
+/* A range and the memory that it points to. */
+struct bounds {
+    struct pyr_kv_range range;
+    char first[SQL_BOUND_BYTES_MAX + 1];
+    char end[SQL_BOUND_BYTES_MAX + 1];
+};
+
+struct table_scan {
+    struct pyr_kv_reader *reader;
+    char label[256];
+    struct bounds bounds;
+    bool is_lookup;
+    struct pyr_kv_entry entry; /* For a lookup, its value is NULL once there is no further row. */
+    uint64_t rows;             /* Rows read since pyr_kv_scan. */
+    void *after;               /* The position at which the range's limit was reached. */
+};
+
+/* Convert @value to an inclusive lower or an exclusive upper bound for @slot, in @out. Returns an
+ * empty key if the value cannot bound a column that has numbers if @is_numeric, or else texts. */
+static struct pyr_kv_key make_bound(sqlite3_value *value,
+                                    int slot,
+                                    bool is_upper,
+                                    bool is_numeric,
+                                    char *out)
+{
+    int type = sqlite3_value_type(value);
+    size_t bytes = 0;
+
+    if (is_numeric && (type == SQLITE_INTEGER || type == SQLITE_FLOAT)) {
+        /* The index compares exact decimals, while SQLite rounds them. Leave a margin. */
+        double number = sqlite3_value_double(value);
+        double margin = fabs(number) * 1e-14 + 1e-300;
+        if (fabs(number) < 1e300) {
+            bytes = strlen(sqlite3_snprintf(SQL_BOUND_BYTES_MAX, out, "%!.16e",
+                                            is_upper ? number + margin : number - margin));
+        }
+    } else if (!is_numeric && type == SQLITE_TEXT && sqlite3_value_text(value) &&
+               sqlite3_value_bytes(value) <= SQL_BOUND_BYTES_MAX) {
+        bytes = (size_t)sqlite3_value_bytes(value);
+        memcpy(out, sqlite3_value_text(value), bytes);
+        /* An upper bound ends in 1 and not in 0, because SQLite cuts a JSON string at \u0000. */
+        out[bytes] = (char)is_upper;
+        bytes += is_upper ? slot != SQL_LT : slot == SQL_GT;
+    }
+    return (struct pyr_kv_key){out, bytes};
+}
+
+static void make_bounds(const struct sql_vtab *vtab,
+                        const struct sql_plan *plan,
+                        struct bounds *bounds)
+{
+    const struct pyr_kv_index *index = vtab->columns[plan->column].index;
+    bool is_numeric = index && index->kind == PYR_KV_INDEX_NUMBER;
+    struct pyr_kv_range *range = &bounds->range;
+
+    *range = (struct pyr_kv_range){.index = index ? index->name : NULL,
+                                   .is_backward = plan->is_backward,
+                                   .is_keys_only = plan->is_keys_only};
+    for (int slot = 0; slot < SQL_COMPARISONS; slot++) {
+        if (plan->values[slot] && slot != SQL_LT && slot != SQL_LE) {
+            range->first = make_bound(plan->values[slot], slot, false, is_numeric, bounds->first);
+        }
+        if (plan->values[slot] && slot != SQL_GT && slot != SQL_GE) {
+            range->end = make_bound(plan->values[slot], slot, true, is_numeric, bounds->end);
+        }
+    }
+}
+
+/* Open a reader whose label in the slow log is @label. */
+static enum pyr_err open_reader(struct sql_vtab *vtab,
+                                const char *label,
+                                struct pyr_kv_reader **ret_reader,
+                                struct pyr_error *reterr)
+{
+    const struct pyr_kv_read_options options = {.level = vtab->catalog->level, .label = label};
+    enum pyr_err err = pyr_kv_reader_open(vtab->kv, ret_reader, reterr);
+
+    if (err == PYR_OK) {
+        pyr_kv_reader_set_options(*ret_reader, &options);
+    }
+    return err;
+}
+
+/* Ask the table how many rows the literals of @plan select, and guess the effect of the other
+ * values, such as parameters and the columns of a joined table. */
+static double estimate_rows(struct sql_vtab *vtab, const struct sql_plan *plan)
+{
+    struct pyr_kv_reader *reader = NULL;
+    struct bounds bounds;
+    uint64_t count = 0;
+
+    make_bounds(vtab, plan, &bounds);
+    bool is_known = open_reader(vtab, NULL, &reader, NULL) == PYR_OK &&
+                    pyr_kv_estimate(reader, &bounds.range, &count, NULL) == PYR_OK;
+    pyr_kv_reader_close(reader);
+    double rows = is_known ? (double)count : 1e6;
+    for (int slot = 0; slot < SQL_COMPARISONS; slot++) {
+        rows /= !plan->terms[slot] || plan->values[slot] ? 1 : slot == SQL_EQ ? 100 : 4;
+    }
+    return rows;
+}
+
+static void table_plan(struct sql_vtab *vtab, sqlite3_index_info *info, struct sql_plan *ret_plan)
+{
+    struct sql_plan best = {.cost = INFINITY};
+
+    for (int column = KEY; column < vtab->column_count; column++) {
+        const struct pyr_kv_index *index = vtab->columns[column].index;
+        struct sql_plan plan = {.column = column, .method = "index scan"};
+        bool is_bounded = (column == KEY || index) && sql_plan_add_column(&plan, info, column);
+        if (column == KEY && plan.terms[SQL_EQ] &&
+            (!plan.values[SQL_EQ] || sqlite3_value_type(plan.values[SQL_EQ]) == SQLITE_TEXT)) {
+            plan.method = "key lookup";
+            plan.rows = 1;
+            plan.cost = SQL_REQUEST_COST;
+            best = plan;
+            break;
+        }
+        if (column == KEY) {
+            plan.method = is_bounded ? "key range" : "full scan";
+        } else if (!is_bounded) {
+            continue;
+        }
+        /* An index scan also looks up each key that it finds. */
+        plan.rows = estimate_rows(vtab, &plan);
+        plan.cost = 2 * SQL_REQUEST_COST + plan.rows * (index ? 2 : 1);
+        /* A text index does not order long texts, since it truncates them. */
+        plan.is_sorted = info->nOrderBy > 0 && info->aOrderBy[0].iColumn == column &&
+                         (!index || (index->kind == PYR_KV_INDEX_NUMBER && info->nOrderBy == 1));
+        plan.is_backward = plan.is_sorted && info->aOrderBy[0].desc;
+        best = plan.cost < best.cost ? plan : best;
+    }
+    best.is_keys_only =
+        best.cost > SQL_REQUEST_COST && !(info->colUsed & ~(1ULL << KEY | 1ULL << VERSION));
+    *ret_plan = best;
+}
+
+/* Return the text of the statement that is running on @db, or NULL. */
+static const char *running_statement(sqlite3 *db)
+{
+    sqlite3_stmt *statement = sqlite3_next_stmt(db, NULL);
+    while (statement && !sqlite3_stmt_busy(statement)) {
+        statement = sqlite3_next_stmt(db, statement);
+    }
+    return sqlite3_sql(statement);
+}
+
+static enum pyr_err table_start(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct table_scan *scan = cursor->state;
+    sqlite3_value *key = cursor->plan.column == KEY ? cursor->plan.values[SQL_EQ] : NULL;
+
+    if (!scan->reader) {
+        /* Another statement's text could be freed while this cursor is open, so copy it. */
+        const char *text = running_statement(cursor->vtab->catalog->db);
+        sqlite3_snprintf(sizeof scan->label, scan->label, "%s", text ? text : "");
+        enum pyr_err err = open_reader(cursor->vtab, scan->label, &scan->reader, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+    }
+    scan->is_lookup = key && sqlite3_value_type(key) == SQLITE_TEXT;
+    if (scan->is_lookup) {
+        const void *text = sqlite3_value_text(key);
+        const struct pyr_kv_key wanted = {text, (size_t)sqlite3_value_bytes(key)};
+        return pyr_kv_get_many(scan->reader, &wanted, 1, &scan->entry, reterr);
+    }
+    make_bounds(cursor->vtab, &cursor->plan, &scan->bounds);
+    scan->bounds.range.limit = cursor->limit;
+    scan->rows = 0;
+    return pyr_kv_scan(scan->reader, &scan->bounds.range, reterr);
+}
+
+/* SQLite wants more rows than the limit, because it rejected some. Raise the limit. */
+static enum pyr_err resume_scan(struct table_scan *scan, struct pyr_error *reterr)
+{
+    struct pyr_kv_key position = pyr_kv_scan_position(scan->reader);
+    void *after = sqlite3_realloc64(scan->after, position.bytes + 1);
+
+    if (!after) {
+        return sql_no_memory(reterr);
+    }
+    scan->after = memcpy(after, position.data, position.bytes);
+    scan->bounds.range.after = (struct pyr_kv_key){after, position.bytes};
+    scan->bounds.range.limit *= 8;
+    scan->rows = 0;
+    return pyr_kv_scan(scan->reader, &scan->bounds.range, reterr);
+}
+
+static enum pyr_err table_next(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct table_scan *scan = cursor->state;
+    struct pyr_kv_entry *entry = &scan->entry;
+    enum pyr_err err = PYR_OK;
+
+    if (!scan->is_lookup && scan->rows > 0 && scan->rows == scan->bounds.range.limit) {
+        err = resume_scan(scan, reterr);
+    }
+    cursor->is_end = scan->is_lookup ? !entry->value : err || !pyr_kv_next(scan->reader, entry);
+    if (cursor->is_end) {
+        return scan->is_lookup || err != PYR_OK ? err : pyr_kv_scan_error(scan->reader, reterr);
+    }
+    cursor->key = (struct bytes){entry->key ? entry->key : "", entry->key_bytes};
+    cursor->value = (struct bytes){entry->value, entry->value_bytes};
+    cursor->integers[VERSION] = entry->version;
+    entry->value = NULL;
+    scan->rows++;
+    return PYR_OK;
+}
+
+static void table_end(struct sql_cursor *cursor)
+{
+    struct table_scan *scan = cursor->state;
+    pyr_kv_reader_close(scan->reader);
+    sqlite3_free(scan->after);
+}
+
+static bool table_version(struct sql_vtab *vtab, uint64_t *ret_sum)
+{
+    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_info info;
+
+    pyr_kv_describe(vtab->kv, &info);
+    int64_t *versions = sqlite3_malloc64(info.partitions * sizeof *versions);
+    bool is_known = versions && open_reader(vtab, NULL, &reader, NULL) == PYR_OK &&
+                    pyr_kv_versions(reader, versions, NULL) == PYR_OK;
+    *ret_sum = 0;
+    for (uint32_t partition = 0; is_known && partition < info.partitions; partition++) {
+        *ret_sum += (uint64_t)versions[partition];
+    }
+    pyr_kv_reader_close(reader);
+    sqlite3_free(versions);
+    return is_known;
+}
+
+static enum pyr_err table_open(struct sql_vtab *vtab, struct pyr_error *reterr)
+{
+    struct pyr_kv_info info;
+
+    if (!vtab->kv) {
+        enum pyr_err err =
+            pyr_kv_connect(vtab->catalog->client, vtab->name, NULL, &vtab->kv, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+        vtab->owns_kv = true;
+    }
+    pyr_kv_describe(vtab->kv, &info);
+    for (size_t index = 0; index < info.index_count; index++) {
+        if (info.indexes[index].kind != PYR_KV_INDEX_BYTES) {
+            (void)sql_vtab_add_field(vtab, info.indexes[index].field, &info.indexes[index]);
+        }
+    }
+    return PYR_OK;
+}
+
+static void table_close(struct sql_vtab *vtab)
+{
+    pyr_kv_close(vtab->owns_kv ? vtab->kv : NULL);
+}
+
+const struct sql_source sql_table_source = {
+    .columns = (const char *const[]){"key", "value", "version", NULL},
+    .key_column = KEY,
+    .primary_key = "key",
+    .state_bytes = sizeof(struct table_scan),
+    .open = table_open,
+    .close = table_close,
+    .plan = table_plan,
+    .start = table_start,
+    .next = table_next,
+    .end = table_end,
+    .version = table_version,
+};

@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A topic as a virtual table. A scan reads one partition after another, each up to the end offset
+ * that it had when the scan reached it.
+ *
+ * Producers choose timestamps, so a later record may be older. A lower bound on the time skips to
+ * the first record that satisfies it, but an upper bound cannot end the scan.
+ */
+#include <math.h>
+
+#include "base/time_units.h"
+#include "client/api.h"
+#include "client/consumer/fetcher.h"
+#include "io/io.h"
+#include "sql/vtab.h"
+
+enum { PARTITION, OFFSET, TIMESTAMP, KEY };
+
+enum { SHORT_SCAN_ROWS = 1000, SHORT_FETCH_BYTES = 64 << 10 };
+
+/* An inclusive range. */
+struct interval {
+    int64_t first;
+    int64_t last;
+};
+
+struct topic_scan {
+    struct interval
+        bounds[KEY]; /* Indexed by column. Partitions are removed as they are started. */
+    struct pyr_consumer *consumer;
+    int64_t offset_last; /* The last offset to read in the current partition. */
+    bool has_more;       /* The current partition has records beyond `batch`. */
+    struct pyr_batch batch;
+    size_t next;
+};
+
+static void narrow(struct interval *interval, int64_t first, int64_t last)
+{
+    interval->first = first > interval->first ? first : interval->first;
+    interval->last = last < interval->last ? last : interval->last;
+}
+
+static void read_bounds(struct sql_vtab *vtab, const struct sql_plan *plan, struct interval *bounds)
+{
+    uint32_t partitions = client_topic_partitions(vtab->catalog->client->client, vtab->topic);
+
+    bounds[PARTITION] = (struct interval){0, (int64_t)partitions - 1};
+    bounds[OFFSET] = bounds[TIMESTAMP] = (struct interval){0, INT64_MAX};
+    for (int slot = 0; slot < SQL_LIMIT; slot++) {
+        int type = plan->values[slot] ? sqlite3_value_type(plan->values[slot]) : SQLITE_NULL;
+        bool is_number = type == SQLITE_INTEGER || type == SQLITE_FLOAT;
+        double number = is_number ? sqlite3_value_double(plan->values[slot]) : 0;
+        if (!is_number || fabs(number) > 1e15) { /* Larger integers are not exact as doubles. */
+            continue;
+        }
+        int64_t below = (int64_t)number - (number < (double)(int64_t)number);
+        int64_t above = below + (number > (double)below);
+        const struct interval allowed[SQL_COMPARISONS] = {[SQL_GT] = {below + 1, INT64_MAX},
+                                                          [SQL_GE] = {above, INT64_MAX},
+                                                          [SQL_LT] = {0, above - 1},
+                                                          [SQL_LE] = {0, below},
+                                                          [SQL_EQ] = {above, below}};
+        const struct interval *limits = &allowed[slot % SQL_COMPARISONS];
+        narrow(&bounds[slot / SQL_COMPARISONS], limits->first, limits->last);
+    }
+}
+
+/* Get the offsets of @number that exist, and that @bounds allow if it is not NULL. */
+static enum pyr_err find_offsets(struct sql_vtab *vtab,
+                                 int64_t number,
+                                 const struct interval *bounds,
+                                 struct interval *ret_offsets,
+                                 struct pyr_error *reterr)
+{
+    struct client *client = vtab->catalog->client->client;
+    struct client_partition *partition =
+        client_topic_partition(client, vtab->topic, (uint32_t)number);
+    bool is_local = vtab->catalog->level == PYR_LEVEL_LOCAL;
+    int64_t time_ms = bounds ? bounds[TIMESTAMP].first : 0;
+    int64_t first = 0;
+    int64_t end = 0;
+
+    enum pyr_err err = client_find_offset(
+        client, partition, is_local ? CLIENT_POSITION_END_LOCAL : CLIENT_POSITION_END, 0, &end,
+        reterr);
+    if (err == PYR_OK && (time_ms > 0 || !is_local)) {
+        err = client_find_offset(client, partition,
+                                 time_ms > 0 ? CLIENT_POSITION_TIME : CLIENT_POSITION_START,
+                                 time_ms, &first, reterr);
+    }
+    *ret_offsets = (struct interval){first < 0 ? end : first, end - 1};
+    if (bounds) {
+        narrow(ret_offsets, bounds[OFFSET].first, bounds[OFFSET].last);
+    }
+    return err;
+}
+
+static void topic_plan(struct sql_vtab *vtab, sqlite3_index_info *info, struct sql_plan *ret_plan)
+{
+    struct sql_plan plan = {.method = "topic scan"};
+    struct interval bounds[KEY];
+
+    for (int column = 0; column < KEY; column++) {
+        (void)sql_plan_add_column(&plan, info, column);
+    }
+    for (int slot = SQL_LT; slot <= SQL_LE; slot++) {
+        plan.terms[TIMESTAMP * SQL_COMPARISONS + slot] = NULL;
+    }
+    read_bounds(vtab, &plan, bounds);
+    for (int64_t number = bounds[PARTITION].first; number <= bounds[PARTITION].last; number++) {
+        struct interval offsets;
+        if (find_offsets(vtab, number, bounds, &offsets, NULL) != PYR_OK) {
+            break; /* The scan will report the error. */
+        }
+        plan.rows += offsets.first <= offsets.last ? (double)(offsets.last - offsets.first + 1) : 0;
+    }
+    for (int slot = 0; slot < SQL_LIMIT; slot++) { /* Guess for values that are not known yet. */
+        bool is_equality = slot % SQL_COMPARISONS == SQL_EQ && slot != SQL_EQ;
+        plan.rows /= !plan.terms[slot] || plan.values[slot] ? 1 : is_equality ? 1000 : 4;
+    }
+    plan.cost = 3 * SQL_REQUEST_COST + plan.rows;
+
+    int column = PARTITION;
+    plan.is_sorted = info->nOrderBy > 0;
+    for (int index = 0; index < info->nOrderBy; index++, column++) {
+        const struct sqlite3_index_orderby *order = &info->aOrderBy[index];
+        column += column == PARTITION && order->iColumn == OFFSET && plan.values[SQL_EQ] &&
+                  bounds[PARTITION].first == bounds[PARTITION].last;
+        plan.is_sorted &= order->iColumn == column && column <= OFFSET && !order->desc;
+    }
+    *ret_plan = plan;
+}
+
+static enum pyr_err topic_start(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct topic_scan *scan = cursor->state;
+    struct pyr_consumer_options options;
+
+    *scan = (struct topic_scan){.consumer = scan->consumer};
+    read_bounds(cursor->vtab, &cursor->plan, scan->bounds);
+    if (scan->consumer) {
+        return PYR_OK;
+    }
+    pyr_consumer_options_init(&options);
+    options.level = cursor->vtab->catalog->level;
+    if ((cursor->limit > 0 && cursor->limit < SHORT_SCAN_ROWS) ||
+        scan->bounds[OFFSET].last - SHORT_SCAN_ROWS < scan->bounds[OFFSET].first) {
+        options.fetch_bytes = SHORT_FETCH_BYTES;
+    }
+    return pyr_consumer_open(cursor->vtab->catalog->client, &options, &scan->consumer, reterr);
+}
+
+static enum pyr_err start_partition(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct topic_scan *scan = cursor->state;
+    int64_t number = scan->bounds[PARTITION].first++;
+    struct interval offsets;
+
+    pyr_consumer_unassign(scan->consumer, cursor->vtab->name, PYR_PARTITION_ALL);
+    enum pyr_err err = find_offsets(cursor->vtab, number, scan->bounds, &offsets, reterr);
+    cursor->integers[PARTITION] = number;
+    scan->offset_last = offsets.last;
+    scan->has_more = err == PYR_OK && offsets.first <= offsets.last;
+    return scan->has_more ? pyr_consumer_assign(scan->consumer, cursor->vtab->name, (int32_t)number,
+                                                offsets.first, reterr)
+                          : err;
+}
+
+static enum pyr_err fetch_batch(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct topic_scan *scan = cursor->state;
+    struct pyr_client *client = cursor->vtab->catalog->client;
+    uint64_t wait_ns = client_deadline_ns(client->client, 0) - io_now_mono_ns(client->io);
+
+    scan->next = 0;
+    enum pyr_err err =
+        pyr_consumer_poll(scan->consumer, (int64_t)(wait_ns / NS_PER_MS), &scan->batch, reterr);
+    if (err == PYR_OK && scan->batch.gap == PYR_GAP_LOST) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "partition %u lost records during the scan; run the query again",
+                       scan->batch.partition);
+    }
+    scan->has_more = scan->batch.offset_next <= scan->offset_last && !scan->batch.is_partition_end;
+    return err;
+}
+
+static enum pyr_err topic_next(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct topic_scan *scan = cursor->state;
+
+    while (scan->next == scan->batch.record_count ||
+           scan->batch.records[scan->next].offset > scan->offset_last) {
+        scan->next = scan->batch.record_count;
+        if (!scan->has_more && scan->bounds[PARTITION].first > scan->bounds[PARTITION].last) {
+            cursor->is_end = true;
+            return PYR_OK;
+        }
+        enum pyr_err err =
+            scan->has_more ? fetch_batch(cursor, reterr) : start_partition(cursor, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+    }
+    const struct pyr_record *record = &scan->batch.records[scan->next++];
+    cursor->integers[OFFSET] = record->offset;
+    cursor->integers[TIMESTAMP] = record->timestamp_ms;
+    cursor->key = (struct bytes){record->key, record->key_bytes};
+    cursor->value = (struct bytes){record->value, record->value_bytes};
+    return PYR_OK;
+}
+
+static void topic_end(struct sql_cursor *cursor)
+{
+    pyr_consumer_close(((struct topic_scan *)cursor->state)->consumer);
+}
+
+static bool topic_version(struct sql_vtab *vtab, uint64_t *ret_sum)
+{
+    struct pyr_cluster *cluster = NULL;
+    /* Compaction removes records without changing any offset. */
+    bool is_known = pyr_cluster_read(vtab->catalog->client, vtab->name, &cluster, NULL) == PYR_OK &&
+                    cluster->topics[0].options.cleanup_policy < PYR_CLEANUP_COMPACT;
+    uint32_t partitions = client_topic_partitions(vtab->catalog->client->client, vtab->topic);
+
+    pyr_cluster_free(cluster);
+    *ret_sum = 0;
+    for (uint32_t number = 0; number < partitions && is_known; number++) {
+        struct interval offsets;
+        is_known = find_offsets(vtab, number, NULL, &offsets, NULL) == PYR_OK;
+        *ret_sum += (uint64_t)offsets.first + (uint64_t)(offsets.last + 1);
+    }
+    return is_known;
+}
+
+static enum pyr_err topic_open(struct sql_vtab *vtab, struct pyr_error *reterr)
+{
+    return api_topic_open(vtab->catalog->client, vtab->name, &vtab->topic, reterr);
+}
+
+static void topic_close(struct sql_vtab *vtab)
+{
+    client_topic_close(vtab->catalog->client->client, vtab->topic);
+}
+
+const struct sql_source sql_topic_source = {
+    .columns = (const char *const[]){"partition", "offset", "timestamp", "key", "value", NULL},
+    .key_column = KEY,
+    .primary_key = "\"partition\", \"offset\"",
+    .state_bytes = sizeof(struct topic_scan),
+    .open = topic_open,
+    .close = topic_close,
+    .plan = topic_plan,
+    .start = topic_start,
+    .next = topic_next,
+    .end = topic_end,
+    .version = topic_version,
+};

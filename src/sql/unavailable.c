@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The SQL API of a build without SQLite, which exports the same functions as any other build.
+ */
+#include "pyralog.h"
+
+#include "base/err.h"
+
+#define UNUSED __attribute__((unused))
+
+static enum pyr_err no_sqlite(struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                   "this build of Pyralog has no SQL; install libsqlite3-dev and build it again");
+}
+
+void pyr_sql_options_init(struct pyr_sql_options *options)
+{
+    *options = (struct pyr_sql_options){.level = PYR_LEVEL_LEADER};
+}
+
+enum pyr_err pyr_sql_open(UNUSED struct pyr_client *client,
+                          UNUSED const struct pyr_sql_options *options,
+                          UNUSED struct pyr_sql **ret_sql,
+                          struct pyr_error *reterr)
+{
+    return no_sqlite(reterr);
+}
+
+enum pyr_err pyr_sql_add_table(UNUSED struct pyr_sql *sql,
+                               UNUSED const char *name,
+                               UNUSED struct pyr_kv *kv,
+                               struct pyr_error *reterr)
+{
+    return no_sqlite(reterr);
+}
+
+enum pyr_err pyr_sql_prepare(UNUSED struct pyr_sql *sql,
+                             UNUSED const char *text,
+                             UNUSED struct pyr_sql_statement **ret_statement,
+                             struct pyr_error *reterr)
+{
+    return no_sqlite(reterr);
+}
+
+enum pyr_err pyr_sql_execute(UNUSED struct pyr_sql_statement *statement,
+                             UNUSED const struct pyr_sql_value *parameters,
+                             UNUSED size_t count,
+                             UNUSED struct pyr_sql_result *ret_result,
+                             struct pyr_error *reterr)
+{
+    return no_sqlite(reterr);
+}
+
+void pyr_sql_finalize(UNUSED struct pyr_sql_statement *statement)
+{
+}
+
+void pyr_sql_close(UNUSED struct pyr_sql *sql)
+{
+}

@@ -1,0 +1,566 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "sql/vtab.h"
+
+#include <stdlib.h>
+
+#include "base/strbuf.h"
+#include "io/io.h"
+
+enum {
+    SAMPLE_ROWS = 100, /* The rows from which the fields are discovered. */
+    LIMIT_MAX = 1 << 20,
+    /* SQLite passes a plan from planning to execution as an int. The low bits are its slots. */
+    ID_BACKWARD = SQL_SLOTS,
+    ID_KEYS_ONLY,
+    ID_COLUMN, /* Four bits. Indexed columns come directly after the built-in ones. */
+    ID_SERIAL = ID_COLUMN + 4,
+};
+
+/* The context of a registered module. */
+struct registration {
+    struct sql_catalog *catalog;
+    const struct sql_source *source;
+    struct pyr_kv *kv;
+};
+
+enum pyr_err sql_no_memory(struct pyr_error *reterr)
+{
+    (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an SQL statement");
+    return PYR_ERR_NO_MEMORY;
+}
+
+/* Pass @error to SQLite through @message, and return the status for the callback. */
+static int report(struct sql_catalog *catalog, const struct pyr_error *error, char **message)
+{
+    catalog->err = error->code;
+    sqlite3_free(*message);
+    *message = sqlite3_mprintf("%s", error->message);
+    return SQLITE_ERROR;
+}
+
+/* -- Cursors -- */
+
+static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
+{
+    struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
+    size_t bytes = sizeof(struct sql_cursor) + vtab->source->state_bytes;
+    struct sql_cursor *cursor = sqlite3_malloc64(bytes);
+    if (!cursor) {
+        return SQLITE_NOMEM;
+    }
+    memset(cursor, 0, bytes);
+    cursor->vtab = vtab;
+    cursor->state = cursor + 1;
+    *ret_cursor = &cursor->base;
+    return SQLITE_OK;
+}
+
+static int cursor_close(sqlite3_vtab_cursor *base)
+{
+    struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
+    cursor->vtab->source->end(cursor);
+    sqlite3_free(cursor);
+    return SQLITE_OK;
+}
+
+static int cursor_step(struct sql_cursor *cursor, bool is_first)
+{
+    struct sql_vtab *vtab = cursor->vtab;
+    struct io *clock = vtab->catalog->clock;
+    uint64_t start_ns = clock ? io_now_mono_ns(clock) : 0;
+    struct pyr_error error;
+
+    cursor->is_end = false;
+    enum pyr_err err = is_first ? vtab->source->start(cursor, &error) : PYR_OK;
+    if (err == PYR_OK && !cursor->is_end) {
+        err = vtab->source->next(cursor, &error);
+    }
+    if (err != PYR_OK) {
+        err_wrap(&error, "cannot read '%s'", vtab->name);
+        return report(vtab->catalog, &error, &vtab->base.zErrMsg);
+    }
+    if (cursor->scan) {
+        cursor->scan->starts += is_first;
+        cursor->scan->rows += !cursor->is_end;
+        cursor->scan->duration_ns += clock ? io_now_mono_ns(clock) - start_ns : 0;
+    }
+    return SQLITE_OK;
+}
+
+static struct sql_scan *find_scan(struct sql_catalog *catalog, int plan_id, const char *description)
+{
+    for (size_t index = 0; index < catalog->scan_count; index++) {
+        if (catalog->scans[index].plan_id == plan_id) {
+            return &catalog->scans[index];
+        }
+    }
+    if (catalog->scan_count == SQL_SCANS_MAX || !description) {
+        return NULL;
+    }
+    catalog->scans[catalog->scan_count] =
+        (struct sql_scan){.plan_id = plan_id,
+                          .rows_estimated = strtoull(description + strlen("~"), NULL, 10)};
+    return &catalog->scans[catalog->scan_count++];
+}
+
+/* The version is taken before the first read, so that a concurrent write makes the result look
+ * older than it is, and never newer. */
+static void record_version(struct sql_versions *versions, struct sql_vtab *vtab)
+{
+    for (size_t index = 0; index < versions->count; index++) {
+        if (versions->vtabs[index] == vtab) {
+            return;
+        }
+    }
+    versions->is_complete = versions->is_complete && versions->count < SQL_VERSIONS_MAX &&
+                            vtab->source->version(vtab, &versions->sums[versions->count]);
+    if (versions->is_complete) {
+        versions->vtabs[versions->count++] = vtab;
+    }
+}
+
+static int cursor_filter(sqlite3_vtab_cursor *base,
+                         int plan_id,
+                         const char *description,
+                         int count,
+                         sqlite3_value **values)
+{
+    struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
+    struct sql_plan *plan = &cursor->plan;
+    bool has_null = false;
+
+    *plan = (struct sql_plan){.column = plan_id >> ID_COLUMN & 15,
+                              .is_backward = plan_id >> ID_BACKWARD & 1,
+                              .is_keys_only = plan_id >> ID_KEYS_ONLY & 1};
+    cursor->limit = 0;
+    for (int slot = 0, used = 0; slot < SQL_SLOTS && used < count; slot++) {
+        if (plan_id >> slot & 1) {
+            plan->values[slot] = values[used++];
+            has_null = has_null || sqlite3_value_type(plan->values[slot]) == SQLITE_NULL;
+        }
+    }
+    for (int slot = SQL_LIMIT; slot < SQL_SLOTS && plan->values[slot]; slot++) {
+        uint64_t rows = (uint64_t)sqlite3_value_int64(plan->values[slot]);
+        cursor->limit += rows < LIMIT_MAX ? rows : LIMIT_MAX;
+    }
+    cursor->scan = find_scan(cursor->vtab->catalog, plan_id, description);
+    record_version(&cursor->vtab->catalog->versions, cursor->vtab);
+    cursor->is_end = has_null; /* A comparison with NULL matches no row. */
+    return has_null ? SQLITE_OK : cursor_step(cursor, true);
+}
+
+static int cursor_next(sqlite3_vtab_cursor *base)
+{
+    return cursor_step(container_of(base, struct sql_cursor, base), false);
+}
+
+static int cursor_is_end(sqlite3_vtab_cursor *base)
+{
+    return container_of(base, struct sql_cursor, base)->is_end;
+}
+
+/* -- Columns -- */
+
+static int bind_value(sqlite3_stmt *statement, struct bytes value)
+{
+    return sqlite3_bind_text64(statement, 1, (const char *)value.data, value.count, SQLITE_STATIC,
+                               SQLITE_UTF8);
+}
+
+static int read_field(struct sql_cursor *cursor,
+                      sqlite3_context *context,
+                      const struct sql_column *column)
+{
+    struct sql_vtab *vtab = cursor->vtab;
+    sqlite3_stmt *statement = vtab->catalog->json_field;
+    /* An index holds only fields of its type. The column must agree, or else the result of a query
+     * would depend on its plan. */
+    const char *types = !column->index                             ? NULL
+                        : column->index->kind == PYR_KV_INDEX_TEXT ? "text"
+                                                                   : "integer real";
+    (void)bind_value(statement, cursor->value);
+    (void)sqlite3_bind_text(statement, 2, column->path, -1, SQLITE_STATIC);
+    (void)sqlite3_bind_text(statement, 3, types, -1, SQLITE_STATIC);
+    if (sqlite3_step(statement) == SQLITE_ROW) {
+        sqlite3_result_value(context, sqlite3_column_value(statement, 0));
+    }
+    int status = sqlite3_reset(statement);
+    if (status != SQLITE_ERROR) {
+        return status;
+    }
+    char buffer[128];
+    struct pyr_error error;
+    struct strbuf row = strbuf_of(buffer, sizeof buffer);
+    if (vtab->kv) {
+        strbuf_put(&row, "key ");
+        strbuf_put_json_string(
+            &row,
+            (struct bytes){cursor->key.data, cursor->key.count < 64 ? cursor->key.count : 64});
+    } else {
+        strbuf_format(&row, "partition %lld, offset %lld", (long long)cursor->integers[0],
+                      (long long)cursor->integers[1]);
+    }
+    (void)err_set(&error, PYR_ERR_INVALID,
+                  "cannot read the field '%s' in '%s': the value at %s is malformed JSON; "
+                  "skip such rows with WHERE json_valid(value)",
+                  column->name, vtab->name, buffer);
+    return report(vtab->catalog, &error, &vtab->base.zErrMsg);
+}
+
+static int cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, int column)
+{
+    struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
+    int key_column = cursor->vtab->source->key_column;
+    struct bytes bytes = column == key_column ? cursor->key : cursor->value;
+
+    if (cursor->vtab->columns[column].path) {
+        return read_field(cursor, context, &cursor->vtab->columns[column]);
+    }
+    if (column != key_column && column != key_column + 1) {
+        sqlite3_result_int64(context, cursor->integers[column]);
+    } else if (!bytes.data) {
+        sqlite3_result_null(context);
+    } else if (column == key_column ||
+               (strbuf_is_utf8(bytes) && !memchr(bytes.data, 0, bytes.count))) {
+        sqlite3_result_text64(context, (const char *)bytes.data, bytes.count, sql_copy,
+                              SQLITE_UTF8);
+    } else {
+        sqlite3_result_blob64(context, bytes.data, bytes.count, sql_copy);
+    }
+    return SQLITE_OK;
+}
+
+bool sql_vtab_add_field(struct sql_vtab *vtab, const char *field, const struct pyr_kv_index *index)
+{
+    struct sql_column *column = vtab->columns;
+    for (; column < vtab->columns + vtab->column_count; column++) {
+        if (sqlite3_stricmp(column->name, field) == 0) {
+            return column->path && strcmp(column->name, field) == 0;
+        }
+    }
+    if (vtab->column_count == SQL_COLUMNS_MAX || !field[0] || strchr(field, '"')) {
+        return false;
+    }
+    sqlite3_str *path = sqlite3_str_new(NULL);
+    sqlite3_str_appendall(path, "$");
+    for (const char *at = field; *at; at += *at == '.') {
+        size_t bytes = strcspn(at, ".");
+        sqlite3_str_appendf(path, ".\"%.*s\"", (int)bytes, at);
+        at += bytes;
+    }
+    *column = (struct sql_column){sqlite3_mprintf("%s", field), sqlite3_str_finish(path), index};
+    if (!column->name || !column->path) {
+        sqlite3_free(column->name);
+        sqlite3_free(column->path);
+        return false;
+    }
+    vtab->column_count++;
+    return true;
+}
+
+/* Which columns `SELECT *` returns besides the key. */
+struct visibility {
+    bool shows_value;  /* The fields do not cover the whole value. */
+    bool hides_fields; /* Reading a field would fail, because some values are not JSON. */
+};
+
+static void add_fields_of(struct sql_vtab *vtab, struct bytes value, struct visibility *visibility)
+{
+    sqlite3_stmt *names = vtab->catalog->json_names;
+
+    (void)bind_value(names, value);
+    while (sqlite3_step(names) == SQLITE_ROW) {
+        bool is_member = sqlite3_column_type(names, 0) == SQLITE_TEXT;
+        const char *name = (const char *)sqlite3_column_text(names, 0);
+        /* A JSON path in SQLite does not match a name that is written with escapes. */
+        if (!is_member || !name || strchr(name, '.') ||
+            !memmem(value.data, value.count, name, strlen(name)) ||
+            !sql_vtab_add_field(vtab, name, NULL)) {
+            visibility->shows_value = true;
+        }
+    }
+    if (sqlite3_reset(names) != SQLITE_OK) {
+        *visibility = (struct visibility){.shows_value = true, .hides_fields = true};
+    }
+}
+
+/* Add a column for each top-level field in the first rows. */
+static enum pyr_err discover_fields(struct sql_vtab *vtab,
+                                    struct visibility *visibility,
+                                    struct pyr_error *reterr)
+{
+    sqlite3_vtab_cursor *base = NULL;
+    if (cursor_open(&vtab->base, &base) != SQLITE_OK) {
+        return sql_no_memory(reterr);
+    }
+    struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
+    cursor->limit = SAMPLE_ROWS;
+    enum pyr_err err = vtab->source->start(cursor, reterr);
+    for (int row = 0; row < SAMPLE_ROWS && err == PYR_OK && !cursor->is_end; row++) {
+        err = vtab->source->next(cursor, reterr);
+        if (err == PYR_OK && !cursor->is_end) {
+            add_fields_of(vtab, cursor->value, visibility);
+        }
+    }
+    (void)cursor_close(base);
+    /* An embedded table that is not ordered cannot be scanned, but has lookups by key. */
+    visibility->shows_value |= err != PYR_OK || !vtab->columns[vtab->column_count - 1].path;
+    return err == PYR_ERR_UNSUPPORTED ? PYR_OK : err;
+}
+
+static enum pyr_err declare_columns(struct sql_vtab *vtab,
+                                    struct visibility visibility,
+                                    struct pyr_error *reterr)
+{
+    sqlite3 *db = vtab->catalog->db;
+    sqlite3_str *schema = sqlite3_str_new(NULL);
+
+    sqlite3_str_appendall(schema, "CREATE TABLE x(");
+    for (int index = 0; index < vtab->column_count; index++) {
+        /* The type BLOB means that SQLite never converts the values. */
+        const struct sql_column *column = &vtab->columns[index];
+        int after_key = index - vtab->source->key_column;
+        const char *type = column->path || after_key == 1 ? "BLOB" : after_key ? "INTEGER" : "TEXT";
+        bool is_hidden = column->path     ? visibility.hides_fields
+                         : after_key == 1 ? !visibility.shows_value
+                                          : after_key > 1;
+        sqlite3_str_appendf(schema, "\"%w\" %s%s, ", column->name, type,
+                            is_hidden ? " HIDDEN" : "");
+    }
+    sqlite3_str_appendf(schema, "PRIMARY KEY(%s)) WITHOUT ROWID", vtab->source->primary_key);
+    char *text = sqlite3_str_finish(schema);
+    int status = text ? sqlite3_declare_vtab(db, text) : SQLITE_NOMEM;
+    sqlite3_free(text);
+    return status == SQLITE_OK ? PYR_OK
+                               : err_set(reterr, PYR_ERR_INVALID, "cannot declare its columns: %s",
+                                         sqlite3_errstr(status));
+}
+
+/* -- Virtual tables -- */
+
+static int vtab_disconnect(sqlite3_vtab *base)
+{
+    struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
+
+    vtab->catalog->generation++;
+    vtab->source->close(vtab);
+    for (int index = 0; index < vtab->column_count; index++) {
+        if (vtab->columns[index].path) {
+            sqlite3_free(vtab->columns[index].name);
+            sqlite3_free(vtab->columns[index].path);
+        }
+    }
+    sqlite3_free(vtab->name);
+    sqlite3_free(vtab);
+    return SQLITE_OK;
+}
+
+/* @fields are the @count arguments of CREATE VIRTUAL TABLE, which replace discovery. */
+static enum pyr_err vtab_init(struct sql_vtab *vtab,
+                              const char *const *fields,
+                              int count,
+                              struct pyr_error *reterr)
+{
+    struct visibility visibility = {.shows_value = false};
+
+    for (const char *const *name = vtab->source->columns; *name; name++) {
+        vtab->columns[vtab->column_count++].name = bytes_unconst(*name);
+    }
+    enum pyr_err err = vtab->name ? vtab->source->open(vtab, reterr) : sql_no_memory(reterr);
+    for (int index = 0; index < count && err == PYR_OK; index++) {
+        if (strpbrk(fields[index], "' ") || !sql_vtab_add_field(vtab, fields[index], NULL)) {
+            err = err_set(reterr, PYR_ERR_INVALID,
+                          "%s cannot be a column; list fields such as address.city, without quotes "
+                          "or types, and not the names of built-in columns",
+                          fields[index]);
+        }
+    }
+    if (err == PYR_OK && count == 0) {
+        err = discover_fields(vtab, &visibility, reterr);
+    }
+    return err == PYR_OK ? declare_columns(vtab, visibility, reterr) : err;
+}
+
+/* @words are the names of the module, the database and the table, followed by the arguments. */
+static int vtab_connect(sqlite3 *db,
+                        void *ctx,
+                        int count,
+                        const char *const *words,
+                        sqlite3_vtab **ret_vtab,
+                        char **ret_message)
+{
+    const struct registration *registration = ctx;
+    struct pyr_error error;
+    struct sql_vtab *vtab = sqlite3_malloc64(sizeof *vtab);
+
+    (void)db;
+    if (!vtab) {
+        return SQLITE_NOMEM;
+    }
+    memset(vtab, 0, sizeof *vtab);
+    vtab->catalog = registration->catalog;
+    vtab->source = registration->source;
+    vtab->kv = registration->kv;
+    vtab->name = sqlite3_mprintf("%.*s", (int)strcspn(words[0], ":"), words[0]);
+    if (vtab_init(vtab, words + 3, count - 3, &error) != PYR_OK) {
+        (void)vtab_disconnect(&vtab->base);
+        err_wrap(&error, "cannot open '%s'", words[0]);
+        return report(registration->catalog, &error, ret_message);
+    }
+    *ret_vtab = &vtab->base;
+    return SQLITE_OK;
+}
+
+/* -- Planning -- */
+
+static const struct {
+    unsigned char code;
+    const char *text;
+} operators[SQL_COMPARISONS] = {
+    [SQL_GT] = {SQLITE_INDEX_CONSTRAINT_GT, ">"}, [SQL_GE] = {SQLITE_INDEX_CONSTRAINT_GE, ">="},
+    [SQL_LT] = {SQLITE_INDEX_CONSTRAINT_LT, "<"}, [SQL_LE] = {SQLITE_INDEX_CONSTRAINT_LE, "<="},
+    [SQL_EQ] = {SQLITE_INDEX_CONSTRAINT_EQ, "="},
+};
+
+/* Put a usable constraint with the operator @code on @column (-1 for any) into @slot. */
+static bool fill_slot(struct sql_plan *plan,
+                      sqlite3_index_info *info,
+                      int slot,
+                      int column,
+                      unsigned char code)
+{
+    for (int index = 0; index < info->nConstraint; index++) {
+        const struct sqlite3_index_constraint *constraint = &info->aConstraint[index];
+        if (constraint->usable && constraint->op == code &&
+            (column < 0 || (constraint->iColumn == column &&
+                            sqlite3_stricmp(sqlite3_vtab_collation(info, index), "BINARY") == 0))) {
+            plan->terms[slot] = constraint;
+            (void)sqlite3_vtab_rhs_value(info, index, &plan->values[slot]);
+            return true;
+        }
+    }
+    return false;
+}
+
+bool sql_plan_add_column(struct sql_plan *plan, sqlite3_index_info *info, int column)
+{
+    int first = (column - plan->column) * SQL_COMPARISONS;
+    bool has_any = false;
+
+    for (int slot = 0; slot < SQL_COMPARISONS; slot++) {
+        has_any |= fill_slot(plan, info, first + slot, column, operators[slot].code);
+    }
+    return has_any;
+}
+
+static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
+{
+    struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
+    struct sql_plan plan;
+
+    vtab->source->plan(vtab, info, &plan);
+    if ((plan.is_sorted || info->nOrderBy == 0) &&
+        fill_slot(&plan, info, SQL_LIMIT, -1, SQLITE_INDEX_CONSTRAINT_LIMIT)) {
+        (void)fill_slot(&plan, info, SQL_OFFSET, -1, SQLITE_INDEX_CONSTRAINT_OFFSET);
+    }
+    info->estimatedRows = (int64_t)plan.rows + (plan.rows > 0 && plan.rows < 1);
+    info->estimatedCost = plan.cost;
+    info->orderByConsumed = plan.is_sorted;
+    info->idxNum = vtab->catalog->plan_count++ << ID_SERIAL | plan.column << ID_COLUMN |
+                   plan.is_keys_only << ID_KEYS_ONLY | plan.is_backward << ID_BACKWARD;
+
+    /* EXPLAIN QUERY PLAN prints this text. find_scan and explain_step parse its beginning. */
+    sqlite3_str *text = sqlite3_str_new(NULL);
+    int count = 0;
+    sqlite3_str_appendf(text, "~%lld rows, %s", info->estimatedRows, plan.method);
+    for (int slot = 0; slot < SQL_SLOTS; slot++) {
+        if (plan.terms[slot]) {
+            info->aConstraintUsage[plan.terms[slot] - info->aConstraint].argvIndex = ++count;
+            info->idxNum |= 1 << slot;
+        }
+        if (slot < SQL_LIMIT && plan.terms[slot]) {
+            sqlite3_str_appendf(text, "%s %s %s ?", count == 1 ? " for" : " and",
+                                vtab->columns[plan.terms[slot]->iColumn].name,
+                                operators[slot % SQL_COMPARISONS].text);
+        }
+    }
+    sqlite3_str_appendf(text, "%s%s%s", plan.is_backward ? ", backward" : "",
+                        plan.is_keys_only ? ", keys only" : "",
+                        plan.terms[SQL_LIMIT] ? ", limit" : "");
+    info->idxStr = sqlite3_str_finish(text);
+    info->needToFreeIdxStr = true;
+    return info->idxStr ? SQLITE_OK : SQLITE_NOMEM;
+}
+
+/* -- The catalog -- */
+
+enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
+                             const char *name,
+                             const struct sql_source *source,
+                             struct pyr_kv *kv,
+                             struct pyr_error *reterr)
+{
+    static const sqlite3_module module = {
+        .xCreate = vtab_connect,
+        .xConnect = vtab_connect,
+        .xBestIndex = vtab_best_index,
+        .xDisconnect = vtab_disconnect,
+        .xDestroy = vtab_disconnect,
+        .xOpen = cursor_open,
+        .xClose = cursor_close,
+        .xFilter = cursor_filter,
+        .xNext = cursor_next,
+        .xEof = cursor_is_end,
+        .xColumn = cursor_column,
+    };
+    struct registration *registration = name ? sqlite3_malloc64(sizeof *registration) : NULL;
+    if (!registration) {
+        return sql_no_memory(reterr);
+    }
+    *registration = (struct registration){catalog, source, kv};
+    catalog->generation++;
+    int status = sqlite3_create_module_v2(catalog->db, name, &module, registration, sqlite3_free);
+    return status == SQLITE_OK ? PYR_OK : sql_no_memory(reterr);
+}
+
+enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *reterr)
+{
+    struct pyr_cluster *cluster = NULL;
+    enum pyr_err err = pyr_cluster_read(catalog->client, NULL, &cluster, reterr);
+
+    for (size_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
+        const struct pyr_topic *topic = &cluster->topics[index];
+        bool is_table = topic->options.table.is_enabled;
+        char *name = sqlite3_mprintf("%s%s", topic->name, is_table ? ":changes" : "");
+        err = sql_catalog_add(catalog, name, &sql_topic_source, NULL, reterr);
+        sqlite3_free(name);
+        if (err == PYR_OK && is_table) {
+            err = sql_catalog_add(catalog, topic->name, &sql_table_source, NULL, reterr);
+        }
+    }
+    pyr_cluster_free(cluster);
+    return err;
+}
+
+enum pyr_err sql_catalog_init(struct sql_catalog *catalog, sqlite3 *db, struct pyr_error *reterr)
+{
+    static const char field[] =
+        "SELECT json_extract(?1, ?2) WHERE ?3 IS NULL OR instr(?3, json_type(?1, ?2))";
+    static const char names[] = "SELECT key FROM json_each(?1)";
+
+    catalog->db = db;
+    if (sqlite3_open(":memory:", &catalog->json_db) != SQLITE_OK ||
+        sqlite3_prepare_v2(catalog->json_db, field, -1, &catalog->json_field, NULL) != SQLITE_OK ||
+        sqlite3_prepare_v2(catalog->json_db, names, -1, &catalog->json_names, NULL) != SQLITE_OK) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot use the JSON functions of SQLite: %s",
+                       sqlite3_errmsg(catalog->json_db));
+    }
+    return PYR_OK;
+}
+
+void sql_catalog_deinit(struct sql_catalog *catalog)
+{
+    (void)sqlite3_finalize(catalog->json_field);
+    (void)sqlite3_finalize(catalog->json_names);
+    (void)sqlite3_close(catalog->json_db);
+}

@@ -1,0 +1,188 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tables and topics as SQLite virtual tables.
+ *
+ * Each table or topic is registered as a module of its own name, which SQLite lets a query use as
+ * a table without CREATE VIRTUAL TABLE. vtab.c implements the callbacks and the columns for JSON
+ * fields. A struct sql_source (table.c, topic.c) plans and performs the reads.
+ *
+ * Constraints and limits only reduce what is read. A source may return more rows than match, since
+ * SQLite checks every constraint again. A source therefore ignores any constraint that it cannot
+ * translate exactly, such as a number that is compared with a key.
+ *
+ * Memory comes from SQLite's allocator.
+ */
+#ifndef SQL_VTAB_H
+#define SQL_VTAB_H
+
+#include <sqlite3ext.h>
+
+#include "pyralog.h"
+
+#include "base/bytes.h"
+#include "base/err.h"
+
+SQLITE_EXTENSION_INIT3
+
+/* NOLINTNEXTLINE(performance-no-int-to-ptr): SQLite defines this constant as a cast. */
+static const sqlite3_destructor_type sql_copy = SQLITE_TRANSIENT;
+
+enum {
+    SQL_COLUMNS_MAX = 128,
+    SQL_SCANS_MAX = 64,         /* Scans per statement that EXPLAIN measures. */
+    SQL_VERSIONS_MAX = 16,      /* A result that depends on more tables is not cached. */
+    SQL_BOUND_BYTES_MAX = 1000, /* Less than the length at which an index truncates a text. */
+    SQL_REQUEST_COST = 50,      /* The cost of a request to a node, in rows. */
+};
+
+/* A plan has one slot for each comparison on each of up to three columns, and two for the limit. */
+enum sql_slot {
+    SQL_GT,
+    SQL_GE,
+    SQL_LT,
+    SQL_LE,
+    SQL_EQ,
+    SQL_COMPARISONS,
+    SQL_LIMIT = 3 * SQL_COMPARISONS,
+    SQL_OFFSET,
+    SQL_SLOTS,
+};
+
+/* One way to read a virtual table. */
+struct sql_plan {
+    int column; /* The first constrained column. For a table, this selects the index. */
+    bool is_backward;
+    bool is_keys_only;
+    /* The value in each slot, or NULL. During planning, only those of literals are known. */
+    sqlite3_value *values[SQL_SLOTS];
+    /* The remaining fields are set only during planning. */
+    const struct sqlite3_index_constraint *terms[SQL_SLOTS];
+    const char *method; /* For EXPLAIN, such as "key range". */
+    bool is_sorted;     /* The rows come in the order that the query asks for. */
+    double rows;
+    double cost;
+};
+
+/* The measurements of one scan in a query plan. */
+struct sql_scan {
+    int plan_id;
+    uint64_t starts;
+    uint64_t rows;
+    uint64_t rows_estimated;
+    uint64_t duration_ns;
+};
+
+/* The tables that a statement read, and their versions before it did. */
+struct sql_versions {
+    bool is_complete; /* Cleared if a version is unknown. Then no more versions are looked up. */
+    size_t count;
+    struct sql_vtab *vtabs[SQL_VERSIONS_MAX];
+    uint64_t sums[SQL_VERSIONS_MAX];
+};
+
+/* The state of one SQLite connection. */
+struct sql_catalog {
+    sqlite3 *db;
+    struct pyr_client *client; /* May be NULL. */
+    enum pyr_level level;
+    sqlite3 *json_db; /* A private connection that parses JSON. */
+    sqlite3_stmt *json_field;
+    sqlite3_stmt *json_names;
+    uint64_t generation; /* Incremented when a virtual table is closed or replaced. */
+    /* The remaining fields describe the current statement. The extension does not use them. */
+    enum pyr_err err;   /* The code of the latest error in a virtual table. */
+    uint8_t plan_count; /* Makes the IDs of otherwise equal plans differ. */
+    struct io *clock;   /* If not NULL, scans are timed. */
+    size_t scan_count;
+    struct sql_scan scans[SQL_SCANS_MAX];
+    struct sql_versions versions;
+};
+
+struct sql_column {
+    char *name;
+    char *path;                       /* The JSON path of a field; NULL for a built-in column. */
+    const struct pyr_kv_index *index; /* The secondary index on the field, or NULL. */
+};
+
+struct sql_vtab {
+    sqlite3_vtab base;
+    struct sql_catalog *catalog;
+    const struct sql_source *source;
+    char *name;
+    struct pyr_kv *kv;
+    bool owns_kv;
+    struct client_topic *topic;
+    int column_count;
+    struct sql_column columns[SQL_COLUMNS_MAX];
+};
+
+struct sql_cursor {
+    sqlite3_vtab_cursor base;
+    struct sql_vtab *vtab;
+    struct sql_plan plan;
+    uint64_t limit; /* The number of rows that the query is expected to need; 0 if unknown. */
+    struct sql_scan *scan; /* May be NULL. */
+    /* The current row. `integers` is indexed by column. */
+    bool is_end;
+    struct bytes key;
+    struct bytes value;
+    int64_t integers[3];
+    /* The state of the source, of sql_source.state_bytes. Zeroed when the cursor is opened. */
+    void *state;
+};
+
+/* The operations of one kind of virtual table. */
+struct sql_source {
+    /* The built-in columns, NULL-terminated. All but the key and the value are integers. */
+    const char *const *columns;
+    int key_column; /* The value is the next column. */
+    const char *primary_key;
+    size_t state_bytes;
+    /* Open the table or topic, and add the columns of its indexes. */
+    enum pyr_err (*open)(struct sql_vtab *vtab, struct pyr_error *reterr);
+    void (*close)(struct sql_vtab *vtab);
+    /* Choose the cheapest plan for the constraints in @info. */
+    void (*plan)(struct sql_vtab *vtab, sqlite3_index_info *info, struct sql_plan *ret_plan);
+    /* Start the cursor's plan, whose values are valid only during this call. */
+    enum pyr_err (*start)(struct sql_cursor *cursor, struct pyr_error *reterr);
+    /* Move to the first or next row, or set is_end. */
+    enum pyr_err (*next)(struct sql_cursor *cursor, struct pyr_error *reterr);
+    void (*end)(struct sql_cursor *cursor);
+    /* Get a number that grows whenever the rows change. Returns false if there is none. */
+    bool (*version)(struct sql_vtab *vtab, uint64_t *ret_sum);
+};
+
+extern const struct sql_source sql_table_source;
+extern const struct sql_source sql_topic_source;
+
+/** Prepare the zeroed @catalog for use with @db. The caller must call sql_catalog_deinit after
+ * closing @db, even after an error. */
+MUST_CHECK enum pyr_err sql_catalog_init(struct sql_catalog *catalog,
+                                         sqlite3 *db,
+                                         struct pyr_error *reterr);
+
+/** Free the resources of @catalog, except its client. */
+void sql_catalog_deinit(struct sql_catalog *catalog);
+
+/** Register or replace the virtual table @name, which reads @kv, or else the table or topic whose
+ * name is @name up to the first colon. */
+MUST_CHECK enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
+                                        const char *name,
+                                        const struct sql_source *source,
+                                        struct pyr_kv *kv,
+                                        struct pyr_error *reterr);
+
+/** Register the cluster's tables and topics. Their columns are discovered at their next use. */
+MUST_CHECK enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *reterr);
+
+/** Add a column for the dot-separated JSON @field, with the secondary @index if that is not NULL.
+ * Returns whether the field now has a column, which it cannot if its name is taken. */
+bool sql_vtab_add_field(struct sql_vtab *vtab, const char *field, const struct pyr_kv_index *index);
+
+/** Put the usable comparisons on @column into the slots of @plan. Returns whether there are any. */
+bool sql_plan_add_column(struct sql_plan *plan, sqlite3_index_info *info, int column);
+
+/** Return PYR_ERR_NO_MEMORY, with a message in @reterr. */
+enum pyr_err sql_no_memory(struct pyr_error *reterr);
+
+#endif /* SQL_VTAB_H */

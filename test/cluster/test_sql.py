@@ -1,0 +1,245 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests SQL on a cluster, through `pyralog sql` and through the SQLite extension.
+
+Random queries must return what plain SQLite returns on a copy of the data. PYRALOG_SEED repeats a run.
+"""
+import csv
+import io
+import json
+import os
+import pty
+import random
+import re
+import select
+import signal
+import subprocess
+import unittest
+
+import harness
+import wire
+
+SEED = int(os.environ.get("PYRALOG_SEED", random.randrange(1 << 32)))
+QUERIES = 500
+LONG = "x" * 1030  # An index truncates texts to 1,024 bytes.
+TEXTS = ["Oslo", "oslo", "Os", "Rome", "Zürich", "", "12", "it's", LONG + "a", LONG + "b"]
+NUMBERS = [0, 1, -1, 12, 30, 30.5, -0.1, 0.1, 1e-7, 1e21, 2 ** 53, 2 ** 53 + 1, -2 ** 62, *range(20, 40)]
+KEYS = ["12", "012", "1", "u", "é", "U1", *(f"u{number}" for number in range(120))]
+TIMES = [1000 + 10 * number + 35 * (number % 3) for number in range(40)]  # Not in ascending order.
+VALUES = {"key": KEYS, "user": KEYS, "city": TEXTS, "note": TEXTS, "age": NUMBERS, "total": NUMBERS, "[home.zip]": NUMBERS,
+          "partition": [0, 1, 2, 3, -1, 0.5], "offset": [*range(-1, 42), 7.5, 1e18], "timestamp": [*TIMES, 1111.5, 0, 9999]}
+COLUMNS = {"users": ["key", "city", "age", "[home.zip]", "note"], "orders": ["key", "user", "total"],
+           "events": ["partition", "offset", "timestamp", "user"]}
+UNIQUE = {"users": ["key"], "orders": ["key"], "events": ["partition", "offset"]}
+# The columns as docs/guides/sql.md defines them.
+PLAIN_SCHEMA = """
+CREATE TABLE users(key TEXT, value, note AS (value ->> 'note'),
+    city AS (iif(json_type(value, '$.city') = 'text', value ->> 'city', NULL)),
+    age AS (iif(json_type(value, '$.age') IN ('integer', 'real'), value ->> 'age', NULL)),
+    [home.zip] AS (iif(json_type(value, '$.home.zip') IN ('integer', 'real'), value ->> '$.home.zip', NULL)));
+CREATE TABLE orders(key TEXT, value, total AS (value ->> 'total'),
+    user AS (iif(json_type(value, '$.user') = 'text', value ->> 'user', NULL)));
+CREATE TABLE events(partition INTEGER, offset INTEGER, timestamp INTEGER, value, user AS (value ->> 'user'));
+"""
+
+
+def literal(value):
+    return "NULL" if value is None else "'" + value.replace("'", "''") + "'" if isinstance(value, str) else repr(value)
+
+
+def random_object(rng, **fields):
+    """Return JSON with a value from each list in @fields. Some fields are missing or have another type."""
+    odd = [None, True, [1], {"a": 1}, "30", 12]
+    chosen = {name: rng.choice(values if rng.random() < 0.85 else odd) for name, values in fields.items() if rng.random() < 0.9}
+    return json.dumps(chosen, ensure_ascii=rng.random() < 0.5)
+
+
+def random_condition(rng, table):
+    column = rng.choice(COLUMNS[table])
+
+    def value():
+        text = literal(rng.choice(VALUES[column] if rng.random() < 0.85 else [None, 12, "12", "30", 1.0, ""]))
+        return rng.choice([text] * 8 + [f"(SELECT {text})", f"CAST({text} AS NUMERIC)", f"{text} COLLATE NOCASE"])
+    return f"a.{column} " + rng.choice([
+        *(f"{operator} {value()}" for operator in ("=", "=", "<", "<=", ">", ">=", ">", "!=", "IS")),
+        f"BETWEEN {value()} AND {value()}", f"IN ({value()}, {value()}, {value()})",
+        rng.choice(["GLOB 'u1*'", "GLOB 'O*'", "LIKE 'u1%'", "IS NULL", "> x'00'", "< x'00'"])])
+
+
+def random_query(rng):
+    """Return a query whose rows have a defined order. Each column is quoted, so that types are compared too."""
+    table = rng.choice(["users", "users", "users", "orders", "events"])
+    where = rng.choice([" AND ", " AND ", " OR "]).join(random_condition(rng, table) for _ in range(rng.choice([0, 1, 1, 1, 2, 2, 3])))
+    source, unique = f"{table} a", [f"a.{name}" for name in UNIQUE[table]]
+    columns = [f"a.{name}" for name in COLUMNS[table]]
+    if rng.random() < 0.15:
+        other, column = ("orders", "b.user = a.key") if table == "users" else ("users", "b.key = a.user")
+        source += f" {rng.choice(['JOIN', 'LEFT JOIN'])} {other} b ON {column}"
+        unique.append("b.key")
+        columns += [f"b.{name}" for name in COLUMNS[other]]
+    source += f" WHERE {where}" if where else ""
+    limit = rng.choice(["", "", " LIMIT 0", f" LIMIT {rng.randrange(9)}", f" LIMIT {rng.randrange(9)} OFFSET {rng.randrange(9)}"])
+    one, two = rng.choice(columns), rng.choice(columns)
+    direction = rng.choice(["", " DESC"])
+    shape = rng.random()
+    if shape < 0.2:
+        small = f"CAST({two} AS INTEGER) % 1000"
+        return (f"SELECT quote({one}) AS g, count(*) AS n, quote(sum({small})) AS s, quote(avg({small})) AS m, quote(min({two})) AS l, "
+                f"quote(max({two})) AS h FROM {source} GROUP BY {one} ORDER BY {one}{direction}{limit}")
+    if shape < 0.3:
+        return f"SELECT count(*) AS n FROM {source}"
+    if shape < 0.55:
+        return f"SELECT quote({one}) AS x FROM {source} ORDER BY {one}{direction}{limit}"
+    order = ", ".join(name + direction for name in rng.choice([[], [one]]) + unique)
+    return f"SELECT quote({one}) AS x, quote({two}) AS y, quote({unique[-1]}) AS z FROM {source} ORDER BY {order}{limit}"
+
+
+class Sql(unittest.TestCase):
+    maxDiff = None
+
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = harness.Cluster(1, with_proxy=False)
+        cls.addClassCleanup(cls.cluster.close)
+        cls.cluster.start()
+        cls.address = str(cls.cluster.nodes[1].client)
+        cls.extension = harness.program().parent.parent / "lib" / "libpyralog_sql"
+        cls.plain = PLAIN_SCHEMA
+        rng = random.Random(SEED)
+        homes = [{"zip": number} for number in NUMBERS]
+        cls.fill("users", "--indexes=city:text,age:number,zip:number:home.zip",
+                 {key: random_object(rng, city=TEXTS, age=NUMBERS, home=homes, note=TEXTS) for key in KEYS})
+        cls.fill("orders", "--indexes=user:text", {f"u{number}": random_object(rng, user=KEYS, total=NUMBERS) for number in range(60)})
+        cls.ok("topic", "create", "--partitions=3", "events")
+        with cls.cluster.connect(1) as client:
+            for partition in (0, 2):
+                log = client.partition("events", partition)["log"]
+                for offset, time_ms in enumerate(TIMES):
+                    value = random_object(rng, user=KEYS)
+                    client.ask("PRODUCE", wire.batch_of([value.encode()], timestamp_ms=time_ms), log=log, acks=2,
+                               timeout_ms=30000, token=-1, expected_end=-1)
+                    cls.plain += f"INSERT INTO events VALUES ({partition}, {offset}, {time_ms}, {literal(value)});\n"
+
+    @classmethod
+    def ok(cls, *words, lines=""):
+        done = cls.cluster.type(*words, lines=lines)
+        assert done.returncode == 0, f"seed {SEED}: {done.stderr}"
+        return done.stdout
+
+    @classmethod
+    def fill(cls, table, indexes, rows):
+        """Create @table with @rows, after some values that are then overwritten or deleted."""
+        cls.ok("topic", "create", "--table", "--partitions=3", indexes, table)
+        stale = [(key, '{"city":"Oslo","age":30,"user":"u1"}') for key in ("u5", "u7", "gone")] + [("gone", "")]
+        cls.ok("produce", "-K=", "-Z", table, lines="".join(f"{key}={value}\n" for key, value in [*stale, *rows.items()]))
+        cls.plain += "".join(f"INSERT INTO {table} VALUES ({literal(key)}, {literal(value)});\n" for key, value in rows.items())
+
+    def sqlite3(self, script):
+        """Run @script in the sqlite3 shell, and return its CSV output."""
+        done = subprocess.run(["sqlite3", "-bail", "-csv", "-header"], input=script, capture_output=True, text=True, timeout=120, check=False)
+        self.assertEqual((done.returncode, done.stderr), (0, ""), f"seed {SEED}")
+        return done.stdout
+
+    def need_extension(self):
+        if re.search(rb"lib[at]san|__[atm]san_|__ubsan_", self.extension.with_suffix(".so").read_bytes()):
+            self.skipTest("a program without sanitizers cannot load this build of the extension")
+
+    def compare(self, count, stream, run):
+        """Check that @run, which returns the CSV output of a script, agrees with plain SQLite on @count random queries."""
+        rng = random.Random(f"{SEED}/{stream}")
+        queries = [random_query(rng) for _ in range(count)]
+        script = "".join(f"{query};\nSELECT 'end' AS end;\n" for query in queries)
+
+        def results(output):
+            return [list(csv.reader(io.StringIO(part)))[1:] for part in output.split("end\nend\n")[:-1]]
+        expected, actual = results(self.sqlite3(self.plain + script)), results(run(script))
+        self.assertEqual(len(actual), count)
+        self.assertGreater(sum(map(bool, expected)), count // 3)
+        for query, wanted, got in zip(queries, expected, actual):
+            self.assertEqual(got, wanted, f"seed {SEED}: {query}")
+
+    def test_random_queries(self):
+        """sql: random queries return what plain SQLite returns"""
+        self.compare(QUERIES, "cli", lambda script: self.ok("sql", "--format=csv", lines=script))
+
+    def test_random_queries_in_sqlite3(self):
+        """sql: so do random queries through the extension, in the sqlite3 shell"""
+        self.need_extension()
+        start = f".load {self.extension}\n.output /dev/null\nSELECT pyralog_connect('{self.address}', 'quorum');\n.output\n"
+        self.compare(QUERIES // 4, "extension", lambda script: self.sqlite3(start + script))
+
+    def test_python(self):
+        """sql: the Python example of the guide runs"""
+        self.need_extension()
+        code = re.search(r"```python\n(.*?)```", (harness.ROOT / "docs/guides/sql.md").read_text(), re.S)[1]
+        code = code.replace("libpyralog_sql", str(self.extension)).replace("127.0.0.1:9192", self.address)
+        # Debian's Python can load extensions, which not every build of Python can.
+        output = subprocess.run(["/usr/bin/python3", "-c", code], capture_output=True, text=True, timeout=120, check=False)
+        expected = self.sqlite3(self.plain + "SELECT key FROM users WHERE age > 40;").replace('"', "").split()[1:]
+        self.assertEqual(sorted(re.findall(r"'(.*?)'", output.stdout)), sorted(expected), output.stderr)
+
+    def step(self, query):
+        """Return the first step of the plan of @query, and the rows that it was expected to read and did read."""
+        row = json.loads(self.ok("sql", "--json", "EXPLAIN " + query).splitlines()[0])
+        return row["step"].partition(": ")[2], row["estimated_rows"], row["rows"]
+
+    def test_pushdown(self):
+        """sql: keys, limits, partitions, offsets and times limit what is read"""
+        self.assertEqual(self.step("SELECT age FROM users WHERE key = 'u3'"), ("key lookup for key = ?", 1, 1))
+        self.assertEqual(self.step("SELECT age FROM users WHERE key GLOB 'u11*'")[::2], ("key range for key >= ? and key < ?", 11))
+        self.assertEqual(self.step("SELECT * FROM users WHERE age = 30.5")[0], "index scan for age = ?")
+        self.assertEqual(self.step("SELECT key FROM users ORDER BY key LIMIT 4")[::2], ("full scan, keys only, limit", 4))
+        self.assertEqual(self.step("SELECT * FROM events WHERE partition = 2 AND offset > 9 AND offset <= 14")[1:], (5, 5))
+        self.assertEqual(self.step(f"SELECT * FROM events WHERE timestamp >= {TIMES[38]}")[1:], (4, 4))
+
+    def test_formats(self):
+        """sql: table, CSV and JSON output, parameters, and statements with quotes and comments"""
+        query = "-- a comment; still\nSELECT ? AS n, ? AS t, ? r, 'a;\"é\n' \"q;\", NULL z, x'00ff' b /* ; */"
+        parameters = ["-p", "-7", "-p", "'12'", "-p", "0.1"]
+        self.assertEqual(self.ok("sql", *parameters, lines=query),
+                         'n   t   r    q;        z     b\n-7  12  0.1  a;"é\\x0a  NULL  x\'00ff\'\n')
+        self.assertEqual(self.ok("sql", "-fcsv", *parameters, lines=query), 'n,t,r,q;,z,b\n-7,12,0.1,"a;""é\n",,x\'00ff\'\n')
+        self.assertEqual(json.loads(self.ok("sql", "--json", *parameters, lines=query)),
+                         {"n": -7, "t": "12", "r": 0.1, "q;": 'a;"é\n', "z": None, "b": "x'00ff'"})
+
+    def test_errors(self):
+        """sql: malformed SQL, malformed JSON and large results get clear errors"""
+        self.ok("topic", "create", "mixed")
+        self.ok("produce", "mixed", lines='{"a":1}\nplain\n')
+        self.assertEqual(self.ok("sql", "-fcsv", "SELECT value FROM (SELECT * FROM mixed) WHERE offset = 1"), "value\nplain\n")
+        for words, message in ((["SELECT FROM"], 'near "FROM": syntax error'), (["SELECT * FROM nope"], "no such table: nope"),
+                               (["SELECT a FROM mixed"], "partition 0, offset 1 is malformed JSON"),
+                               (["DELETE FROM users"], "may not be modified"), ([], "longer than 1 MiB"),
+                               (["--max-result=1KiB", "SELECT * FROM users"], "exceeds the limit of 1024 bytes")):
+            done = self.cluster.type("sql", *words, lines="" if words else "x" * (1 << 20))
+            self.assertNotEqual(done.returncode, 0)
+            self.assertIn(message, done.stderr)
+
+    def test_shell(self):
+        """sql: the shell caches results until a write, finds new tables, and survives errors and Ctrl-C"""
+        ours, theirs = pty.openpty()
+        shell = subprocess.Popen(self.cluster.command("sql"), stdin=theirs, stdout=theirs, stderr=theirs, env={**os.environ, "TERM": "xterm"})
+        for cleanup in (shell.wait, shell.kill, lambda: os.close(ours), lambda: os.close(theirs)):
+            self.addCleanup(cleanup)
+
+        def ask(line, until="sql> "):
+            os.write(ours, line.encode())
+            output = b""
+            while until.encode() not in output:
+                self.assertTrue(select.select([ours], [], [], 60)[0], output)
+                output += os.read(ours, 4096)
+            return output.decode()
+        ask("")
+        for name, options in (("new_table", ["--table"]), ("new_topic", [])):
+            query = f"SELECT sum(n) FROM {name};\n"
+            self.assertIn("error: no such table", ask(query))
+            self.ok("topic", "create", "--partitions=2", *options, name)
+            for key, total in (("a", 20), ("b", 40)):
+                self.ok("produce", "-K=", name, lines=key + '={"n":20}\n')
+                self.assertRegex(ask(query), rf"\n{total}\s+\(1 row in [^,]*\)")
+                self.assertRegex(ask(query), rf"\n{total}\s+\(1 row in .*, cached\)")
+        self.assertIn("table  new_table", ask(".tables\n"))
+        ask("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n;\n", until="of about")
+        shell.send_signal(signal.SIGINT)
+        self.assertIn("error: interrupted", ask(""))
+        os.write(ours, b".quit\n")
+        self.assertEqual(shell.wait(60), 0)

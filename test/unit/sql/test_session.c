@@ -1,0 +1,239 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests SQL on an embedded table: plans, parameters, the result cache and errors.
+ *
+ * Covers sql/vtab.c and sql/table.c. test/cluster/test_sql.py compares random queries with plain
+ * SQLite, and covers sql/topic.c, sql/extension.c and cli/data/sql.c.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "pyralog.h"
+
+#include "base/strbuf.h"
+#include "lib/case.h"
+
+enum { USERS = 1000 };
+
+struct fixture {
+    struct pyr_store *store;
+    struct pyr_kv *kv;
+    struct pyr_sql *sql;
+    struct pyr_sql_result result;
+    struct pyr_error error;
+    char text[1024];
+};
+
+static void put(struct fixture *fixture, const char *key, const char *value)
+{
+    CHECK_INT(pyr_kv_put(fixture->kv, key, strlen(key), value, strlen(value), NULL), PYR_OK);
+}
+
+/* User n has the key "u<n>" and the age n. Every hundredth lives in Oslo, the others in Rome. */
+static void fixture_open(struct fixture *fixture, const struct pyr_sql_options *sql_options)
+{
+    static const struct pyr_kv_index indexes[] = {
+        {.name = "by_city", .kind = PYR_KV_INDEX_TEXT, .field = "city"},
+        {.name = "by_age", .kind = PYR_KV_INDEX_NUMBER, .field = "age"}};
+    struct pyr_kv_options options;
+
+    pyr_kv_options_init(&options);
+    options.sync = PYR_SYNC_OS;
+    options.is_ordered = true;
+    options.indexes = indexes;
+    options.index_count = 2;
+    CHECK_INT(pyr_store_open(case_dir(), NULL, &fixture->store, NULL), PYR_OK);
+    CHECK_INT(pyr_kv_open(fixture->store, "users", &options, &fixture->kv, NULL), PYR_OK);
+    for (int number = 0; number < USERS; number++) {
+        char key[16];
+        (void)snprintf(key, sizeof key, "u%03d", number);
+        (void)snprintf(fixture->text, sizeof fixture->text,
+                       "{\"city\":\"%s\",\"age\":%d,\"home\":{\"zip\":%d}}",
+                       number % 100 == 0 ? "Oslo" : "Rome", number, number % 7);
+        put(fixture, key, fixture->text);
+    }
+    CHECK_INT(pyr_sql_open(NULL, sql_options, &fixture->sql, NULL), PYR_OK);
+    CHECK_INT(pyr_sql_add_table(fixture->sql, "users", fixture->kv, NULL), PYR_OK);
+}
+
+static void fixture_close(struct fixture *fixture)
+{
+    pyr_sql_close(fixture->sql);
+    pyr_kv_close(fixture->kv);
+    pyr_store_close(fixture->store);
+}
+
+/* Return the texts and integers of the result, each followed by '|', or else the error. */
+static const char *run_with(struct fixture *fixture,
+                            const char *query,
+                            const struct pyr_sql_value *parameter)
+{
+    struct pyr_sql_statement *statement = NULL;
+    struct pyr_sql_result *result = &fixture->result;
+    struct strbuf text = strbuf_of(fixture->text, sizeof fixture->text);
+
+    enum pyr_err err = pyr_sql_prepare(fixture->sql, query, &statement, &fixture->error);
+    if (err == PYR_OK) {
+        err = pyr_sql_execute(statement, parameter, parameter != NULL, result, &fixture->error);
+    }
+    pyr_sql_finalize(statement);
+    if (err != PYR_OK) {
+        strbuf_format(&text, "%s: %s", pyr_err_name(err), fixture->error.message);
+    }
+    for (size_t index = 0; err == PYR_OK && index < result->row_count * result->column_count;
+         index++) {
+        const struct pyr_sql_value *value = &result->values[index];
+        if (value->type == PYR_SQL_INTEGER) {
+            strbuf_format(&text, "%lld|", (long long)value->integer);
+        } else if (value->type == PYR_SQL_TEXT) {
+            strbuf_format(&text, "%s|", value->data);
+        }
+    }
+    return fixture->text;
+}
+
+static const char *run(struct fixture *fixture, const char *query)
+{
+    return run_with(fixture, query, NULL);
+}
+
+/* Check that the first step of @query's plan is @step, and that it reads @rows rows. */
+static void check_plan(struct fixture *fixture, const char *query, const char *step, int64_t rows)
+{
+    char text[256];
+
+    (void)snprintf(text, sizeof text, "EXPLAIN SELECT %s", query);
+    CHECK(!strstr(run(fixture, text), "PYR_ERR"));
+    CHECK_TEXT(fixture->result.values[0].data + strlen("SCAN users: "), step);
+    CHECK_INT(fixture->result.values[3].integer, rows);
+}
+
+TEST(sql, chooses_the_cheapest_plan)
+{
+    struct fixture fixture;
+    fixture_open(&fixture, NULL);
+
+    check_plan(&fixture, "age FROM users WHERE key = 'u007' AND age > 1", "key lookup for key = ?",
+               1);
+    check_plan(&fixture, "count(*) FROM users", "full scan, keys only", USERS);
+    CHECK_INT(fixture.result.values[1].integer, USERS);
+    check_plan(&fixture, "age FROM users WHERE key GLOB 'u01*'",
+               "key range for key >= ? and key < ?", 10);
+    check_plan(&fixture, "* FROM users WHERE city = 'Oslo' AND age > 100",
+               "index scan for city = ?", 10);
+    check_plan(&fixture, "* FROM users WHERE city = 'Rome' AND age >= 995",
+               "index scan for age >= ?", 5);
+    check_plan(&fixture, "* FROM users WHERE city = 'Rome'", "full scan", USERS);
+    check_plan(&fixture, "age FROM users ORDER BY key DESC LIMIT 3", "full scan, backward, limit",
+               3);
+    fixture_close(&fixture);
+}
+
+TEST(sql, continues_past_a_limit_when_rows_are_rejected)
+{
+    struct fixture fixture;
+    fixture_open(&fixture, NULL);
+
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE age > 990 ORDER BY age LIMIT 2"),
+               "u991|u992|");
+    CHECK_TEXT(run(&fixture, "SELECT age FROM users WHERE home = '{\"zip\":6}' LIMIT 2 OFFSET 1"),
+               "13|20|");
+    fixture_close(&fixture);
+}
+
+TEST(sql, reuses_a_prepared_statement)
+{
+    struct fixture fixture;
+    struct pyr_sql_statement *statement;
+    fixture_open(&fixture, NULL);
+
+    CHECK_TEXT(run(&fixture, "CREATE VIRTUAL TABLE homes USING users(home.zip)"), "");
+    CHECK_INT(pyr_sql_prepare(fixture.sql, "SELECT [home.zip] FROM homes WHERE age = ?", &statement,
+                              NULL),
+              PYR_OK);
+    for (int64_t age = 20; age < 30; age++) {
+        const struct pyr_sql_value parameter = {.type = PYR_SQL_INTEGER, .integer = age};
+        CHECK_INT(pyr_sql_execute(statement, &parameter, 1, &fixture.result, NULL), PYR_OK);
+        CHECK_TEXT(fixture.result.columns[0].data, "home.zip");
+        CHECK_INT(fixture.result.row_count, 1);
+        CHECK_INT(fixture.result.values[0].integer, age % 7);
+    }
+    pyr_sql_finalize(statement);
+    fixture_close(&fixture);
+}
+
+static void check_cached(struct fixture *fixture,
+                         const char *query,
+                         const char *expected,
+                         bool is_cached)
+{
+    CHECK_TEXT(run(fixture, query), expected);
+    CHECK_INT(fixture->result.is_cached, is_cached);
+}
+
+TEST(sql, caches_a_result_until_the_table_changes)
+{
+    static const char count[] = "SELECT count(*), max(key) FROM users";
+    struct fixture fixture;
+    fixture_open(&fixture,
+                 &(struct pyr_sql_options){.result_bytes_max = 1 << 20, .cache_bytes_max = 4096});
+
+    check_cached(&fixture, count, "1000|u999|", false);
+    check_cached(&fixture, count, "1000|u999|", true);
+    put(&fixture, "v", "{}");
+    check_cached(&fixture, count, "1001|v|", false);
+    check_cached(&fixture, count, "1001|v|", true);
+    for (int round = 0; round < 4; round++) {
+        const struct pyr_sql_value key = {.type = PYR_SQL_TEXT,
+                                          .data = round % 2 ? "u001" : "u000",
+                                          .bytes = 4};
+        CHECK_TEXT(run_with(&fixture, "SELECT city FROM users WHERE key = ?", &key),
+                   round % 2 ? "Rome|" : "Oslo|");
+        CHECK_INT(fixture.result.is_cached, round >= 2);
+        check_cached(&fixture, "SELECT random() * 0 FROM users LIMIT 1", "0|", false);
+        check_cached(&fixture, "SELECT 0.5 FROM users", "", false); /* Too large for the cache. */
+    }
+    CHECK_TEXT(run(&fixture, "CREATE TABLE chosen AS SELECT 'u001' AS key"), "");
+    check_cached(&fixture, "SELECT age FROM users JOIN chosen USING (key)", "1|", false);
+    CHECK_TEXT(run(&fixture, "UPDATE chosen SET key = 'u002'"), "");
+    check_cached(&fixture, "SELECT age FROM users JOIN chosen USING (key)", "2|", false);
+    fixture_close(&fixture);
+}
+
+static bool cancel_halfway(void *ctx, uint64_t rows, uint64_t rows_estimated)
+{
+    return !*(bool *)ctx || rows <= rows_estimated / 2;
+}
+
+TEST(sql, reports_errors_and_stays_usable)
+{
+    static const char *const cases[][2] = {
+        {"SELEC 1", "PYR_ERR_INVALID: near \"SELEC\": syntax error"},
+        {"SELECT * FROM nobody", "PYR_ERR_INVALID: no such table: nobody"},
+        {"DELETE FROM users", "PYR_ERR_INVALID: table users may not be modified"},
+        {"ATTACH 'x.db' AS x", "PYR_ERR_INVALID: too many attached databases"},
+        {"SELECT 1; SELECT 2", "PYR_ERR_INVALID: expected one statement"},
+        {"SELECT ?", "PYR_ERR_INVALID: the statement has 1 parameter, but got 0 values"},
+        {"SELECT key FROM users", "PYR_ERR_TOO_LARGE: the result exceeds the limit of 2000 bytes"},
+        {"SELECT max(home) FROM users", "the value at key \"x\" is malformed JSON"},
+        {"CREATE VIRTUAL TABLE t USING users(version)", "version cannot be a column"},
+    };
+    bool cancels = false;
+    struct fixture fixture;
+    fixture_open(&fixture, &(struct pyr_sql_options){.result_bytes_max = 2000,
+                                                     .on_progress = cancel_halfway,
+                                                     .ctx = &cancels});
+
+    put(&fixture, "x", "{\"age\":");
+    for (size_t index = 0; index < sizeof cases / sizeof *cases; index++) {
+        if (!strstr(run(&fixture, cases[index][0]), cases[index][1])) {
+            CHECK_TEXT(fixture.text, cases[index][1]);
+        }
+    }
+    CHECK_TEXT(run(&fixture, "SELECT max(age) FROM users WHERE json_valid(value)"), "999|");
+    CHECK_TEXT(run(&fixture, "-- nothing"), "");
+    cancels = true;
+    CHECK_TEXT(run(&fixture, "SELECT max(version), min(version) FROM users"),
+               "PYR_ERR_CLOSED: interrupted");
+    fixture_close(&fixture);
+}
