@@ -272,6 +272,7 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
         return err_set(reterr, PYR_ERR_BUSY, "too many concurrent HTTP requests; retry");
     }
     request->body = (struct bytes){(const uint8_t *)exchange->upload.data, exchange->upload.count};
+    request->last_event_id = header_of(connection, "Last-Event-ID");
     request->content_type = exchange->route->content_type;
     /* The handler's time must not count as inactivity of the client. */
     (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);

@@ -17,6 +17,7 @@
 #include "partition/reshard.h"
 #include "profile/resources.h"
 #include "protocol/http/api.h"
+#include "protocol/http/tables.h"
 #include "server/channel_limits.h"
 #include "server/dispatch.h"
 #include "server/free_port.h"
@@ -567,7 +568,8 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
         .hosts = server->http_hosts,
         .tables = {{pages_routes, &server->pages, NULL},
                    {tracer_routes, server->tracer, NULL},
-                   {http_api_routes, &server->api, http_api_prepare}}};
+                   {http_api_routes, &server->api, http_api_prepare},
+                   {http_table_routes, &server->api, http_table_prepare}}};
     enum pyr_err err = pages_start_history(&server->pages, reterr);
     if (err != PYR_OK) {
         return err;

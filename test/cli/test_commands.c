@@ -16,7 +16,8 @@
  * cli/cluster/reassignments.c, cli/cluster/force_elect.c, cli/cluster/transfer.c,
  * cli/cluster/rebalance.c, cli/cluster/remove.c, cli/cluster/top.c, cli/cluster/top_render.c and
  * cli/common/terminal.c, cli/cluster/view.c, admin/describe.c and admin/json.c; and with
- * cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c and protocol/http/records.c.
+ * cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c, protocol/http/records.c and
+ * protocol/http/tables.c.
  */
 #include <signal.h>
 #include <stdio.h>

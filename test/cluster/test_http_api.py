@@ -2,7 +2,7 @@
 """Tests the HTTP API of a real cluster, with curl and with hostile requests.
 
 Every JSON response is checked against openapi.json. Covers protocol/http/api.c, protocol/http/records.c,
-protocol/http/body.c, protocol/http/route.c and server/http.c.
+protocol/http/tables.c, protocol/http/body.c, protocol/http/route.c and server/http.c.
 """
 import base64
 import contextlib
@@ -95,14 +95,14 @@ class HttpApi(unittest.TestCase):
             connection.sendall(data)
         return connection
 
-    def tail(self, path, node=1):
+    def tail(self, path, node=1, header=""):
         """Start a tail, and return its status and its socket."""
-        connection = self.send(f"GET /api/v1{path} HTTP/1.0\r\n\r\n".encode(), node)
+        connection = self.send(f"GET /api/v1{path} HTTP/1.0\r\n{header}\r\n".encode(), node)
         return int(connection.recv(12, socket.MSG_WAITALL)[9:]), connection
 
     def test_openapi(self):
         """http: openapi.json describes exactly the routes"""
-        routes = re.findall(r'\{"([A-Z]+)",\s+"/api/v1([^"]+)"', (SOURCE / "api.c").read_text())
+        routes = re.findall(r'\{"([A-Z]+)",\s+"/api/v1([^"]+)"', (SOURCE / "api.c").read_text() + (SOURCE / "tables.c").read_text())
         self.assertEqual({(method.lower(), path.replace("...", "")) for method, path in routes},
                          {(method, path) for path, operations in SPEC["paths"].items() for method in operations})
         self.assertEqual(self.api("GET", "/openapi.json"), SPEC)
@@ -127,7 +127,7 @@ class HttpApi(unittest.TestCase):
                     "sync_interval_ms": 70, "compression": "lz4", "segment_bytes": 1 << 21, "retention_ms": 1 << 40,
                     "retention_bytes": 1 << 33, "cleanup_policy": "compact,delete", "min_compaction_lag_ms": 5,
                     "max_compaction_lag_ms": 600000, "tombstone_retention_ms": 9000, "dirty_percent": 30}
-        self.assertEqual(settings.keys(), SPEC["components"]["schemas"]["TopicSettings"]["properties"].keys())
+        self.assertEqual(settings.keys() | {"table"}, SPEC["components"]["schemas"]["TopicSettings"]["properties"].keys())
         self.assertLessEqual(settings.items(), self.create("admin", **settings).items())
         self.assertEqual(self.api("POST", "/topics", {"topic": "admin"}, 409)["error"]["code"], "exists")
         change = {"partition_count": 3, "retention_ms": 0, "sync": "always"}
@@ -187,6 +187,115 @@ class HttpApi(unittest.TestCase):
             self.api("DELETE", "/topics/tail")
             self.assertEqual([event["error"]["code"] for event in events], ["not_found"])
         self.assertEqual(curl.returncode, 0)
+
+    def test_table_keys(self):
+        """http: keys are written on conditions, read at every level, counted and deleted"""
+        self.assertEqual(self.create("users", partition_count=3, table={"memory_bytes": 1 << 26})["table"],
+                         {"partitioner": "tagged", "memory_bytes": 1 << 26, "indexes": ""})
+        path = "/tables/users/keys/a/b%20c"
+        self.api("GET", path, status=404)
+        self.api("PUT", path, {"value": "0", "if": "present"}, 409)
+        first = self.api("PUT", path, {"value": "1", "if": "absent"})
+        self.assertGreaterEqual(first["replicas_durable"], 2)
+        self.api("PUT", path, {"value": "0", "if": "absent"}, 409)
+        second = self.api("PUT", path, {"value": "2", "if_version": first["offset"]}, node=2)
+        self.api("PUT", path, {"value": "0", "if_version": first["offset"]}, 409)
+        self.api("DELETE", f"{path}?if_version={first['offset']}", status=409)
+        for node, query in enumerate(("", "level=quorum", f"level=local&offset_end={second['offset_end']}"), 1):
+            self.assertEqual(self.api("GET", f"{path}?{query}", node=node),
+                             {"key": "a/b c", "value": "2", "partition": second["partition"], "version": second["offset"]})
+        self.assertEqual([self.api("DELETE", path)["records"] for _ in range(2)], [1, 0])
+        binary = {"value": encoded(b"\xff\0"), "value_encoding": "base64"}
+        self.api("PUT", "/tables/users/keys/00Ff?encoding=hex", binary)
+        self.assertLessEqual({"key": encoded(b"\0\xff"), **binary}.items(), self.api("GET", "/tables/users/keys")["entries"][0].items())
+        self.assertEqual([self.api("POST", "/tables/users/increment", {"key": "n", **more})["sum"]
+                          for more in ({}, {"amount": 10}, {"amount": -1})], [1, 11, 10])
+        self.api("PUT", path, {"value": "short-lived", "ttl_ms": 50})
+        harness.wait_for("the key expires", lambda: self.curl("/api/v1" + path)[0] == 404)
+        self.assertEqual(self.api("PATCH", "/topics/users", {"table": {"indexes": "age:number"}})["table"]["memory_bytes"], 1 << 26)
+        self.assertNotIn("table", self.api("PATCH", "/topics/users", {"table": False}))
+
+    def test_table_scans(self):
+        """http: batches are atomic, and scans merge partitions, use indexes and continue page by page"""
+        def keys(query):
+            found, after = [], ""
+            while after is not None:
+                page = self.api("GET", f"/tables/people/keys?{query}{after}")
+                found.append("".join(entry["key"] for entry in page["entries"]))
+                after = f"&after={page['next']}" if "next" in page else None
+            return found
+
+        def batch(changes, status=200):
+            return self.api("POST", "/tables/people/batch", {"changes": changes}, status)
+
+        self.create("people", partition_count=3, table={"indexes": "age:number"})
+        receipts = [batch([{"key": key, "value": json.dumps({"age": 12 - index})}]) for index, key in enumerate("abcdefg")]
+        self.assertGreater(len({receipt["partition"] for receipt in receipts}), 1)
+        self.assertEqual(self.api("GET", "/tables/people")["keys"], 7)
+        for query, pages in (("limit=3", ["abc", "def", "g"]), ("backward=1&limit=4", ["gfed", "cba"]), ("first=b&end=e", ["bcd"]),
+                             ("prefix=63&encoding=hex", ["c"]), ("index=age&first=8&limit=3", ["edc", "ba"])):
+            self.assertEqual(keys(query), pages, query)
+        self.assertNotIn("value", self.api("GET", "/tables/people/keys?keys_only=1")["entries"][0])
+        self.assertIn("partition", batch([{"key": key, "delete": True} for key in "abcdefg"], 400)["error"]["message"])
+        batch([{"key": "{a}1", "value": "x"}, {"key": "a", "delete": True, "if_version": 99}], 409)
+        self.assertEqual(keys(""), ["abcdefg"])
+        self.assertEqual(batch([{"key": "{a}1", "value": "x" * 600000}, {"key": "a", "delete": True}])["records"], 2)
+        for key in ("{b}2", "{c}3"):
+            batch([{"key": key, "value": "x" * 600000}])
+        self.assertEqual(keys(""), ["bcdefg{a}1{b}2", "{c}3"])  # A page is limited in size.
+
+    def test_table_watch(self):
+        """http: a watch streams the changes of a range, and resumes from the ID of an event"""
+        def watch(query="", header=""):
+            status, connection = self.tail(f"/tables/flags/watch?prefix=f{query}", 2, header)
+            self.assertEqual(status, 200)
+            lines = self.enterContext(connection.makefile("rb"))
+            return ((json.loads(line[6:]), next(lines)[4:].decode().strip()) for line in lines if line.startswith(b"data: "))
+
+        def take(events, count):
+            return sorted((next(events)[0]["key"] for _ in range(count)))
+
+        self.create("flags", partition_count=2, table={})
+        self.api("PUT", "/tables/flags/keys/f0", {"value": "old"})
+        before = self.api("GET", "/tables/flags")["position"]
+        events = watch()
+        self.api("PUT", "/tables/flags/keys/other", {"value": "x"})
+        receipt = self.api("PUT", "/tables/flags/keys/f1", {"value": "x\n\ndata: {}"})
+        change, position = next(events)
+        self.assertEqual(change, {"key": "f1", "value": "x\n\ndata: {}", "partition": receipt["partition"], "version": receipt["offset"]})
+        self.api("PUT", "/tables/flags/keys/f2", {"value": "x"})
+        self.assertEqual(take(watch("&from=start"), 3), ["f0", "f1", "f2"])
+        self.assertEqual(take(watch(f"&from={before}"), 2), ["f1", "f2"])
+        self.assertEqual(take(watch("&from=start", f"Last-Event-ID: {position}\r\n"), 1), ["f2"])
+        self.assertEqual(take(events, 1), ["f2"])
+        self.api("DELETE", "/tables/flags/keys/f0")
+        self.assertIsNone(next(events)[0]["value"])
+        self.api("DELETE", "/topics/flags")
+        self.assertEqual([event["error"]["code"] for event, _ in events], ["not_found"])
+
+    def test_table_hostile_requests(self):
+        """http: malformed and oversized table requests get an error and change nothing"""
+        self.create("strict", partition_count=2, table={})
+        self.create("plain")
+        for body in (b"", b"{", {}, {"value": None}, {"value": "x", "delete": True}, {"value": "x", "if": "absent", "if_version": 0},
+                     {"value": "x", "if_verison": 1}, {"value": "x", "ttl_ms": -1}, {"value": "x", "if": "never"}):
+            self.api("PUT", "/tables/strict/keys/k", body, 400)
+        self.api("PUT", "/tables/strict/keys/k?if_version=1", {"value": "x"}, 400)
+        self.api("DELETE", "/tables/strict/keys/k", {"if_version": 1}, 400)
+        for changes in (None, [], 1, [1], [[1]], [{"value": "x"}], [{"key": "k", "value": "x"}, {"key": "k"}]):
+            self.api("POST", "/tables/strict/batch", {"changes": changes}, 400)
+        for changes in ([{"key": "k", "value": ""}] * 1001, [{"key": "k" * 70000, "value": ""}]):
+            self.api("POST", "/tables/strict/batch", {"changes": changes}, 413)
+        for body in ({}, {"key": "k", "amount": 0.5}, {"key": "k", "amount": "1"}, {"key": "k", "amount": 1e19}):
+            self.api("POST", "/tables/strict/increment", body, 400)
+        for path in ("plain/keys", "strict/keys/k?level=best", "strict/keys/abc?encoding=hex", "strict/keys?after=zz", "strict/keys?limit=0",
+                     "strict/watch?from=1", "strict/watch?from=1,2,3", "strict/watch?from=0,-9", "strict/watch?from=", "strict/watch?index=i"):
+            self.api("GET", "/tables/" + path, status=400)
+        for path in ("missing", "strict/keys?index=missing"):
+            self.api("GET", "/tables/" + path, status=404)
+        for table in (True, {"indexes": "a:b"}, {"partitioner": "x"}, {"size": 1}):
+            self.api("POST", "/topics", {"topic": "t", "table": table}, 400)
+        self.assertEqual(self.api("GET", "/tables/strict/keys"), {"entries": []})
 
     def test_groups(self):
         """http: groups are reset, listed with their lag, and deleted"""

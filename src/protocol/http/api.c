@@ -13,6 +13,7 @@
 #include "io/io.h"
 #include "protocol/http/body.h"
 #include "protocol/http/records.h"
+#include "record/partitioner.h"
 #include "transport/http_client.h"
 
 enum {
@@ -39,7 +40,7 @@ enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *re
     }
     request->client = api->client;
     (void)pthread_mutex_unlock(&api->lock);
-    bool has_body = strcmp(request->method, "POST") == 0 || strcmp(request->method, "PATCH") == 0;
+    bool has_body = request->method[0] == 'P'; /* POST, PUT or PATCH. */
     return err == PYR_OK && has_body ? body_parse(request, reterr) : err;
 }
 
@@ -224,6 +225,29 @@ static const struct setting {
     {SETTING(dirty_percent), NULL, 0, 0},
 };
 
+/* Apply the field "table" of @body, which is an object of table settings or false. */
+static void table_settings_take(cJSON *body,
+                                struct wire_settings *settings,
+                                struct pyr_error *error)
+{
+    cJSON *table = body_take(body, "table", cJSON_Object | cJSON_False, error);
+    if (!cJSON_IsObject(table)) {
+        settings->table = table ? WIRE_TABLE_OFF : settings->table;
+        return;
+    }
+    int64_t partitioner =
+        body_take_choice(table, "partitioner", partitioner_names, PARTITIONER_COUNT, error);
+    int64_t memory_bytes = body_take_int(table, "memory_bytes", BODY_NATURAL, error);
+    const char *indexes = cJSON_GetStringValue(body_take(table, "indexes", cJSON_String, error));
+    settings->table = WIRE_TABLE_ON;
+    settings->table_partitioner =
+        partitioner < 0 ? settings->table_partitioner : (uint8_t)partitioner;
+    settings->table_memory_bytes =
+        memory_bytes < 0 ? settings->table_memory_bytes : (uint64_t)memory_bytes;
+    settings->table_indexes = indexes ? bytes_of_text(indexes) : settings->table_indexes;
+    (void)body_finish(table, error);
+}
+
 /* Apply the rest of @body to @settings. Return the partition count, or 0 if it is not given. */
 static uint32_t settings_take(cJSON *body, struct wire_settings *settings, struct pyr_error *error)
 {
@@ -243,6 +267,7 @@ static uint32_t settings_take(cJSON *body, struct wire_settings *settings, struc
             memcpy((char *)settings + row->offset, from, row->bytes);
         }
     }
+    table_settings_take(body, settings, error);
     int64_t count =
         body_take_int(body, "partition_count", (struct parse_range){1, WIRE_PARTITIONS_MAX}, error);
     return count > 0 ? (uint32_t)count : 0;

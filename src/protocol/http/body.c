@@ -145,8 +145,9 @@ struct bytes body_take_bytes(cJSON *object, const char *name, struct pyr_error *
 enum pyr_err body_finish(const cJSON *object, struct pyr_error *error)
 {
     if (!cJSON_IsObject(object)) {
-        reject(error, "records", "each record and each header must be an object");
-        return error->code;
+        return error->code ? error->code
+                           : err_set(error, PYR_ERR_INVALID,
+                                     "each element of an array in the body must be an object");
     }
     for (const cJSON *field = object->child; field; field = field->next) {
         if (field->string[0] != '\0') {

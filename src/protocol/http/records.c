@@ -59,6 +59,18 @@ static void upload_add(struct upload *upload, cJSON *object, struct pyr_error *e
     (void)body_finish(object, error);
 }
 
+void records_put_receipt(FILE *out, const char *topic, const struct pyr_receipt *receipt)
+{
+    json_open_object(out, "topic", topic);
+    (void)fprintf(out,
+                  ",\"partition\":%" PRIu32 ",\"records\":%" PRId64 ",\"offset\":%" PRId64
+                  ",\"offset_end\":%" PRId64 ",\"epoch\":\"%" PRId32 ".%" PRId32
+                  "\",\"replicas_in_memory\":%" PRIu32 ",\"replicas_durable\":%" PRIu32 "}\n",
+                  receipt->partition, receipt->offset_end - receipt->offset, receipt->offset,
+                  receipt->offset_end, receipt->epoch / EPOCH_NODES, receipt->epoch % EPOCH_NODES,
+                  receipt->replicas_in_memory, receipt->replicas_durable);
+}
+
 enum pyr_err records_produce(struct http_request *request, struct pyr_error *reterr)
 {
     cJSON *body = request->state;
@@ -87,14 +99,7 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
     err = err ? err : pyr_producer_append_if(producer, &append, &receipt, reterr);
     pyr_producer_close(producer);
     free(upload);
-    json_open_object(request->out, "topic", request->args[0]);
-    (void)fprintf(request->out,
-                  ",\"partition\":%" PRIu32 ",\"records\":%zu,\"offset\":%" PRId64
-                  ",\"offset_end\":%" PRId64 ",\"epoch\":\"%" PRId32 ".%" PRId32
-                  "\",\"replicas_in_memory\":%" PRIu32 ",\"replicas_durable\":%" PRIu32 "}\n",
-                  receipt.partition, append.record_count, receipt.offset, receipt.offset_end,
-                  receipt.epoch / EPOCH_NODES, receipt.epoch % EPOCH_NODES,
-                  receipt.replicas_in_memory, receipt.replicas_durable);
+    records_put_receipt(request->out, request->args[0], &receipt);
     return err;
 }
 
@@ -245,6 +250,14 @@ enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reter
                : err_set(reterr, PYR_ERR_TIMEOUT, "the partition's leader does not respond");
 }
 
+bool records_end_stream(FILE *out, const struct pyr_error *error)
+{
+    (void)fputs("event: failure\ndata: ", out);
+    http_put_error(out, error);
+    (void)fputs("\n", out);
+    return false;
+}
+
 static bool tail_next(struct http_request *request)
 {
     struct pyr_batch batch = {.record_count = 0};
@@ -253,10 +266,7 @@ static bool tail_next(struct http_request *request)
     if (err == PYR_ERR_TIMEOUT) {
         (void)fputs(":\n\n", request->out); /* A comment, which keeps the connection active. */
     } else if (err != PYR_OK) {
-        (void)fputs("event: failure\ndata: ", request->out);
-        http_put_error(request->out, &error);
-        (void)fputs("\n", request->out);
-        return false;
+        return records_end_stream(request->out, &error);
     } else if (batch.gap != PYR_GAP_NONE) {
         (void)fprintf(request->out,
                       "event: gap\ndata: {\"partition\":%" PRIu32 ",\"offset\":%" PRId64

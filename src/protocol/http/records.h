@@ -16,4 +16,10 @@ enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reter
 /** Stream a topic's records as server-sent events. */
 enum pyr_err records_tail(struct http_request *request, struct pyr_error *reterr);
 
+/** Write the @receipt of an append to @topic as JSON. */
+void records_put_receipt(FILE *out, const char *topic, const struct pyr_receipt *receipt);
+
+/** Write @error as the last server-sent event of a stream. Return false, for `next` to return. */
+bool records_end_stream(FILE *out, const struct pyr_error *error);
+
 #endif /* HTTP_RECORDS_H */

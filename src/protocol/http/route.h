@@ -28,6 +28,7 @@ struct http_request {
     const char *path;                /* Percent-encoded, without the query. */
     const char *args[HTTP_ARGS_MAX]; /* The decoded {x} parts of the path. */
     struct bytes body;
+    const char *last_event_id; /* The header with which a client resumes a stream, or NULL. */
     void *ctx;                 /* The context of the route's table. */
     struct pyr_client *client; /* For the routes of the API: a client of the cluster. */
 

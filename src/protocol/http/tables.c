@@ -1,0 +1,426 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "protocol/http/tables.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "pyralog.h"
+
+#include "admin/describe.h"
+#include "admin/json.h"
+#include "base/limits.h"
+#include "protocol/http/api.h"
+#include "protocol/http/body.h"
+#include "protocol/http/records.h"
+
+enum {
+    ENTRIES_MAX = 1000, /* In one batch of changes, or one page of a scan. */
+    PAGE_BYTES = MIB,   /* A page ends after the entry that exceeds this. */
+    EVENTS_BYTES = 32 * KIB,
+    WATCH_POLL_MS = 500,
+    WATCH_PARTITIONS_MAX = 128, /* Each partition occupies one of the client's calls. */
+};
+
+/* The `state` of a request. */
+struct table_request {
+    cJSON *body;
+    struct pyr_kv *kv;
+    struct pyr_kv_info info;
+    struct pyr_kv_reader *reader;
+    struct pyr_kv_watch *watch;
+    bool is_hex; /* The keys in the URL are hexadecimal. */
+    size_t decoded_bytes;
+    uint8_t decoded[HTTP_TARGET_BYTES_MAX / 2];
+};
+
+static void table_request_release(void *state)
+{
+    struct table_request *table = state;
+    pyr_kv_watch_close(table->watch);
+    pyr_kv_reader_close(table->reader);
+    pyr_kv_close(table->kv);
+    cJSON_Delete(table->body);
+    free(table);
+}
+
+/* Parse the query parameter @name, whose default is the first of its @count @choices. */
+static enum pyr_err query_choice(const struct http_request *request,
+                                 const char *name,
+                                 const char *const *choices,
+                                 size_t count,
+                                 size_t *ret_index,
+                                 struct pyr_error *reterr)
+{
+    const char *text = http_query(request, name);
+    if (parse_choice(text ? text : choices[0], choices, count, ret_index, reterr) != PYR_OK) {
+        err_wrap(reterr, "query parameter '%s'", name);
+        return PYR_ERR_INVALID;
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err query_level(const struct http_request *request,
+                                enum pyr_level *ret_level,
+                                struct pyr_error *reterr)
+{
+    static const char *const levels[] = {"leader", "local", "quorum"};
+    size_t index = 0;
+    enum pyr_err err = query_choice(request, "level", levels, 3, &index, reterr);
+    *ret_level = (enum pyr_level)index;
+    return err;
+}
+
+enum pyr_err http_table_prepare(struct http_request *request, struct pyr_error *reterr)
+{
+    static const char *const encodings[] = {"utf8", "hex"};
+    enum pyr_err err = http_api_prepare(request, reterr);
+    struct table_request *table = err ? NULL : calloc(1, sizeof *table);
+    if (!table) {
+        return err ? err : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the request");
+    }
+    table->body = request->state;
+    request->state = table;
+    request->release = table_request_release;
+    struct pyr_kv_options options;
+    pyr_kv_options_init(&options);
+    size_t encoding = 0;
+    err = query_choice(request, "encoding", encodings, 2, &encoding, reterr);
+    table->is_hex = encoding == 1;
+    err = err ? err : query_level(request, &options.level, reterr);
+    err =
+        err ? err : pyr_kv_connect(request->client, request->args[0], &options, &table->kv, reterr);
+    err = err ? err : pyr_kv_reader_open(table->kv, &table->reader, reterr);
+    if (err == PYR_OK) {
+        pyr_kv_describe(table->kv, &table->info);
+        reterr->code = PYR_OK; /* The handlers collect errors as body.h describes. */
+    }
+    return err;
+}
+
+/* Return the bytes that @text, a part of the URL or NULL, stands for. */
+static struct pyr_kv_key url_key(struct table_request *table,
+                                 const char *text,
+                                 bool is_hex,
+                                 struct pyr_error *error)
+{
+    size_t digits = text ? strlen(text) : 0;
+    if (!text || !is_hex) {
+        return (struct pyr_kv_key){text, digits};
+    }
+    if (digits % 2 != 0 || strspn(text, "0123456789abcdefABCDEF") != digits) {
+        (void)err_set(error, PYR_ERR_INVALID, "'%.64s' is not a hexadecimal string", text);
+    }
+    const struct pyr_kv_key key = {table->decoded + table->decoded_bytes, digits / 2};
+    for (size_t at = 0; at + 1 < digits; at += 2) {
+        table->decoded[table->decoded_bytes++] =
+            (uint8_t)strtol((const char[]){text[at], text[at + 1], '\0'}, NULL, 16);
+    }
+    return key;
+}
+
+static struct pyr_kv_range query_range(const struct http_request *request, struct pyr_error *error)
+{
+    struct table_request *table = request->state;
+    struct pyr_kv_range range = {.index = http_query(request, "index")};
+    range.prefix = url_key(table, http_query(request, "prefix"), table->is_hex, error);
+    range.first = url_key(table, http_query(request, "first"), table->is_hex, error);
+    range.end = url_key(table, http_query(request, "end"), table->is_hex, error);
+    range.after = url_key(table, http_query(request, "after"), true, error);
+    return range;
+}
+
+/* -- Reading -- */
+
+static enum pyr_err get_table(struct http_request *request, struct pyr_error *reterr)
+{
+    const struct table_request *table = request->state;
+    struct pyr_kv_stat sum = {0};
+    enum pyr_err err = PYR_OK;
+    json_open_object(request->out, "table", request->args[0]);
+    (void)fputs(",\"position\":\"", request->out);
+    for (uint32_t partition = 0; partition < table->info.partitions && !err; partition++) {
+        struct pyr_kv_stat stat = {0};
+        err = pyr_kv_partition_stat(table->kv, partition, &stat, reterr);
+        (void)fprintf(request->out, "%s%" PRId64, partition > 0 ? "," : "", stat.version_end);
+        sum.keys += stat.keys;
+        sum.bytes += stat.bytes;
+        sum.bytes_max += stat.bytes_max;
+    }
+    (void)fprintf(request->out,
+                  "\",\"keys\":%" PRIu64 ",\"memory_bytes\":%" PRIu64
+                  ",\"memory_bytes_max\":%" PRIu64 "}\n",
+                  sum.keys, sum.bytes, sum.bytes_max);
+    return err;
+}
+
+static enum pyr_err get_key(struct http_request *request, struct pyr_error *reterr)
+{
+    struct table_request *table = request->state;
+    struct pyr_kv_key key = url_key(table, request->args[1], table->is_hex, reterr);
+    struct pyr_receipt seen = {.partition = pyr_kv_partition(table->kv, key.data, key.bytes)};
+    struct pyr_kv_read_options options = {.min_versions = &seen, .min_version_count = 1};
+    struct pyr_kv_entry entry;
+    enum pyr_err err = reterr->code;
+    err = err ? err : query_level(request, &options.level, reterr);
+    err = err ? err : http_query_int(request, "offset_end", 0, INT64_MAX, &seen.offset_end, reterr);
+    pyr_kv_reader_set_options(table->reader, &options);
+    err = err ? err : pyr_kv_get(table->reader, key.data, key.bytes, &entry, reterr);
+    if (err == PYR_OK) {
+        table_put_entry(request->out, &entry, seen.partition, true);
+        (void)fputs("\n", request->out);
+    }
+    pyr_kv_release(table->reader);
+    return err;
+}
+
+static enum pyr_err scan_keys(struct http_request *request, struct pyr_error *reterr)
+{
+    struct table_request *table = request->state;
+    struct pyr_kv_range range = query_range(request, reterr);
+    int64_t limit = 100;
+    int64_t is_backward = 0;
+    int64_t is_keys_only = 0;
+    enum pyr_err err = reterr->code;
+    err = err ? err : http_query_int(request, "limit", 1, ENTRIES_MAX, &limit, reterr);
+    err = err ? err : http_query_int(request, "backward", 0, 1, &is_backward, reterr);
+    err = err ? err : http_query_int(request, "keys_only", 0, 1, &is_keys_only, reterr);
+    range.limit = (uint64_t)limit;
+    range.is_backward = is_backward;
+    range.is_keys_only = is_keys_only;
+    err = err ? err : pyr_kv_scan(table->reader, &range, reterr);
+    struct pyr_kv_entry entry;
+    int64_t count = 0;
+    size_t bytes = 0;
+    bool is_full = false;
+    (void)fputs("{\"entries\":[", request->out);
+    while (err == PYR_OK && !is_full && pyr_kv_next(table->reader, &entry)) {
+        (void)fputs(count++ > 0 ? "," : "", request->out);
+        table_put_entry(request->out, &entry,
+                        pyr_kv_partition(table->kv, entry.key, entry.key_bytes), !is_keys_only);
+        bytes += entry.key_bytes + entry.value_bytes;
+        is_full = count == limit || bytes >= PAGE_BYTES;
+    }
+    struct pyr_kv_key next = is_full ? pyr_kv_scan_position(table->reader) : (struct pyr_kv_key){0};
+    (void)fputs(is_full ? "],\"next\":\"" : "]", request->out);
+    for (size_t at = 0; at < next.bytes; at++) {
+        (void)fprintf(request->out, "%02x", ((const uint8_t *)next.data)[at]);
+    }
+    (void)fputs(is_full ? "\"}\n" : "}\n", request->out);
+    err = err ? err : pyr_kv_scan_error(table->reader, reterr);
+    /* Give the pages back now: the client may take long to read the response. */
+    pyr_kv_release(table->reader);
+    return err;
+}
+
+/* -- Writing -- */
+
+/* Read a put or a delete of @key from the fields of @object. */
+static struct pyr_kv_write change_take(cJSON *object, struct bytes key, struct pyr_error *error)
+{
+    static const char *const conditions[] = {"absent", "present"};
+    struct bytes value = body_take_bytes(object, "value", error);
+    bool is_delete = cJSON_IsTrue(body_take(object, "delete", cJSON_True | cJSON_False, error));
+    int64_t ttl_ms = body_take_int(object, "ttl_ms", BODY_NATURAL, error);
+    int64_t choice = body_take_choice(object, "if", conditions, 2, error);
+    int64_t version = body_take_int(object, "if_version", BODY_NATURAL, error);
+    const char *problem = !key.data                     ? "needs a key"
+                          : is_delete == !!value.data   ? "needs either a value or \"delete\": true"
+                          : choice >= 0 && version >= 0 ? "cannot have both 'if' and 'if_version'"
+                                                        : NULL;
+    if (body_finish(object, error) == PYR_OK && problem) {
+        (void)err_set(error, PYR_ERR_INVALID, "a change %s", problem);
+    }
+    return (struct pyr_kv_write){
+        .key = key.data,
+        .key_bytes = key.count,
+        .value = value.data,
+        .value_bytes = value.count,
+        .ttl_ms = ttl_ms > 0 ? ttl_ms : 0,
+        .condition =
+            version >= 0 ? PYR_KV_IF_VERSION : (enum pyr_kv_condition)(PYR_KV_IF_ABSENT + choice),
+        .version = version};
+}
+
+/* Unless @reterr already has an error, write the @count @changes and respond with the receipt. */
+static enum pyr_err changes_write(struct http_request *request,
+                                  const struct pyr_kv_write *changes,
+                                  size_t count,
+                                  struct pyr_error *reterr)
+{
+    const struct table_request *table = request->state;
+    struct pyr_receipt receipt = {.offset = 0};
+    enum pyr_err err = reterr->code;
+    err = err ? err : pyr_kv_write(table->kv, changes, count, &receipt, reterr);
+    records_put_receipt(request->out, request->args[0], &receipt);
+    return err;
+}
+
+static enum pyr_err put_key(struct http_request *request, struct pyr_error *reterr)
+{
+    struct table_request *table = request->state;
+    struct pyr_kv_key key = url_key(table, request->args[1], table->is_hex, reterr);
+    struct pyr_kv_write change =
+        change_take(table->body, (struct bytes){key.data, key.bytes}, reterr);
+    if (http_query(request, "if_version")) { /* Ignoring it would make the write unconditional. */
+        return err_set(reterr, PYR_ERR_INVALID, "give if_version in the body, not in the URL");
+    }
+    return changes_write(request, &change, 1, reterr);
+}
+
+static enum pyr_err delete_key(struct http_request *request, struct pyr_error *reterr)
+{
+    struct table_request *table = request->state;
+    struct pyr_kv_key key = url_key(table, request->args[1], table->is_hex, reterr);
+    struct pyr_kv_write change = {.key = key.data, .key_bytes = key.bytes, .version = -1};
+    if (request->body.count > 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "a DELETE has no body; give if_version in the URL");
+    }
+    enum pyr_err err = http_query_int(request, "if_version", 0, INT64_MAX, &change.version, reterr);
+    change.condition = change.version >= 0 ? PYR_KV_IF_VERSION : PYR_KV_ALWAYS;
+    return err ? err : changes_write(request, &change, 1, reterr);
+}
+
+static enum pyr_err write_batch(struct http_request *request, struct pyr_error *reterr)
+{
+    const struct table_request *table = request->state;
+    const cJSON *list = body_take(table->body, "changes", cJSON_Array, reterr);
+    size_t count = (size_t)cJSON_GetArraySize(list);
+    if (body_finish(table->body, reterr) != PYR_OK) {
+        return reterr->code;
+    }
+    if (count == 0 || count > ENTRIES_MAX) {
+        return err_set(reterr, count == 0 ? PYR_ERR_INVALID : PYR_ERR_TOO_LARGE,
+                       "field 'changes': a batch has 1 to %d changes", ENTRIES_MAX);
+    }
+    struct pyr_kv_write *changes = calloc(count, sizeof *changes);
+    if (!changes) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the changes");
+    }
+    struct pyr_kv_write *change = changes;
+    for (cJSON *object = list->child; object; object = object->next) {
+        *change++ = change_take(object, body_take_bytes(object, "key", reterr), reterr);
+    }
+    enum pyr_err err = changes_write(request, changes, count, reterr);
+    free(changes);
+    return err;
+}
+
+static enum pyr_err increment_key(struct http_request *request, struct pyr_error *reterr)
+{
+    const struct table_request *table = request->state;
+    const struct parse_range range = {-BODY_NATURAL.max, BODY_NATURAL.max};
+    bool has_amount = cJSON_IsNumber(cJSON_GetObjectItemCaseSensitive(table->body, "amount"));
+    int64_t amount = body_take_int(table->body, "amount", range, reterr);
+    struct bytes key = body_take_bytes(table->body, "key", reterr);
+    int64_t sum = 0;
+    enum pyr_err err = body_finish(table->body, reterr);
+    if (err == PYR_OK && !key.data) {
+        return err_set(reterr, PYR_ERR_INVALID, "field 'key': a string is required");
+    }
+    amount = has_amount ? amount : 1;
+    err = err ? err : pyr_kv_add(table->kv, key.data, key.count, amount, &sum, reterr);
+    (void)fprintf(request->out, "{\"sum\":%" PRId64 "}\n", sum);
+    return err;
+}
+
+/* -- Watching -- */
+
+/* End an event with its ID, which is the position from which the watch would resume. */
+static void event_finish(FILE *out, const struct table_request *table)
+{
+    const int64_t *position = pyr_kv_watch_position(table->watch);
+    for (uint32_t partition = 0; partition < table->info.partitions; partition++) {
+        (void)fprintf(out, "%s%" PRId64, partition > 0 ? "," : "id: ", position[partition]);
+    }
+    (void)fputs("\n\n", out);
+}
+
+static bool watch_stream_next(struct http_request *request)
+{
+    const struct table_request *table = request->state;
+    struct pyr_record change;
+    struct pyr_error error;
+    enum pyr_err err = PYR_OK;
+    for (size_t bytes = 0; err == PYR_OK && bytes < EVENTS_BYTES; bytes += sizeof change) {
+        err = pyr_kv_watch_next(table->watch, bytes == 0 ? WATCH_POLL_MS : 0, &change, &error);
+        if (err == PYR_OK) {
+            const struct pyr_kv_entry entry = {change.key, change.key_bytes, change.value,
+                                               change.value_bytes, change.offset};
+            (void)fputs("data: ", request->out);
+            table_put_entry(request->out, &entry, pyr_kv_watch_partition(table->watch), true);
+            (void)fputs("\n", request->out);
+            bytes += entry.key_bytes + entry.value_bytes;
+            event_finish(request->out, table);
+        } else if (err == PYR_ERR_TIMEOUT && bytes == 0) {
+            event_finish(request->out, table); /* This also keeps the connection active. */
+        }
+    }
+    return err == PYR_OK || err == PYR_ERR_TIMEOUT || records_end_stream(request->out, &error);
+}
+
+/* Parse the position @text into @versions, one for each of the @count partitions. */
+static enum pyr_err position_parse(const char *text,
+                                   int64_t *versions,
+                                   uint32_t count,
+                                   struct pyr_error *reterr)
+{
+    const char *at = text;
+    for (uint32_t partition = 0; partition < count; partition++) {
+        char *end = NULL;
+        versions[partition] = strtoll(at, &end, 10);
+        if (end == at || versions[partition] < PYR_READ_FIRST ||
+            *end != (partition + 1 < count ? ',' : '\0')) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "the position '%.64s' is not 'start' or a list of %" PRIu32
+                           " versions, one for each partition",
+                           text, count);
+        }
+        at = end + 1;
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err watch_table(struct http_request *request, struct pyr_error *reterr)
+{
+    struct table_request *table = request->state;
+    const char *from =
+        request->last_event_id ? request->last_event_id : http_query(request, "from");
+    const struct pyr_kv_range range = query_range(request, reterr);
+    uint32_t count = table->info.partitions;
+    int64_t versions[WATCH_PARTITIONS_MAX];
+    enum pyr_err err = reterr->code;
+    if (count > WATCH_PARTITIONS_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "an HTTP watch can follow %d partitions; use pyralog kv watch",
+                       WATCH_PARTITIONS_MAX);
+    }
+    if (from && strcmp(from, "start") == 0) {
+        err =
+            err ? err : pyr_kv_watch_open(table->kv, &range, PYR_READ_FIRST, &table->watch, reterr);
+    } else {
+        err = err    ? err
+              : from ? position_parse(from, versions, count, reterr)
+                     : pyr_kv_versions(table->reader, versions, reterr);
+        err = err ? err
+                  : pyr_kv_watch_resume(table->kv, &range, versions, count, &table->watch, reterr);
+    }
+    if (err == PYR_OK) {
+        event_finish(request->out, table);
+        request->next = watch_stream_next;
+    }
+    return err;
+}
+
+/* test/cluster/test_http_api.py checks that this table and openapi.json agree. */
+const struct http_route http_table_routes[] = {
+    {"GET", "/api/v1/tables/{table}", HTTP_JSON, get_table, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/tables/{table}/keys", HTTP_JSON, scan_keys, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/tables/{table}/keys/{key...}", HTTP_JSON, get_key, HTTP_ROUTE_NORMAL},
+    {"PUT", "/api/v1/tables/{table}/keys/{key...}", HTTP_JSON, put_key, HTTP_ROUTE_NORMAL},
+    {"DELETE", "/api/v1/tables/{table}/keys/{key...}", HTTP_JSON, delete_key, HTTP_ROUTE_NORMAL},
+    {"POST", "/api/v1/tables/{table}/batch", HTTP_JSON, write_batch, HTTP_ROUTE_NORMAL},
+    {"POST", "/api/v1/tables/{table}/increment", HTTP_JSON, increment_key, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/tables/{table}/watch", "text/event-stream", watch_table, HTTP_ROUTE_LONG},
+    {.pattern = NULL},
+};

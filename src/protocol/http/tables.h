@@ -1,0 +1,17 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The part of the HTTP API that reads and writes served tables, under /api/v1/tables. Each request
+ * connects to its table through the API's shared client, so nothing is kept between requests.
+ */
+#ifndef HTTP_TABLES_H
+#define HTTP_TABLES_H
+
+#include "protocol/http/route.h"
+
+/* The context of these routes is a struct http_api. */
+extern const struct http_route http_table_routes[];
+
+/** Like http_api_prepare, and also connect to the table that the path of @request names. */
+MUST_CHECK enum pyr_err http_table_prepare(struct http_request *request, struct pyr_error *reterr);
+
+#endif /* HTTP_TABLES_H */
