@@ -11,6 +11,7 @@ import { overview } from "./overview.js";
 import { go, Page } from "./page.js";
 import { profiler } from "./profiler.js";
 import { slow } from "./slow.js";
+import { tables } from "./tables.js";
 import { topics } from "./topics.js";
 
 // `open` receives the Page and the remaining path segments. "g" and then `key` goes to the page.
@@ -18,6 +19,7 @@ const SECTIONS = [
   { name: "overview", title: "Overview", key: "o", open: overview },
   { name: "nodes", title: "Nodes", key: "n", open: nodes },
   { name: "topics", title: "Topics", key: "t", open: topics },
+  { name: "tables", title: "Tables", key: "b", open: tables },
   { name: "groups", title: "Consumer groups", key: "g", open: groups },
   { name: "health", title: "Health", key: "h", open: health },
   { name: "profiler", title: "Profiler", key: "p", open: profiler },
@@ -79,6 +81,8 @@ async function search() {
   for (const [section, key, kind] of [["topics", "topic", "Topic"], ["groups", "group", "Group"]]) {
     const found = await get(section).catch(() => ({ [section]: [] }));
     found[section].forEach((row) => targets.push([row[key], kind, section, row[key]]));
+    found[section].filter((row) => row.table)
+      .forEach((row) => targets.push([row[key], "Table", "tables", row[key]]));
     box.oninput();
   }
 }

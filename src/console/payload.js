@@ -56,7 +56,8 @@ function isJson(text) {
   }
 }
 
-function viewer(title, record, part) {
+/** Return the elements that show record[part]. A download is saved as `file`. */
+export function viewer(title, record, part, file) {
   if (record[part] == null) return [h("h2", title), h("pre.muted", "null")];
   const data = isBinary(record, part)
     ? fromBase64(record[part]) : new TextEncoder().encode(record[part]);
@@ -74,8 +75,7 @@ function viewer(title, record, part) {
   const choices = Object.keys(formats).map((format) => button(format, () => choose(format)));
   const download = button("Download", () => {
     const href = URL.createObjectURL(new Blob([data], { type: "application/octet-stream" }));
-    h("a", { href,
-      download: `${record.topic}-${record.partition}-${record.offset}.${part}` }).click();
+    h("a", { href, download: `${file}.${part}` }).click();
     URL.revokeObjectURL(href);
   });
   choose(isBinary(record, part) ? "Hex" : Object.keys(formats)[0]);
@@ -86,10 +86,11 @@ function viewer(title, record, part) {
 }
 
 export function showRecord(record) {
+  const file = `${record.topic}-${record.partition}-${record.offset}`;
   dialog("drawer", `Record ${integer(record.offset)} of ${record.topic}-${record.partition}`,
     facts([["Partition", record.partition], ["Offset", integer(record.offset)],
       ["Timestamp", time(record.timestamp_ms)]]),
-    viewer("Key", record, "key"), viewer("Value", record, "value"),
+    viewer("Key", record, "key", file), viewer("Value", record, "value", file),
     record.headers?.length > 0 && [h("h2", "Headers"), h(".pairs",
       facts(record.headers.map((header) => [preview(header, "key"), preview(header, "value")])))]);
 }

@@ -169,6 +169,53 @@ class Console(unittest.TestCase):
         search(mode="offset", offset="117", partition="1")
         expect([235, 237, 239])
 
+    def test_tables(self):
+        """a table is created and searched, and its keys are added, edited and deleted without losing a concurrent write"""
+        def put(number, age):
+            api(self.node, "tables/people/batch", {"changes": [{"key": f"user-{number:02}", "value": json.dumps({"name": f"User {number}", "age": age})}]})
+
+        def search(numbers, **values):
+            browser.fill("main form", **values)
+            browser.click("button", "Search")
+            self.wait_column(1, [f"user-{number:02}" for number in numbers])
+
+        browser = self.open("tables")
+        browser.wait_text(".empty", "No tables yet")
+        browser.click("button", "Create table")
+        self.submit(topic="people", partitions="2", indexes="age:number")
+        browser.wait_text("h1", "people")
+        for number in range(55):
+            put(number, 80 - number)
+        search(range(50))
+        browser.wait_text(".stat", "55")
+        self.capture("table")
+        browser.click("button", "Load more")
+        self.wait_column(1, [f"user-{number:02}" for number in range(50, 55)])
+        search([2, 1, 0], index="age", first="78")
+        browser.click("td", "user-01")
+        self.capture("table-key")
+        put(1, 79)
+        browser.click("dialog button", "Edit")
+        browser.fill("dialog form", value="stale")
+        browser.click("dialog form button", "Save")
+        browser.wait_text("dialog .problem", "user-01")
+        self.capture("table-edit")
+        browser = self.open("tables")
+        self.wait_column(1, ["people"])
+        self.capture("tables")
+        browser.click("td a", "people")
+        browser.click("button", "Add key")
+        self.submit(key=HOSTILE, value=HOSTILE)
+        browser.click("td", HOSTILE)
+        browser.click("dialog button", "Edit")
+        browser.fill("dialog form", value="edited")
+        browser.click("dialog form button", "Save")
+        browser.click("td", "edited")
+        browser.click("dialog button", "Delete")
+        browser.click("dialog form button", "Delete key")
+        self.wait_column(1, [f"user-{number:02}" for number in range(50)])
+        self.assertIsNone(browser.evaluate("window.hacked"))
+
     def test_tail_and_hostile_records(self):
         """the live tail shows hostile records as text, and the viewer keeps JSON and binary exact"""
         api(self.node, "topics", {"topic": "hostile", "partition_count": 1})
