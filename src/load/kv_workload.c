@@ -16,10 +16,14 @@
 #include "admin/format.h"
 #include "base/assert.h"
 #include "base/histogram.h"
+#include "base/time_units.h"
 #include "load/kv_mix.h"
 #include "load/preset.h"
 
 enum { FILL_BATCH = 1000, SHARE_OF_MEMORY = 4 };
+
+/* To read a value that is not in memory, a node reads the whole batch that wrote it. */
+#define FILL_SERVED_BYTES ((size_t)16 * 1024)
 
 #define NS_PER_SECOND UINT64_C(1000000000)
 
@@ -28,7 +32,9 @@ static const char *const op_names[LOAD_OP_COUNT] = {"get", "put", "insert", "sca
 struct kv_workload {
     const struct load_options *options;
     struct pyr_store *store;
+    struct pyr_client *client;
     struct pyr_kv *kv;
+    struct pyr_kv_info info;
     const uint8_t *filler;
     atomic_uint_fast64_t keys; /* The number of keys created so far. */
     uint64_t stop_ns;
@@ -79,47 +85,78 @@ struct fill_batch {
     struct pyr_kv_write writes[FILL_BATCH];
 };
 
+/* Check whether the table already has --keys keys, and store how many it has after the fill. */
+static enum pyr_err count_keys(struct kv_workload *workload,
+                               bool *ret_is_filled,
+                               struct pyr_error *reterr)
+{
+    uint64_t keys = 0;
+    enum pyr_err err = PYR_OK;
+    for (uint32_t partition = 0; partition < workload->info.partitions && !err; partition++) {
+        struct pyr_kv_stat stat = {0};
+        err = pyr_kv_partition_stat(workload->kv, partition, &stat, reterr);
+        keys += stat.keys;
+    }
+    *ret_is_filled = keys >= (uint64_t)workload->options->keys;
+    atomic_store(&workload->keys, *ret_is_filled ? keys : (uint64_t)workload->options->keys);
+    return err;
+}
+
+/* Write the keys that belong to @partition. A write cannot span partitions. */
+static enum pyr_err fill_partition(const struct kv_workload *workload,
+                                   uint32_t partition,
+                                   struct fill_batch *batch,
+                                   struct pyr_error *reterr)
+{
+    struct prng prng = prng_of((uint64_t)workload->options->seed + partition, 1);
+    uint64_t wanted = (uint64_t)workload->options->keys;
+    size_t bytes_max = workload->info.is_served ? FILL_SERVED_BYTES : SIZE_MAX;
+    enum pyr_err err = PYR_OK;
+    size_t count = 0;
+    size_t bytes = 0;
+    for (uint64_t number = 0; number < wanted && err == PYR_OK; number++) {
+        batch->writes[count] = write_of(workload, &prng, number, batch->keys[count]);
+        if (pyr_kv_partition(workload->kv, batch->keys[count], LOAD_KEY_BYTES) == partition) {
+            bytes += LOAD_KEY_BYTES + batch->writes[count++].value_bytes;
+        }
+        if (count == FILL_BATCH || bytes >= bytes_max || (count > 0 && number + 1 == wanted)) {
+            err = pyr_kv_write(workload->kv, batch->writes, count, NULL, reterr);
+            count = bytes = 0;
+        }
+    }
+    return err;
+}
+
 static enum pyr_err fill(struct kv_workload *workload, struct pyr_error *reterr)
 {
-    struct fill_batch *fill_batch = malloc(sizeof *fill_batch);
-    if (!fill_batch) {
+    struct fill_batch *batch = malloc(sizeof *batch);
+    if (!batch) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to fill the table");
     }
-    struct prng prng = prng_of((uint64_t)workload->options->seed, 1);
-    uint64_t wanted = (uint64_t)workload->options->keys;
-    struct pyr_kv_stat stat;
-    pyr_kv_stat(workload->kv, &stat);
-    uint64_t number = stat.keys >= wanted ? wanted : 0;
-    enum pyr_err err = PYR_OK;
-    while (number < wanted && err == PYR_OK) {
-        uint64_t count = wanted - number < FILL_BATCH ? wanted - number : FILL_BATCH;
-        for (uint64_t index = 0; index < count; index++) {
-            fill_batch->writes[index] =
-                write_of(workload, &prng, number + index, fill_batch->keys[index]);
-        }
-        err = pyr_kv_write(workload->kv, fill_batch->writes, (size_t)count, NULL, reterr);
-        number += count;
+    pyr_kv_describe(workload->kv, &workload->info);
+    bool is_filled = false;
+    enum pyr_err err = count_keys(workload, &is_filled, reterr);
+    for (uint32_t partition = 0; partition < workload->info.partitions && !is_filled && !err;
+         partition++) {
+        err = fill_partition(workload, partition, batch, reterr);
     }
-    free(fill_batch);
-    pyr_kv_stat(workload->kv, &stat);
-    atomic_store(&workload->keys, stat.keys > wanted ? stat.keys : wanted);
+    free(batch);
     return err;
 }
 
 /* -- The workload -- */
 
-static void scan(struct worker *worker, uint64_t number)
+static enum pyr_err scan(struct worker *worker, uint64_t number)
 {
     char key[LOAD_KEY_BYTES];
     load_key_put(number, key);
-    const struct pyr_kv_range range = {.first = {key, sizeof key}};
-    uint64_t left = 1 + prng_below(&worker->draw.prng, LOAD_SCAN_MAX);
-    if (pyr_kv_scan(worker->reader, &range, &worker->error) == PYR_OK) {
-        while (left > 0 && pyr_kv_next(worker->reader, NULL)) {
-            worker->scanned++;
-            left--;
-        }
+    const struct pyr_kv_range range = {.first = {key, sizeof key},
+                                       .limit = 1 + prng_below(&worker->draw.prng, LOAD_SCAN_MAX)};
+    enum pyr_err err = pyr_kv_scan(worker->reader, &range, &worker->error);
+    while (err == PYR_OK && pyr_kv_next(worker->reader, NULL)) {
+        worker->scanned++;
     }
+    return err ? err : pyr_kv_scan_error(worker->reader, &worker->error);
 }
 
 /* Transaction body: increment the first byte of the value at key @arg. */
@@ -148,12 +185,13 @@ static enum pyr_err run_op(struct worker *worker, enum load_op op)
                           ? atomic_fetch_add(&workload->keys, 1)
                           : load_next_key(&worker->draw, atomic_load(&workload->keys));
     struct pyr_kv_write write;
+    enum pyr_err err = PYR_OK;
     switch (op) {
     case LOAD_OP_GET:
         load_key_put(number, key);
-        if (pyr_kv_get(worker->reader, key, sizeof key, NULL, NULL) == PYR_OK ||
-            !workload->is_cache) {
-            return PYR_OK;
+        err = pyr_kv_get(worker->reader, key, sizeof key, NULL, &worker->error);
+        if (err != PYR_ERR_NOT_FOUND || !workload->is_cache) {
+            return err == PYR_ERR_NOT_FOUND ? PYR_OK : err; /* Its insert may still be running. */
         }
         write = write_of(workload, &worker->draw.prng, number, key);
         return pyr_kv_write(workload->kv, &write, 1, NULL, &worker->error);
@@ -162,8 +200,7 @@ static enum pyr_err run_op(struct worker *worker, enum load_op op)
         write = write_of(workload, &worker->draw.prng, number, key);
         return pyr_kv_write(workload->kv, &write, 1, NULL, &worker->error);
     case LOAD_OP_SCAN:
-        scan(worker, number);
-        return PYR_OK;
+        return scan(worker, number);
     case LOAD_OP_MODIFY:
     case LOAD_OP_COUNT:
         load_key_put(number, key);
@@ -324,6 +361,36 @@ static enum pyr_err open_table(struct kv_workload *workload, struct pyr_error *r
                : err;
 }
 
+/* Connect to the served table, and create it if it does not exist. */
+static enum pyr_err connect_table(struct kv_workload *workload, struct pyr_error *reterr)
+{
+    const struct load_options *options = workload->options;
+    struct pyr_client_options client;
+    pyr_client_options_init(&client);
+    client.name = "pyralog-load";
+    client.timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS);
+    struct pyr_topic_options topic;
+    pyr_topic_options_init(&topic);
+    topic.partitions = options->partitions > 0 ? (uint32_t)options->partitions : 1;
+    topic.sync = options->sync;
+    topic.sync_interval_ms = options->sync_interval_ms;
+    topic.table.is_enabled = true;
+    struct pyr_kv_options table;
+    pyr_kv_options_init(&table);
+    table.level = (enum pyr_level)options->level;
+    enum pyr_err err = pyr_client_open(options->cluster, &client, &workload->client, reterr);
+    err = err ? err : pyr_topic_create(workload->client, options->topic, &topic, reterr);
+    if (err == PYR_ERR_EXISTS && (options->sync_text || options->partitions > 0)) {
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "topic '%s' already exists; remove --sync and --partitions, or use another --topic",
+            options->topic);
+    }
+    return err == PYR_OK || err == PYR_ERR_EXISTS
+               ? pyr_kv_connect(workload->client, options->topic, &table, &workload->kv, reterr)
+               : err;
+}
+
 int load_table(const struct load_options *options)
 {
     struct pyr_error error = {.code = PYR_OK};
@@ -338,7 +405,7 @@ int load_table(const struct load_options *options)
         struct prng prng = prng_of((uint64_t)options->seed, 0);
         prng_fill(&prng, (struct bytes_mut){filler, filler_bytes});
         workload.filler = filler;
-        err = open_table(&workload, &error);
+        err = options->cluster ? connect_table(&workload, &error) : open_table(&workload, &error);
     }
     if (err == PYR_OK) {
         err = fill(&workload, &error);
@@ -351,6 +418,7 @@ int load_table(const struct load_options *options)
     }
     pyr_kv_close(workload.kv);
     pyr_store_close(workload.store);
+    pyr_client_close(workload.client);
     free(workers);
     free(filler);
     return err == PYR_OK ? 0 : args_fail(load_command(), &error);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog-load --table: runs a YCSB-style workload against an embedded table.
+ * pyralog-load --table: runs a YCSB-style workload against an embedded or served table.
  */
 #ifndef LOAD_KV_WORKLOAD_H
 #define LOAD_KV_WORKLOAD_H

@@ -116,12 +116,12 @@ static const struct args_option load_table[] = {
      "writes), "
      "b (95% reads), c (only reads), d (95% reads, mostly of new keys), e (95% scans), f (50% "
      "reads, 50% transactions), or mixed (50% reads, 25% writes, 25% scans)",
-     ARGS_CHOICE, FIELD(table), NAMES(table_names), .heading = "Table workloads, with --embedded:"},
+     ARGS_CHOICE, FIELD(table), NAMES(table_names), .heading = "Table workloads:"},
     {"skew", "NAME", "zipf", "key distribution: zipf (a few hot keys) or uniform", ARGS_CHOICE,
      FIELD(skew), NAMES(skew_names)},
     {"preset", "FILE", NULL,
-     "read store and table options from a file such as configs/tables/cache.json", ARGS_TEXT,
-     FIELD(preset)},
+     "with --embedded, read store and table options from a file such as configs/tables/cache.json",
+     ARGS_TEXT, FIELD(preset)},
     {"backend", "NAME", "auto", "I/O backend: auto, posix or uring", ARGS_CHOICE, FIELD(backend),
      NAMES(backend_names), .heading = "With --embedded or --demo:"},
     {"segment-bytes", "BYTES", NULL, "size of a segment file (default: 1 GiB)", ARGS_BYTES,
@@ -176,7 +176,7 @@ static const struct args_option load_table[] = {
 static const char *const load_usage[] = {
     "pyralog-load --embedded=DIR [--mode=append|read|mixed] [options]",
     "pyralog-load --cluster=ADDRESS [--mode=append|read|mixed] [options]",
-    "pyralog-load --embedded=DIR --table=MIX [options]",
+    "pyralog-load --embedded=DIR|--cluster=ADDRESS --table=MIX [options]",
     "pyralog-load --embedded=DIR|--cluster=ADDRESS --verify-against=FILE",
     "pyralog-load --compare A.json B.json [--fail-over=PERCENT] [--report=FILE.html]",
     "pyralog-load --demo [options]",
@@ -197,6 +197,7 @@ static const char *const load_examples[] = {
     "pyralog-load --embedded=/tmp/log --threads=64 --size=100B..4KiB --duration=10s",
     "pyralog-load --embedded=/tmp/log --mode=read --json",
     "pyralog-load --embedded=/tmp/table --table=b --threads=2 --sync=os",
+    "pyralog-load --cluster=127.0.0.1:9192 --topic=ycsb --table=a --threads=64",
     NULL,
 };
 
@@ -328,15 +329,19 @@ static enum pyr_err check_table_options(const struct load_options *options,
     bool has_log_options = options->mode != LOAD_MODE_APPEND ||
                            options->order != LOAD_ORDER_SEQUENTIAL || options->batch > 0 ||
                            options->async_max > 0 || options->rate > 0 || options->count > 0 ||
-                           options->warmup_ns > 0 || options->partitions > 0;
+                           options->warmup_ns > 0 || options->acks != CLIENT_ACKS_ALL;
     bool has_verify_options = options->must_verify || options->ack_file ||
                               options->verify_against || options->reports.count > 0 ||
                               options->baseline;
-    if (!options->dir || has_log_options || has_verify_options) {
-        return err_set(
-            reterr, PYR_ERR_INVALID,
-            "--table requires --embedded, and accepts only --keys, --skew, --size, --threads, "
-            "--duration, --topic, --seed, --preset, --json and storage options");
+    bool suits_target = options->cluster ? !options->preset && options->compression == 0 &&
+                                               options->retention_bytes == 0
+                                         : options->dir && options->partitions == 0;
+    if (!suits_target || has_log_options || has_verify_options) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--table accepts only --keys, --skew, --size, --threads, --duration, "
+                       "--topic, --seed, --sync and --json; "
+                       "with --embedded also --preset and storage options; with --cluster also "
+                       "--partitions, --level and --timeout");
     }
     return PYR_OK;
 }

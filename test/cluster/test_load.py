@@ -114,6 +114,33 @@ class Results(Load):
         self.assertFalse((self.directory / "store").exists())
 
 
+class Tables(Load):
+    def test_ycsb(self):
+        """load_tables: YCSB A to F run against a served table, which is filled once"""
+        cluster = self.enterContext(contextlib.closing(harness.Cluster(1, with_proxy=False)))
+        cluster.start()
+        node = cluster.nodes[1]
+        words = [f"--cluster={node.client}", "--keys=500", "--threads=4", "--duration=400ms", "--json"]
+
+        def table():
+            with urllib.request.urlopen(f"http://{node.http}/api/v1/tables/load", timeout=SECONDS_MAX) as response:
+                found = json.load(response)
+            return found["keys"], [int(version) for version in found["position"].split(",")]
+
+        self.end(self.start(*words, "--table=c", "--partitions=3", "--level=quorum"), 0)
+        keys, versions = table()
+        self.assertEqual((keys, len(versions), sum(versions)), (500, 3, 500))
+        for mix, operations in (("a", {"get", "put"}), ("b", {"get", "put"}), ("d", {"get", "insert"}), ("e", {"scan", "insert"}), ("f", {"get", "change"})):
+            result = json.loads(self.end(self.start(*words, f"--table={mix}"), 0))
+            counts = {name: row["operations"] for name, row in result.items() if isinstance(row, dict)}
+            self.assertTrue(counts and counts.keys() <= operations, result)
+            written = sum(counts.get(name, 0) for name in ("put", "insert", "change"))
+            expected = keys + counts.get("insert", 0), sum(versions) + written
+            keys, versions = table()
+            self.assertEqual((keys, sum(versions)), expected, result)
+        self.end(self.start(*words, "--table=a", "--partitions=2"), 2, ".*topic 'load' already exists.*")
+
+
 class NodeFailures(Load):
     """Tests against a three-node cluster with node failures."""
 

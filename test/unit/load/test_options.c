@@ -58,6 +58,10 @@ TEST(load_options, rejects_conflicting_options)
               PYR_ERR_INVALID);
     CHECK_INT(settle(WORDS("--embedded=d", "--table=a", "--verify"), &options, &error),
               PYR_ERR_INVALID);
+    CHECK_INT(settle(WORDS("--cluster=h", "--table=a", "--preset=f"), &options, &error),
+              PYR_ERR_INVALID);
+    CHECK_INT(settle(WORDS("--embedded=d", "--table=a", "--partitions=2"), &options, &error),
+              PYR_ERR_INVALID);
     CHECK_INT(settle(WORDS("--demo", "--table=a"), &options, &error), PYR_ERR_INVALID);
     CHECK_INT(settle(WORDS("--embedded=d", "--table=a"), &options, &error), PYR_OK);
     CHECK_INT(options.keys, 1000000);
