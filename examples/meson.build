@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # The examples use only the public header. Like the header, they are C99.
 example_programs = {}
-foreach name : ['account', 'append', 'batch', 'consume', 'group', 'kv', 'lag', 'people', 'produce', 'tail', 'wal']
+foreach name : ['account', 'append', 'batch', 'config', 'consume', 'counter', 'group', 'kv', 'lag', 'lock', 'outbox', 'people',
+  'produce', 'tail', 'wal']
   example_programs += {name: executable('example_' + name, name + '.c',
     dependencies: [pyralog_dep, dep_threads], override_options: ['c_std=c99'])}
 endforeach

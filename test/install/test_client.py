@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run the client examples, and the code in the headers and the client guide, against a real cluster."""
+import json
 import re
 import subprocess
 import sys
+import threading
+import urllib.request
 
 from shared import BUILD, C99, CXX, ROOT, SECONDS_MAX, Case, section_examples
 
@@ -85,11 +88,11 @@ class Client(Case):
         self.assertEqual(printed, [f"done: there are {left} now\n" for left in (10, 40, 70)] +
                          2 * ["refused: there are only 10\n"])
 
-    def leader(self):
-        """Return the node ID of the test topic's leader, or 0 if there is none yet."""
+    def leader(self, topic="numbers"):
+        """Return the node ID of the leader of @topic, or 0 if there is none yet."""
         with self.cluster.connect(1) as client:
             try:
-                return client.partition("numbers", 0)["leader"]
+                return client.partition(topic, 0)["leader"]
             except harness.wire.WireError:
                 return 0
 
@@ -120,6 +123,62 @@ class Client(Case):
         self.assertIn("assigned jobs-0 at offset ", output)
         self.assertNotIn("1\n2\n", output)
         self.assertIn("printers: 0 records left, members: 0\n", self.example("lag"))
+
+    def start(self, name, *arguments):
+        """Start an example. It is killed after the test, or earlier if it hangs."""
+        process = self.enterContext(subprocess.Popen([EXAMPLES / f"example_{name}", self.address, *arguments], text=True,
+                                                     stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT))
+        timer = threading.Timer(SECONDS_MAX, process.kill)
+        timer.start()
+        self.addCleanup(timer.cancel)
+        self.addCleanup(process.kill)
+        return process
+
+    def change_setting(self, key, value=None):
+        request = urllib.request.Request(f"http://{self.cluster.nodes[1].http}/api/v1/tables/settings/keys/{key}",
+                                         value and json.dumps({"value": value}).encode(), {"Content-Type": "application/json"},
+                                         method="PUT" if value else "DELETE")
+        urllib.request.urlopen(request, timeout=SECONDS_MAX).close()
+
+    def test_counter_through_failover(self):
+        """client: concurrent increments each get their own number, although the leader is killed"""
+        self.assertEqual(self.example("counter"), "1\n")
+        leader = harness.wait_for("a leader of the table", lambda: self.leader("counters"))
+        programs = [self.start("counter", "200") for _ in range(3)]
+        numbers = [program.stdout.readline() for program in programs]
+        self.cluster.kill(leader)
+        numbers += [line for program in programs for line in program.stdout]
+        self.cluster.launch(leader)
+        self.cluster.wait_ready(leader)
+        self.assertEqual(sorted(map(int, numbers)), list(range(2, 602)))
+
+    def test_lock_fences_a_slow_holder(self):
+        """client: a lock expires, and its former holder can then no longer write"""
+        slow = self.start("lock", "1500")
+        self.assertEqual(slow.stdout.readline(), "locked with token 0\n")
+        self.assertRegex(self.example("lock", "3600000", input="second\n"), r"\Alocked with token [1-9]\d*\n\Z")
+        self.assertIn("higher fencing token", slow.communicate("late\n")[0])
+        self.example("lock", input="third\n")  # The second holder has released the lock.
+        self.assertEqual(self.example("consume", "report", "2"), "second\nthird\n")
+
+    def test_config_follows_changes(self):
+        """client: the configuration example loads the settings with its prefix, and then follows them"""
+        first = self.start("config", "web/")
+        self.assertEqual([first.stdout.readline() for _ in range(2)], ["loading\n", "watching\n"])
+        for key, value, line in (("web/threads", "8", "= 8"), ("web/port", "80", "= 80"), ("web/tls", "on", "= on"), ("web/tls", None, "is unset")):
+            self.change_setting("mail/port", "25")
+            self.change_setting(key, value)
+            self.assertEqual(first.stdout.readline(), f"{key} {line}\n")
+        second = self.start("config", "web/")
+        self.assertEqual([second.stdout.readline() for _ in range(4)], ["loading\n", "web/port = 80\n", "web/threads = 8\n", "watching\n"])
+
+    def test_outbox_announces_each_order(self):
+        """client: the outbox example sends one message for each order that it stored"""
+        for number, text in (("1", "apples"), ("2", "pears"), ("1", "repeated"), ("3", "plums")):
+            self.example("outbox", number, text)
+        self.assertEqual(self.example("outbox"), "".join(f"sent outbox/{{{number}}}\n" for number in "123"))
+        self.assertEqual(self.example("outbox"), "")
+        self.assertEqual(self.example("consume", "shipping", "3").split(), ["apples", "pears", "plums"])
 
     def test_errors_are_one_line(self):
         """client: a missing topic and a wrong address give one clear line and exit status 1"""

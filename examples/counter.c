@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A counter that several programs share. Each increment returns a number that no other one gets.
+ *
+ *     cc counter.c $(pkg-config --cflags --libs pyralog) -o counter
+ *     for i in 1 2 3; do ./counter 127.0.0.1:9192 100 & done; wait
+ *
+ * The leader adds the amount, so concurrent increments never conflict. If the leader fails, the
+ * library resends the increment, and the cluster still counts it only once. Only after
+ * PYR_ERR_TIMEOUT is it unknown whether an increment was counted.
+ */
+#include <inttypes.h>
+#include <pyralog.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+/* Connect to the table "counters", and create it if it does not exist. */
+static enum pyr_err open_table(struct pyr_client *client,
+                               struct pyr_kv **ret_kv,
+                               struct pyr_error *error)
+{
+    struct pyr_topic_options options;
+    pyr_topic_options_init(&options);
+    options.table.is_enabled = true;
+    enum pyr_err err = pyr_topic_create(client, "counters", &options, error);
+    if (err != PYR_OK && err != PYR_ERR_EXISTS) {
+        return err;
+    }
+    return pyr_kv_connect(client, "counters", NULL, ret_kv, error);
+}
+
+int main(int argument_count, char **arguments)
+{
+    const char *addresses = argument_count > 1 ? arguments[1] : "127.0.0.1:9192";
+    long count = argument_count > 2 ? strtol(arguments[2], NULL, 10) : 1;
+    struct pyr_error error;
+    struct pyr_client *client = NULL;
+    struct pyr_kv *kv = NULL;
+
+    enum pyr_err err = pyr_client_open(addresses, NULL, &client, &error);
+    if (err == PYR_OK) {
+        err = open_table(client, &kv, &error);
+    }
+    for (long done = 0; done < count && err == PYR_OK; done++) {
+        int64_t sum = 0;
+        err = pyr_kv_add(kv, "tickets", 7, 1, &sum, &error);
+        if (err == PYR_OK) {
+            printf("%" PRId64 "\n", sum);
+            fflush(stdout);
+        }
+    }
+    if (err != PYR_OK) {
+        fprintf(stderr, "%s\n", error.message);
+    }
+    pyr_kv_close(kv);
+    pyr_client_close(client);
+    return err == PYR_OK ? 0 : 1;
+}
