@@ -39,8 +39,17 @@ static void open_table(struct pyralog_table *pyralog_table,
     kv_options.memory_max_size = TABLE_BYTES(pyralog_table->plan.keys);
     kv_options.is_ordered = pyralog_table->plan.is_ordered;
     kv_options.memory_warm_bytes = warm_bytes;
+    struct pyr_store_options store_options;
+    pyr_store_options_init(&store_options);
+    uint64_t memory_bytes = pyralog_table->plan.memory_bytes;
+    if (memory_bytes > 0) { /* The write cache gets the share that RocksDB's memtables get. */
+        store_options.cache_max_size = memory_bytes / 4;
+        kv_options.memory_max_size = memory_bytes - store_options.cache_max_size;
+        kv_options.memory_warm_bytes = 0;
+        kv_options.is_larger_than_memory = true;
+    }
     struct pyr_error error;
-    bench_must(pyr_store_open(path, NULL, &pyralog_table->store, &error), &error, "open");
+    bench_must(pyr_store_open(path, &store_options, &pyralog_table->store, &error), &error, "open");
     bench_must(pyr_kv_open(pyralog_table->store, "bench", &kv_options, &pyralog_table->kv, &error),
                &error, "open");
 }
@@ -184,6 +193,7 @@ static uint64_t ours_scan(void *reader, bool is_back)
 int main(int argument_count, char **arguments)
 {
     static const struct contender pyralog_table = {
+        .has_memory_limit = true,
         .open = ours_open,
         .close = ours_close,
         .put = ours_put,

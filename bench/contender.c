@@ -77,9 +77,9 @@ struct draws {
 
 /* Return a shuffled sequence in which the n-th key is 1/n^@skew times as frequent as the first. The
  * caller must free() its numbers. */
-static struct draws draws_make(uint64_t keys, double skew)
+static struct draws draws_make(uint64_t keys, uint64_t count_min, double skew)
 {
-    struct draws draws = {.count = (keys / SLICE + 1) * SLICE * THREADS};
+    struct draws draws = {.count = (count_min / THREADS / SLICE + 1) * SLICE * THREADS};
     draws.numbers = (void *)bench_memory(draws.count * sizeof *draws.numbers);
     double whole = 0;
     for (uint64_t rank = 1; rank <= keys; rank++) {
@@ -317,10 +317,10 @@ static void run(const struct bench_options *options, uint64_t keys)
     print("put", fill(store, keys), 0, "os");
     report_reopen_and_memory(store, options, keys);
     struct worker even = {.store = store,
-                          .draws = draws_make(keys, 0),
+                          .draws = draws_make(keys, THREADS * keys, 0),
                           .seconds = options->seconds / 2};
     struct worker zipf = even;
-    zipf.draws = draws_make(keys, ZIPF);
+    zipf.draws = draws_make(keys, THREADS * keys, ZIPF);
 
     (void)rate_of(even, get_singly, THREADS); /* Warm the store's cache, if it has one. */
     double single = rate_of(even, get_singly, 1);
@@ -461,6 +461,77 @@ static void large_values(const char *name, const struct bench_options *options)
     free(values);
 }
 
+/* -- A table that is larger than memory -- */
+
+enum { YCSB_VALUE_BYTES = 1024, YCSB_KEYS = 1 << 18, YCSB_TIMES_MEMORY = 4, YCSB_STEPS = 100 };
+
+/* A key sequence that is long enough to include even the least popular key. */
+#define YCSB_DRAWS (16 * (uint64_t)YCSB_KEYS)
+
+/* Run gets and @put_percent puts for @seconds, from key *@at of @draws on, and return the rate. */
+static double ycsb_rate(void *store,
+                        struct draws draws,
+                        uint64_t *at,
+                        uint64_t put_percent,
+                        double seconds)
+{
+    static const uint8_t large[YCSB_VALUE_BYTES] = {1};
+    void *reader = contender->reader_open(store);
+    uint64_t state = SPREAD;
+    uint64_t first = *at;
+    uint64_t begin_ns = bench_begin();
+    for (; *at % YCSB_STEPS != 0 || (double)(bench_now_ns() - begin_ns) < seconds * 1e9; ++*at) {
+        uint32_t number = draws.numbers[*at % draws.count];
+        if (draw(&state, 100) < put_percent) {
+            uint8_t key[CONTENDER_KEY_BYTES];
+            key_of(number, key);
+            contender->put_alone(store, key, large, sizeof large);
+        } else {
+            bench_use(get_one(reader, number));
+        }
+    }
+    double rate = bench_rate(*at - first, bench_end(begin_ns));
+    contender->reader_close(reader);
+    return rate;
+}
+
+static void larger_than_memory(const char *name, const struct bench_options *options)
+{
+    static const struct {
+        const char *name;
+        uint64_t put_percent;
+    } mixes[] = {{"YCSB C", 0}, {"YCSB B", 5}, {"YCSB A", 50}};
+
+    (void)name;
+    const uint64_t memory_bytes = (uint64_t)YCSB_KEYS * YCSB_VALUE_BYTES / YCSB_TIMES_MEMORY;
+    void *store = contender->open(options, (struct contender_plan){.keys = YCSB_KEYS,
+                                                                   .is_ordered = true,
+                                                                   .sync = PYR_SYNC_OS,
+                                                                   .memory_bytes = memory_bytes});
+    uint8_t *values = bench_memory(YCSB_VALUE_BYTES);
+    for (uint64_t number = 0; number < YCSB_KEYS; number++) {
+        uint8_t key[CONTENDER_KEY_BYTES];
+        key_of(number, key);
+        contender->put_alone(store, key, values, YCSB_VALUE_BYTES);
+    }
+    contender->settle(store);
+    struct draws draws = draws_make(YCSB_KEYS, YCSB_DRAWS, ZIPF);
+    uint64_t at = 0;
+    while (at < YCSB_KEYS) { /* Warm the cache. */
+        (void)ycsb_rate(store, draws, &at, 0, options->seconds / 4);
+    }
+    for (size_t index = 0; index < sizeof mixes / sizeof mixes[0]; index++) {
+        double rate = ycsb_rate(store, draws, &at, mixes[index].put_percent, options->seconds);
+        bench_print(&(struct bench_result){.name = mixes[index].name,
+                                           .value = rate,
+                                           .unit = "operations/s",
+                                           .sync = "os"});
+    }
+    contender->close(store, options);
+    free(draws.numbers);
+    free(values);
+}
+
 static void one_million(const char *name, const struct bench_options *options)
 {
     (void)name;
@@ -498,12 +569,15 @@ int contender_main(int argument_count, char **arguments, const struct contender 
         {"each put by itself", policies},
         {"read of values of 1 MiB", large_values},
     };
-    struct bench_case all[7];
+    struct bench_case all[8];
     size_t count = sizeof cases / sizeof cases[0];
     memcpy(all, cases, sizeof cases);
     if (chosen->put_alone) {
         memcpy(all + count, others, sizeof others);
         count += sizeof others / sizeof others[0];
+    }
+    if (chosen->has_memory_limit) {
+        all[count++] = (struct bench_case){"four times the memory limit", larger_than_memory};
     }
     contender = chosen;
     return bench_main(argument_count, arguments, all, count);

@@ -4,7 +4,8 @@
  *
  * Each store's program supplies open, put, get and scan callbacks. All use the same 16-byte keys,
  * 100-byte values and access order, except that the "mix" case uses values of 100 B to 10 KB and
- * one case reads 1 MiB values.
+ * one case reads 1 MiB values. The case that exceeds the memory limit has 1 KiB values, as YCSB
+ * does, and times all operations by wall time.
  *
  * Keys are drawn before timing starts, either uniformly or from a Zipf distribution with exponent
  * 0.99. Reads start after background work has finished, touch each value, and fail on a missing
@@ -27,10 +28,13 @@ struct contender_plan {
     uint64_t keys;
     bool is_ordered;
     enum pyr_sync sync; /* The other stores have no `batch` policy and sync only under `always`. */
+    /* If not 0, the store keeps its data on disk and may use this much memory for all purposes. */
+    uint64_t memory_bytes;
 };
 
 /* The operations of a key-value store. Unsupported ones are NULL. */
 struct contender {
+    bool has_memory_limit; /* The store obeys memory_bytes of the plan. */
     void *(*open)(const struct bench_options *options, struct contender_plan plan);
     void (*close)(void *store, const struct bench_options *options);
     void (*put)(void *store, const uint8_t *key, const uint8_t *value);

@@ -4,6 +4,8 @@
  *
  * It uses no compression, a Bloom filter of 10 bits per key, and a block cache that holds all data.
  * Data is flushed and compacted before reads. The WAL is enabled, and synced only under `always`.
+ * With a memory limit, two memtables share a quarter of it and the block cache has the rest. The
+ * filters and block indexes stay in memory and are not counted, which favors RocksDB.
  */
 #include <rocksdb/c.h>
 #include <stdlib.h>
@@ -46,15 +48,18 @@ static void *rocks_open(const struct bench_options *options, struct contender_pl
     bench_remove(options, DIR_NAME);
     bench_path(options, DIR_NAME, path, sizeof path);
     rocksdb_block_based_table_options_t *table = rocksdb_block_based_options_create();
-    rocksdb_block_based_options_set_block_cache(
-        table, rocksdb_cache_create_lru(plan.keys * CACHE_BYTES_A_KEY + MEMTABLE_BYTES));
+    bool is_limited = plan.memory_bytes > 0;
+    size_t memtable_bytes = is_limited ? plan.memory_bytes / 8 : MEMTABLE_BYTES;
+    size_t cache_bytes = is_limited ? plan.memory_bytes - 2 * memtable_bytes
+                                    : plan.keys * CACHE_BYTES_A_KEY + MEMTABLE_BYTES;
+    rocksdb_block_based_options_set_block_cache(table, rocksdb_cache_create_lru(cache_bytes));
     rocksdb_block_based_options_set_filter_policy(table,
                                                   rocksdb_filterpolicy_create_bloom(FILTER_BITS));
     rocks->options = rocksdb_options_create();
     rocksdb_options_set_create_if_missing(rocks->options, 1);
     rocksdb_options_increase_parallelism(rocks->options, 2);
     rocksdb_options_set_compression(rocks->options, rocksdb_no_compression);
-    rocksdb_options_set_write_buffer_size(rocks->options, MEMTABLE_BYTES);
+    rocksdb_options_set_write_buffer_size(rocks->options, memtable_bytes);
     rocksdb_options_set_block_based_table_factory(rocks->options, table);
     char *message = NULL;
     rocks->db = rocksdb_open(rocks->options, path, &message);
@@ -178,6 +183,7 @@ static uint64_t rocks_scan(void *opened, bool is_back)
 int main(int argument_count, char **arguments)
 {
     static const struct contender rocks = {
+        .has_memory_limit = true,
         .open = rocks_open,
         .close = rocks_close,
         .put = rocks_put,

@@ -272,6 +272,9 @@ for load in ("1 client", "64 clients"):
         case = f"{operation}, {load}"
         ROWS += [entry("L5", f"{'one node' if count == 1 else 'three nodes'}, {case}, against {system}", "bench_served", f"ratio>={times}",
                        program_case=case, nodes=count, peer=("bench_served", case), peer_system=system.lower(), against=system)]
+LARGER = "four times the memory limit"
+ROWS += [entry("L17", f"{LARGER}, {figure}", "bench_kv", "ratio>=1", program_case=LARGER, figure=figure,
+               peer=("peer_rocksdb_kv", LARGER, figure), against="RocksDB") for figure in ("YCSB A", "YCSB B", "YCSB C")]
 
 
 def kafka(row, count, case, experiment, figure, aim, against="Kafka"):
