@@ -40,7 +40,7 @@ function showEntry(row) {
   dialog("drawer", `${label(row.operation)} ${row.partition}: ${nanoseconds(totalOf(row))}`,
     facts([["Node", row.node], ["Time", row.time_ms && time(row.time_ms)], ["Requests", row.count],
       ["Client", row.client], ["Size", row.bytes && bytes(row.bytes)], ["Trace ID", row.trace_id],
-      ["Error", row.error]].filter(([, value]) => value)),
+      ["Label", row.label], ["Error", row.error]].filter(([, value]) => value)),
     stageBar(row), stages.element, row.followers?.length > 0 && followers.element);
 }
 

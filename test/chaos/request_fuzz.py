@@ -11,6 +11,7 @@ first check. The others get a boundary value of their type.
 After each round, and again after a restart, the fuzzer checks that
   - every node is still running, has closed no connection, and has responded to every request in time;
   - every partition can be read to its end, and all its batches can be decoded;
+  - the served table can still be read;
   - the topics named kept-N contain every acknowledged record. No request that may delete records is sent for these topics.
 
 The seed fixes the random choices but not the timing, so a failure may take several runs to reproduce.
@@ -36,7 +37,8 @@ import wire  # noqa: E402
 
 TABLES = wire.TABLES
 KINDS = [kind for kind in TABLES.kinds.values() if kind.number >= TABLES.kinds["CLIENT_HELLO"].number and kind.number % 2 == 0]
-WEIGHTS = {"PRODUCE": 10, "FETCH": 3, "GROUP_JOIN": 4, "GROUP_SYNC": 3, "OFFSETS_COMMIT": 3, "TOPIC_CREATE": 2, "TOPIC_ALTER": 2}
+WEIGHTS = {"PRODUCE": 10, "FETCH": 3, "GROUP_JOIN": 4, "GROUP_SYNC": 3, "OFFSETS_COMMIT": 3, "TOPIC_CREATE": 2, "TOPIC_ALTER": 2,
+           "TABLE_WRITE": 8, "TABLE_READ": 2, "TABLE_SCAN": 4}
 DESTRUCTIVE = {"TOPIC_DELETE", "TOPIC_ALTER", "LOG_TRIM", "FORCE_RECONFIGURE", "RAISE_TOKEN"}
 REQUESTS_PER_ROUND = 300
 WAIT_S_MAX = 60  # A node caps every timeout at this.
@@ -44,6 +46,8 @@ SLACK_S = 60  # How much later than its timeout a response may arrive on a slow 
 PARTITIONS_MAX = 8  # Larger valid counts would only make the run slow.
 TOPIC_PARTITIONS_MAX = 10000
 GZIP, CONTROL = 1, 0x20
+TABLE_ON = 2
+TABLE_INDEXES = "t:text,n:number,b:bytes:1:2"
 RANGES = {"u8": (0, 255), "u32": (0, 2**32 - 1), "u64": (0, 2**64 - 1), "i32": (-2**31, 2**31 - 1), "i64": (-2**63, 2**63 - 1),
           "node": (-2**31, 2**31 - 1), "error": (0, 2**32 - 1), "flag": (0, 1)}
 BOUNDARIES = sorted({sign * 2**bits + step for sign in (1, -1) for step in (-2, -1, 0, 1)
@@ -67,6 +71,10 @@ def use_fast_checksum():
 
 def error_of(fields):
     return TABLES.errors[fields.get("error", 0)]
+
+
+def log_of(fields):
+    return fields.get("query", fields).get("log")
 
 
 def decode_batches(data):
@@ -110,8 +118,9 @@ class Generator:
         self.risk = rng.choice((0, 0, 0.05, 0.15, 0.5))
         self.budget = 20 << 20 if rng.random() < 0.1 else 1 << 20
         self.group = int(self.member["group"][-1]) if self.member else rng.randrange(3)
-        names = [name for name in sorted(self.topics) if not (kind.name in DESTRUCTIVE and name.startswith("kept"))]
-        self.topic = self.topics[rng.choice(names)]
+        names = [name for name in sorted(self.topics) if not (kind.name in DESTRUCTIVE and name.startswith(("kept", "table")))]
+        tables = [name for name in names if self.topics[name]["settings"]["table"] == TABLE_ON]
+        self.topic = self.topics[rng.choice(tables if kind.name.startswith("TABLE") and tables and rng.random() < 0.9 else names)]
         self.partition = rng.choice(self.topic["partitions"])
         if kind.name.startswith(("GROUP", "OFFSETS")) and rng.random() < 0.95:
             self.partition = self.topics["__offsets"]["partitions"][self.group]
@@ -149,6 +158,8 @@ class Generator:
             count = min(len(self.partition["replicas"]), len(self.nodes))
             return [{"node": node} for node in rng.sample(self.nodes, count)]
         count = rng.choice((0, field.most, field.most // 3, 50)) if is_extreme else rng.randint(1, 3)
+        if field.body.startswith("table_seen") and rng.random() < 0.8:  # Most read sets would fail the write.
+            count = 0
         rows = [self.body(field.body, kind) for _ in range(min(count, field.most, rng.choice((1, 20))))]
         row_bytes = max((len(wire.put_fields(field.body, row, TABLES.version)) for row in rows), default=1)
         rows = (rows * min(count, field.most))[:min(count, field.most, max(self.budget // row_bytes, len(rows)))]
@@ -171,6 +182,14 @@ class Generator:
             "generation": [self.generations[f"group-{self.group}"]], "session_ms": [1000], "rebalance_ms": [0, 50],
             "is_new": [1, 1, 0], "is_back": [1, 1, 0], "partition": range(4), "partition_count": range(4), "subject": [""],
             "producer": [-1], "version_min": [1], "version_max": [TABLES.version], "segment_bytes": [0, 4096, 65536]}
+        if kind.startswith("TABLE"):
+            producer, epoch = self.producers[-1] if self.producers else (-1, 0)
+            keys = ["", "k", "key1", "key2", "key\udcff", "7", "-1e9"]
+            choices.update(key=keys, prefix=["", "", "k"], first=keys, end=keys + [""] * 7, after=keys, index=["", "", "t", "n", "b"],
+                           value=["", "12345678", '{"t":"k","n":7}', '{"t":7,"n":-1e999}', '{"t":"'], kind=[0, 0, 0, 1, 2, 3],
+                           condition=[0] * 9 + [1, 2, 3], version=[-1, end - 1], version_end=[end], version_min=[0, end],
+                           ttl_ms=[0, 0, 0, 1, 500], amount=[1, -2**62], producer=[producer], epoch=[epoch], resume_position=[0],
+                           sequence=[self.sequences[self.partition["log"], producer]] * 5 + [0])
         if self.member:
             choices.update(member=[self.member["member"]], instance=[self.member["instance"]])
         elif kind == "OFFSETS_COMMIT":
@@ -259,7 +278,7 @@ class Fuzzer:
 
     def send(self, number, kind, fields, payload=b"", values=None):
         self.correlation += 1
-        wait_s = min(max(fields.get("wait_ms", 0), fields.get("timeout_ms", 0)) / 1000, WAIT_S_MAX)
+        wait_s = min(max(fields.get("wait_ms", 0), fields.get("query", fields).get("timeout_ms", 0)) / 1000, WAIT_S_MAX)
         if fields.get("acks") != 0:
             self.pending[self.correlation] = Pending(kind, fields, values, time.monotonic(), wait_s)
         frame = wire.encode(kind, fields, payload, TABLES.version, 0, self.correlation)
@@ -284,10 +303,14 @@ class Fuzzer:
         return None
 
     def learn(self, request, message):
-        generator, fields, log = self.generator, message.fields, request.fields.get("log")
+        generator, fields, log = self.generator, message.fields, log_of(request.fields)
         self.outcomes[request.kind][error_of(fields)] += 1
         if TABLES.kinds[message.kind].number != TABLES.kinds[request.kind].number + 1:
             raise Failure(f"{request.kind} got the response {message.kind}")
+        if fields.get("sequence_next", -1) >= 0:
+            generator.ends[log] = max(generator.ends[log], fields["offset_end"])
+            key = (log, request.fields["producer"])
+            generator.sequences[key] = max(generator.sequences[key], fields["sequence_next"])
         if fields.get("error"):
             if not fields["message"]:
                 raise Failure(f"{request.kind} failed with {error_of(fields)} and no message")
@@ -308,7 +331,7 @@ class Fuzzer:
         """Retry a request until it succeeds or fails with one of the @accepted errors."""
         end = time.monotonic() + SLACK_S
         while True:
-            message = self.wait(self.send(self.routes.get(fields.get("log"), 1), kind, fields), WAIT_S_MAX + SLACK_S)
+            message = self.wait(self.send(self.routes.get(log_of(fields), 1), kind, fields), WAIT_S_MAX + SLACK_S)
             if message and error_of(message.fields) in ("PYR_OK", *accepted):
                 return message
             if time.monotonic() > end:
@@ -321,20 +344,22 @@ class Fuzzer:
 
     def prepare(self):
         self.connect()
-        names = ("kept-0", "kept-1", "scratch-0", "__offsets")
+        names = ("kept-0", "kept-1", "scratch-0", "table-0", "__offsets")
         for name in names:
+            table = {"table": TABLE_ON, "table_indexes": TABLE_INDEXES} if name.startswith("table") else {}
             self.call("TOPIC_CREATE", ("PYR_ERR_EXISTS",), name=name, partition_count=3, timeout_ms=SLACK_S * 1000,
-                      settings={"segment_bytes": 65536})
+                      settings={"segment_bytes": 65536, **table})
         harness.wait_for("the topics exist", lambda: set(names) <= set(self.refresh()))
+        self.call("PRODUCER_ID", producer=-1)
 
     def fuzz(self, kind):
         rng = self.rng
         fields, payload, values = self.generator.request(kind)
-        number = self.routes.get(fields.get("log"), 1) if rng.random() < 0.9 else rng.choice(self.generator.nodes)
+        number = self.routes.get(log_of(fields), 1) if rng.random() < 0.9 else rng.choice(self.generator.nodes)
         text = repr({name: (len(value), value[:2]) if isinstance(value, list) else value for name, value in fields.items()})
         self.recent.append(f"to node {number}: {kind.name} {text[:600]}")
         # A burst must not request so much data that the node rightly disconnects the client for reading too slowly.
-        is_small = self.generator.risk == 0 and not payload and kind.name not in ("FETCH", "METADATA", "OFFSETS_FETCH", "GROUP_DESCRIBE")
+        is_small = self.generator.risk == 0 and not payload and kind.name not in ("FETCH", "METADATA", "OFFSETS_FETCH", "GROUP_DESCRIBE", "TABLE_READ", "TABLE_SCAN")
         for _ in range(20 if is_small and rng.random() < 0.02 else 1):
             correlation = self.send(number, kind.name, fields, payload, values)
         self.wait(correlation, 0.01)
@@ -386,6 +411,8 @@ class Fuzzer:
                 self.check_partition(name, log)
                 if lost := [offset for offset, crc in acknowledged.items() if self.read[log].get(offset) != crc]:
                     raise Failure(f"{name}-{partition['number']} lacks the acknowledged records at offsets {lost[:10]}")
+        for partition in self.generator.topics["table-0"]["partitions"]:
+            self.call("TABLE_SCAN", query={"log": partition["log"], "level": 1, "timeout_ms": 1000}, rows_max=1)
         for partition in self.generator.topics["__offsets"]["partitions"][:3]:
             self.call("GROUP_LIST", log=partition["log"])
 

@@ -191,6 +191,7 @@ static enum pyr_err append_rejection(struct hosted_partition *hosted,
     if (err != PYR_OK) {
         return err;
     }
+    write->produce.batch.count = 0;
     write->verdict = status_of(verdict->code);
     if (verdict->code != PYR_OK) {
         op_set_message(&write->produce.op, verdict->message);
