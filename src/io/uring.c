@@ -44,6 +44,10 @@
 /* Maximum bytes per operation; the kernel's own limit is just below 2 GiB. */
 #define TRANSFER_BYTES_MAX (1U << 30)
 
+/* From Linux 6.15, which is newer than the liburing of Debian 12. */
+#define URING_FEAT_NO_IOWAIT  (1U << 17)
+#define URING_ENTER_NO_IOWAIT (1U << 7)
+
 enum {
     REISSUES_MAX = 64, /* Retries of one operation after transient errors. */
     CQES_BATCH = 32,   /* Completions taken at once. */
@@ -68,6 +72,7 @@ struct uring_loop {
     struct io_op *waiting_first; /* Operations waiting for space in the ring, oldest first. */
     struct io_op *waiting_last;
     int32_t slot_free; /* The first free slot, or SLOT_NONE. */
+    uint32_t slots_used;
     bool is_wake_armed;
     uint64_t wake_value; /* Target of the eventfd read. */
     int wake_fd;
@@ -116,6 +121,7 @@ static void slot_complete(struct uring_loop *loop, uint32_t index, int error, si
 
     *slot = (struct slot){.next_free = loop->slot_free};
     loop->slot_free = (int32_t)index;
+    loop->slots_used--;
     loop_op_completed(&loop->base, op, error, count);
 }
 
@@ -270,6 +276,7 @@ static void flush(struct uring_loop *loop)
         op->next = NULL;
         uint32_t index = (uint32_t)loop->slot_free;
         loop->slot_free = loop->slots[index].next_free;
+        loop->slots_used++;
         loop->slots[index] = (struct slot){.op = op, .next_free = SLOT_NONE};
         slot_issue(loop, index);
     }
@@ -353,14 +360,18 @@ static struct __kernel_timespec time_left(struct io *io, uint64_t until_ns)
 
 /* Sleep in the kernel until a completion arrives or the deadline passes. Return 0, or an errno
  * value if the ring has become unusable. */
-static int sleep_in_ring(struct uring_loop *loop, uint64_t until_ns)
+static int sleep_in_ring(struct uring_loop *loop, uint64_t until_ns, bool is_idle)
 {
     struct __kernel_timespec left = time_left(loop->base.io, until_ns);
     struct io_uring_getevents_arg argument = {
         .ts = until_ns == IO_TIME_NEVER ? 0 : (uint64_t)(uintptr_t)&left};
 
-    int result = io_uring_enter2((unsigned)loop->ring.ring_fd, 0, 1,
-                                 IORING_ENTER_GETEVENTS | IORING_ENTER_EXT_ARG, (void *)&argument,
+    /* A read of the eventfd is always pending, so Linux would count idle time as iowait. */
+    bool hides_iowait = is_idle && (loop->ring.features & URING_FEAT_NO_IOWAIT) != 0;
+    unsigned flags =
+        IORING_ENTER_GETEVENTS | IORING_ENTER_EXT_ARG | (hides_iowait ? URING_ENTER_NO_IOWAIT : 0);
+
+    int result = io_uring_enter2((unsigned)loop->ring.ring_fd, 0, 1, flags, (void *)&argument,
                                  sizeof argument);
     bool is_fine = result >= 0 || result == -ETIME || result == -EINTR || result == -EAGAIN ||
                    result == -EBUSY;
@@ -391,6 +402,7 @@ static void uring_wait(struct io_loop *base, uint64_t deadline_ns)
     flush(loop);
     reap_and_refill(loop);
     bool is_dead = loop->is_dead;
+    bool is_idle = loop->slots_used == 0;
     bool is_stuck = !is_dead && io_uring_sq_ready(&loop->ring) > 0;
     bool is_readable = !is_dead && loop->watched_fd >= 0 && !loop->is_watch_armed;
     io_mutex_unlock(&loop->lock);
@@ -407,7 +419,7 @@ static void uring_wait(struct io_loop *base, uint64_t deadline_ns)
     if (is_dead) {
         sleep_without_ring(loop, until_ns);
     } else {
-        error = sleep_in_ring(loop, until_ns);
+        error = sleep_in_ring(loop, until_ns, is_idle);
     }
     loop_sleep_end(base);
 
@@ -508,7 +520,7 @@ static void wake_disarm(struct uring_loop *loop)
     while (loop->is_wake_armed && !loop->is_dead) {
         (void)io_uring_submit(&loop->ring); /* The eventfd read may not have been submitted yet. */
         uring_kick(&loop->base);
-        if (sleep_in_ring(loop, IO_TIME_NEVER) != 0) {
+        if (sleep_in_ring(loop, IO_TIME_NEVER, true) != 0) {
             fail_ring(loop);
         }
         reap(loop);
