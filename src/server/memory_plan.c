@@ -52,9 +52,10 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
     pool_add(&plan, "log", (uint64_t)LOGGER_LINES_MAX * LOGGER_LINE_BYTES_MAX);
     /* Statistics snapshots. */
     pool_add(&plan, "stats", each * STATS_COPIES * sizeof(struct stats_counters));
-    /* HTTP requests and responses. */
+    /* HTTP requests and responses, and the client through which the API reaches the cluster. */
     pool_add(&plan, "http",
-             (uint64_t)HTTP_CONNECTIONS_MAX * HTTP_CONNECTION_BYTES_MAX + HTTP_PAGES_BYTES_MAX);
+             (uint64_t)HTTP_CONNECTIONS_MAX * HTTP_CONNECTION_BYTES_MAX + HTTP_PAGES_BYTES_MAX +
+                 CLIENT_MEMORY_BYTES_DEFAULT);
     pool_add(&plan, "other", OTHER_BYTES);
     return plan;
 }
