@@ -19,6 +19,14 @@ groups:
           summary: "Node {{ $labels.instance }} cannot serve clients"
           description: "http://{{ $labels.instance }}/ready gives the reason. Usually the node cannot reach a majority of the cluster."
 
+      - alert: PyralogNodeUnhealthy
+        expr: pyralog_healthy == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A shard of node {{ $labels.instance }} has failed or does not respond"
+          description: "http://{{ $labels.instance }}/health gives the reason. A disk that hangs can block a shard, which then reports no other metrics."
+
       - alert: PyralogNoController
         expr: max by (job) (pyralog_controller) == 0
         for: 1m

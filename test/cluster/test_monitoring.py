@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests configs/monitoring with promtool, and with Prometheus against a live cluster."""
+import contextlib
 import json
 import re
 import shutil
@@ -12,6 +13,7 @@ import urllib.parse
 import urllib.request
 
 import harness
+import preload
 
 FILES = harness.ROOT / "configs" / "monitoring"
 SETTINGS = {"storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 2}
@@ -22,23 +24,17 @@ LAGGING_GROUP = {"ConsumerLag"}
 FULL_DISK = {"DiskSpaceLow", "DiskFull"}
 ONE_NODE_DOWN = {"NodeDown", "PeerUnreachable", "PartitionsUnderReplicated", "PartitionsOffline", "ReplicationLag"}
 TWO_NODES_DOWN = {"NodeNotReady", "NoController"}
-
-
-def slow(name):
-    return {name + '_bucket{le="1"}': "0+0x60", name + '_bucket{le="2.5"}': "0+60x60", name + '_bucket{le="+Inf"}': "0+60x60"}
-
+SLOW_DISK = {"SlowFsync", "SlowWrites"}
+HUNG_SHARD = {"NodeUnhealthy"}
+REJECTED_WRITES = {"WriteErrors"}
+CORRUPT_SEGMENT = {"DataCorruption", "CompactionFailing"}
+CRASH_LOOP = {"NodeRestarting"}
 
 # The other alerts get an hour of recorded samples, in promtool's notation.
 SAMPLES = {
     "ReplicaFailed": {"pyralog_failed_replicas": "1+0x60"},
     "FrequentElections": {"pyralog_elections_won_total": "0+2x60", "pyralog_replicas": "10+0x60"},
-    "NodeRestarting": {"pyralog_uptime_seconds": "5 65 125 " * 20},
     "WalStalled": {"pyralog_wal_waiting_seconds": "0+60x60"},
-    "SlowFsync": slow("wal_fsync_duration_seconds"),
-    "SlowWrites": slow("pyralog_write_duration_seconds"),
-    "WriteErrors": {"pyralog_write_errors_total": "0+120x60"},
-    "DataCorruption": {"pyralog_scrub_corruptions_total": "0+0x50 1+0x10", "pyralog_repairs_total": "0+0x60"},
-    "CompactionFailing": {"pyralog_compaction_errors_total": "0+0x50 1+0x10"},
 }
 
 
@@ -52,7 +48,8 @@ class Rules(unittest.TestCase):
         self.promtool("check", "config", FILES / "prometheus.yml")
         rules = (FILES / "alert-rules.yml").read_text() + (FILES / "recording-rules.yml").read_text()
         self.assertEqual(set(re.findall(r"- alert: Pyralog(\w+)", rules)),
-                         LAGGING_GROUP | FULL_DISK | ONE_NODE_DOWN | TWO_NODES_DOWN | set(SAMPLES))
+                         LAGGING_GROUP | FULL_DISK | ONE_NODE_DOWN | TWO_NODES_DOWN | SLOW_DISK | HUNG_SHARD | REJECTED_WRITES
+                         | CORRUPT_SEGMENT | CRASH_LOOP | set(SAMPLES))
         guide = (harness.ROOT / "docs" / "guides" / "monitoring.md").read_text()
         self.assertEqual([name for name in re.findall(r"- (?:alert|record): (\w+)", rules) if f"| `{name}` |" not in guide], [])
 
@@ -68,7 +65,58 @@ class Rules(unittest.TestCase):
             self.promtool("test", "rules", file.name)
 
 
-class Live(unittest.TestCase):
+class Monitored(unittest.TestCase):
+    """A cluster that Prometheus watches."""
+
+    @classmethod
+    def type(cls, *words, lines=""):
+        done = cls.cluster.type(*words, lines=lines)
+        if done.returncode != 0:
+            raise harness.ClusterError(f"{words}: {done.stderr}")
+
+    @classmethod
+    def start_prometheus(cls):
+        """Run Prometheus on the shipped files, with shorter times and this cluster's addresses."""
+        directory, cls.port = cls.cluster.directory, harness.Port()
+        cls.addClassCleanup(cls.port.holder.close)
+        targets = json.dumps([str(node.http) for node in cls.cluster.nodes.values()])
+        for path in FILES.glob("*.yml"):
+            text = path.read_text()
+            for old, new in ((r"\[\dm\]", "[10s]"), (r"\[(\d\dm|\dh)\]", "[2m]"), (r"for: \w+", "for: 2s"), ("15s", "1s"),
+                             ("targets: .*", "targets: " + targets)):
+                text = re.sub(old, new, text)
+            (directory / path.name).write_text(text)
+        process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", "prometheus", "--config.file=prometheus.yml", "--log.level=error",
+                                    "--storage.tsdb.path=tsdb", f"--web.listen-address={cls.port}"], cwd=directory)
+        cls.addClassCleanup(process.wait)
+        cls.addClassCleanup(process.kill)
+
+    def get(self, path, **query):
+        with urllib.request.urlopen(f"http://{self.port}/api/v1/{path}?{urllib.parse.urlencode(query)}", timeout=SECONDS_MAX) as response:
+            return json.load(response)["data"]
+
+    def has_started(self):
+        try:
+            return len(self.get("query", query="count_over_time(pyralog_info[1m]) > 4")["result"]) == len(self.cluster.nodes)
+        except OSError:
+            return False
+
+    def firing(self):
+        """Return the firing alerts, and check that their annotations were filled in."""
+        alerts = [alert for alert in self.get("alerts")["alerts"] if alert["state"] == "firing"]
+        for alert in alerts:
+            for name in "summary", "description":
+                self.assertNotRegex(alert["annotations"][name], r"<no value>|error expanding|  |\{\{| $")
+        return {alert["labels"]["alertname"].removeprefix("Pyralog") for alert in alerts}
+
+    def until_empty(self, find):
+        end = time.monotonic() + SECONDS_MAX
+        while (found := find()) and time.monotonic() < end:
+            time.sleep(0.3)
+        self.assertFalse(found)
+
+
+class Live(Monitored):
     """The cases share one cluster, and run in the order of their names."""
 
     @classmethod
@@ -87,12 +135,6 @@ class Live(unittest.TestCase):
         cls.start_prometheus()
 
     @classmethod
-    def type(cls, *words, lines=""):
-        done = cls.cluster.type(*words, lines=lines)
-        if done.returncode != 0:
-            raise harness.ClusterError(f"{words}: {done.stderr}")
-
-    @classmethod
     def start_load(cls):
         """Keep producing to and fetching from each partition of `orders`."""
         stop = threading.Event()
@@ -107,46 +149,6 @@ class Live(unittest.TestCase):
         thread.start()
         cls.addClassCleanup(thread.join)
         cls.addClassCleanup(stop.set)
-
-    @classmethod
-    def start_prometheus(cls):
-        """Run Prometheus on the shipped files, with shorter times and this cluster's addresses."""
-        directory, cls.port = cls.cluster.directory, harness.Port()
-        cls.addClassCleanup(cls.port.holder.close)
-        targets = json.dumps([str(node.http) for node in cls.cluster.nodes.values()])
-        for path in FILES.glob("*.yml"):
-            text = path.read_text()
-            for old, new in (r"\[\d+[mh]\]", "[10s]"), (r"for: \w+", "for: 2s"), ("15s", "1s"), ("targets: .*", "targets: " + targets):
-                text = re.sub(old, new, text)
-            (directory / path.name).write_text(text)
-        process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", "prometheus", "--config.file=prometheus.yml", "--log.level=error",
-                                    "--storage.tsdb.path=tsdb", f"--web.listen-address={cls.port}"], cwd=directory)
-        cls.addClassCleanup(process.wait)
-        cls.addClassCleanup(process.kill)
-
-    def get(self, path, **query):
-        with urllib.request.urlopen(f"http://{self.port}/api/v1/{path}?{urllib.parse.urlencode(query)}", timeout=SECONDS_MAX) as response:
-            return json.load(response)["data"]
-
-    def has_started(self):
-        try:
-            return len(self.get("query", query="count_over_time(pyralog_info[1m]) > 4")["result"]) == 3
-        except OSError:
-            return False
-
-    def firing(self):
-        """Return the firing alerts, and check that their annotations were filled in."""
-        alerts = [alert for alert in self.get("alerts")["alerts"] if alert["state"] == "firing"]
-        for alert in alerts:
-            for name in "summary", "description":
-                self.assertNotRegex(alert["annotations"][name], r"<no value>|error expanding|  |\{\{| $")
-        return {alert["labels"]["alertname"].removeprefix("Pyralog") for alert in alerts}
-
-    def until_empty(self, find):
-        end = time.monotonic() + SECONDS_MAX
-        while (found := find()) and time.monotonic() < end:
-            time.sleep(0.3)
-        self.assertFalse(found)
 
     def test_1_queries(self):
         """monitoring: every query of the dashboard and of the rules returns numbers"""
@@ -192,3 +194,63 @@ class Live(unittest.TestCase):
         """monitoring: a lost majority raises its alerts"""
         self.cluster.kill(2)
         self.until_empty(lambda: TWO_NODES_DOWN - self.firing())
+
+
+class OneNode(Monitored):
+    """Faults of a single node. The cases share it, and run in the order of their names."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = harness.Cluster(1, {"storage.backend": "posix", "storage.shards": 1, "storage.scrub.interval_ms": 1000}, with_proxy=False)
+        cls.addClassCleanup(cls.cluster.close)
+        cls.node = cls.cluster.nodes[1]
+        preload.give(cls.node, preload.DELAYED)
+        cls.cluster.start()
+        cls.type("topic", "create", "orders")
+        cls.type("topic", "create", "--compact", "--segment-size=4KiB", "users")
+        cls.start_prometheus()
+
+    def provoke(self, alerts, fault):
+        """Call @fault until all @alerts fire, and check that none of them fired before."""
+        harness.wait_for("Prometheus has scraped the node", self.has_started)
+        self.assertFalse(alerts & self.firing())
+
+        def missing():
+            fault()
+            return alerts - self.firing()
+        self.until_empty(missing)
+
+    def produce(self, topic, lines, *words):
+        return self.cluster.type("produce", *words, topic, lines=lines)
+
+    def test_1_rejected_writes(self):
+        """monitoring: records that a topic rejects raise the alert for failed writes"""
+        kcat = ["kcat", "-P", "-b", self.cluster.kafka_bootstrap, "-t", "users", "-X", "batch.num.messages=1"]
+        self.provoke(REJECTED_WRITES, lambda: subprocess.run(kcat, input=b"no key\n" * 20, capture_output=True, check=False))
+
+    def test_2_corrupt_segment(self):
+        """monitoring: a corrupt segment raises the alerts of the scrub and of compaction"""
+        def corrupt():
+            self.produce("users", "".join(f"key{number}:{'x' * 500}\n" for number in range(10)), "--key-delimiter=:")
+            for path in sorted((self.node.data / "users-0").glob("*.log"))[:-1]:
+                with contextlib.suppress(FileNotFoundError), path.open("r+b") as file:
+                    file.seek(200)
+                    file.write(b"corrupt")
+        self.provoke(CORRUPT_SEGMENT, corrupt)
+
+    def test_3_crash_loop(self):
+        """monitoring: a node that keeps crashing raises its alert"""
+        def crash():
+            self.cluster.kill(1)
+            self.cluster.start()
+            harness.wait_for("two scrapes", lambda: self.get("query", query="2 < pyralog_uptime_seconds < 4")["result"])
+        self.provoke(CRASH_LOOP, crash)
+
+    def test_4_slow_disk(self):
+        """monitoring: a slow disk raises the latency alerts, and a hung one that for a blocked shard"""
+        delay = self.node.directory / "delay"
+        self.addCleanup(delay.unlink)
+        delay.write_text("1100 1")
+        self.provoke(SLOW_DISK, lambda: self.produce("orders", "x\n"))
+        delay.write_text("45000 1")
+        self.provoke(HUNG_SHARD, lambda: self.produce("orders", "x\n", "--timeout=1s"))
