@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/doctor.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <math.h>
 #include <stdlib.h>
@@ -11,6 +12,8 @@
 #include "transport/http_client.h"
 
 enum { MEASURES_MAX = 5, TEXT_BYTES = 512, PAGE_BYTES_MAX = 32 << 20, PAGE_TIMEOUT_MS = 10000 };
+
+#define UPTIME "\npyralog_uptime_seconds "
 
 /*
  * A number from the readings: the sum of the selected series, or with `is_top` the largest of them.
@@ -139,16 +142,35 @@ static enum pyr_err read_json(struct doctor_node *node, const char *path, FILE *
     return err;
 }
 
-static void read_node(struct doctor_node *node)
+/* Append the file @path to @reading. */
+static void read_file(struct doctor_node *node, const char *path, FILE *reading)
+{
+    char chunk[TEXT_BYTES];
+    FILE *file = fopen(path, "re");
+    if (!file) {
+        (void)err_set_errno(&node->error, errno, "cannot open '%s'", path);
+        return;
+    }
+    for (size_t bytes = 1; bytes > 0 && ftell(reading) < PAGE_BYTES_MAX;) {
+        bytes = fwrite(chunk, 1, fread(chunk, 1, sizeof chunk, file), reading);
+    }
+    (void)fclose(file);
+}
+
+/* Take the next reading of @node from the file @path, or if that is NULL, from its HTTP port. */
+static void read_node(struct doctor_node *node, const char *path)
 {
     size_t bytes = 0;
     free(node->before);
     node->before = node->after;
     node->after = NULL;
     FILE *out = open_memstream(&node->after, &bytes);
-    if (out && fputc('\n', out) != EOF && read_json(node, "/debug/config", out) == PYR_OK &&
-        read_json(node, "/debug/host", out) == PYR_OK &&
-        doctor_fetch(node, "/metrics?partitions=0", out, &node->error) != PYR_OK) {
+    bool is_open = out && fputc('\n', out) != EOF;
+    if (is_open && path) {
+        read_file(node, path, out);
+    } else if (is_open && read_json(node, "/debug/config", out) == PYR_OK &&
+               read_json(node, "/debug/host", out) == PYR_OK &&
+               doctor_fetch(node, "/metrics?partitions=0", out, &node->error) != PYR_OK) {
         err_wrap(&node->error, "read the metrics");
     }
     if (!out || fclose(out) != 0 || !node->after) {
@@ -160,8 +182,17 @@ void doctor_read(struct doctor *doctor)
 {
     for (uint32_t index = 0; index < doctor->count; index++) {
         if (doctor->nodes[index].error.code == PYR_OK) {
-            read_node(&doctor->nodes[index]);
+            read_node(&doctor->nodes[index], NULL);
         }
+    }
+}
+
+void doctor_load(struct doctor_node *node, const char *path)
+{
+    read_node(node, path);
+    if (node->error.code == PYR_OK && !strstr(node->after, UPTIME)) {
+        (void)err_set(&node->error, PYR_ERR_INVALID, "'%s' does not contain Pyralog's metrics",
+                      path);
     }
 }
 
@@ -180,6 +211,11 @@ static double value_of(const char *reading, const char *series)
 {
     const char *line = strstr(reading, series);
     return line ? strtod(line + strlen(series), NULL) : 0;
+}
+
+double doctor_seconds(const struct doctor_node *node)
+{
+    return value_of(node->after, UPTIME) - value_of(node->before, UPTIME);
 }
 
 /* Add the series that @selector, of @bytes, selects to *@total. Return whether there are any. */
@@ -228,7 +264,9 @@ static double evaluate(struct outcome *outcome, const struct operand *operand)
     }
     double elapsed_ns = value_of(outcome->node->after, "\ntime_ns ") -
                         value_of(outcome->node->before, "\ntime_ns ");
-    return operand->is_rate ? total * NS_PER_S / elapsed_ns : total;
+    /* A reading from a file has no host clock. */
+    double seconds = elapsed_ns > 0 ? elapsed_ns / NS_PER_S : doctor_seconds(outcome->node);
+    return operand->is_rate ? total / seconds : total;
 }
 
 static bool rule_holds(const struct rule *rule, struct outcome *outcome)

@@ -40,6 +40,13 @@ MUST_CHECK enum pyr_err doctor_add_cluster(struct doctor *doctor,
 /** Take the next reading of every node, and record the error of a node that cannot be read. */
 void doctor_read(struct doctor *doctor);
 
+/** Take the next reading of @node from the file @path, which holds only metrics. A failure is
+ * recorded in the node. */
+void doctor_load(struct doctor_node *node, const char *path);
+
+/** Return the time between the two readings of @node, in seconds. */
+double doctor_seconds(const struct doctor_node *node);
+
 /** Apply the rules to the last two readings. Return the report, or NULL if out of memory. The
  * caller must free it with cJSON_Delete. */
 cJSON *doctor_report(const struct doctor *doctor, int64_t seconds);

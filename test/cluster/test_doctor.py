@@ -7,9 +7,11 @@ import contextlib
 import http.server
 import json
 import os
+import pathlib
 import re
 import subprocess
 import tarfile
+import tempfile
 import threading
 import unittest
 import urllib.request
@@ -27,7 +29,7 @@ LIVE = {"node_unreachable", "too_many_shards", "fsync_slow", "fsync_per_write", 
 # the value in both readings, and a list has the values in two readings that are one second apart.
 EDITS = {
     "disk_space": {"pyralog_disk_free_bytes": GIB, "pyralog_disk_total_bytes": 20 * GIB},
-    "io_wait": {"machine_iowait_seconds": [0, 3]},
+    "io_wait": {"machine_iowait_seconds": [0, 3], FSYNC + "_count": [0, 2], FSYNC + "_sum": [0, 0.02]},
     "slow_recovery": {"recovery_seconds": 42},
     "compaction_heavy": {"pyralog_compaction_processed_bytes_total": [0, 100 * MIB], FSYNC + "_count": [0, 100],
                          FSYNC + '_bucket{le="0.025"': [0, 80], FSYNC + '_bucket{le="0.25"': [0, 100]},
@@ -200,6 +202,21 @@ class Doctor(unittest.TestCase):
         with load(cluster, "--threads=8"):
             delay.write_text("270 1")
             self.expect(cluster, "slow_writes")
+
+    def test_saved_metrics(self):
+        """doctor: examines two files of metrics, and refuses files that do not fit"""
+        def save(name, seconds, count):
+            path = pathlib.Path(directory, name)
+            path.write_text(f'pyralog_uptime_seconds {seconds}\n{FSYNC}_count{{shard="0"}} {count}\n{FSYNC}_sum{{shard="0"}} {count / 20}\n'
+                            f'{FSYNC}_bucket{{shard="0",le="0.025"}} 0\n')
+            return f"--metrics={path}"
+        with tempfile.TemporaryDirectory() as directory:
+            before, after = save("before", 10, 0), save("after", 20, 100)
+            self.assertEqual([(one["kind"], one["evidence"]) for one in doctor(before, after)],
+                             [("fsync_slow", "100% of 100 WAL fsyncs took longer than 25 ms. The mean was 50.0 ms.")])
+            for words, message in ([after, before], "must be saved after"), ([before], "twice"), ([before, f"--metrics={__file__}"], "not contain"):
+                done = subprocess.run([harness.program(), "doctor", *words], capture_output=True, text=True, check=False)
+                self.assertIn(message, done.stderr)
 
     def test_small_buffers(self):
         """doctor: finds files, buffers and limits that are too small"""

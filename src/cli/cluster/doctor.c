@@ -18,6 +18,7 @@ enum { STATUS_FINDINGS = 4 };
 struct doctor_options {
     struct connect_options reach;
     struct args_list addresses;
+    struct args_list files;
     int64_t seconds;
     bool is_bundle;
     const char *output;
@@ -78,6 +79,32 @@ static int find_nodes(const struct args_command *command,
     return -1;
 }
 
+/* Take both readings from the files in @options. Return -1 on success, or else the exit status. */
+static int read_files(const struct args_command *command,
+                      struct doctor_options *options,
+                      struct doctor *doctor)
+{
+    struct doctor_node *node = &doctor->nodes[doctor->count++];
+    if (options->files.count != 2 || options->addresses.count > 0 || options->is_bundle) {
+        (void)err_set(&node->error, PYR_ERR_INVALID,
+                      "give --metrics twice, and without --http or --bundle");
+    }
+    for (size_t index = 0; index < 2 && node->error.code == PYR_OK; index++) {
+        doctor_load(node, options->files.texts[index]);
+    }
+    if (node->error.code == PYR_OK &&
+        !(doctor_seconds(node) > 0 && doctor_seconds(node) < INT32_MAX)) {
+        (void)err_set(&node->error, PYR_ERR_INVALID,
+                      "'%s' must be saved after '%s', with no restart between them",
+                      options->files.texts[1], options->files.texts[0]);
+    }
+    if (node->error.code != PYR_OK) {
+        return args_fail(command, &node->error);
+    }
+    options->seconds = (int64_t)(doctor_seconds(node) + 0.5);
+    return -1;
+}
+
 /* Examine the nodes of @doctor and print the result. Return the exit status. */
 static int examine(const struct args_command *command,
                    const struct doctor_options *options,
@@ -86,9 +113,11 @@ static int examine(const struct args_command *command,
     char name[64];
     struct pyr_error error;
     struct tm utc;
-    doctor_read(doctor);
-    (void)sleep((unsigned)options->seconds);
-    doctor_read(doctor);
+    if (options->files.count == 0) {
+        doctor_read(doctor);
+        (void)sleep((unsigned)options->seconds);
+        doctor_read(doctor);
+    }
     cJSON *report = doctor_report(doctor, options->seconds);
     char *json = cJSON_PrintUnformatted(report);
     ASSERT(json != NULL);
@@ -129,7 +158,8 @@ static int doctor_run(const struct args_command *command, int argc, char **argv)
     options.is_bundle |= options.output != NULL;
     struct doctor *doctor = calloc(1, sizeof *doctor);
     ASSERT(doctor != NULL);
-    status = find_nodes(command, &options, doctor);
+    status = options.files.count > 0 ? read_files(command, &options, doctor)
+                                     : find_nodes(command, &options, doctor);
     status = status >= 0 ? status : examine(command, &options, doctor);
     doctor_release(doctor);
     free(doctor);
@@ -158,6 +188,12 @@ static const struct args_option doctor_table[] = {
      .kind = ARGS_LIST,
      .field = offsetof(struct doctor_options, addresses),
      .help = "examine the node at this HTTP address, without asking the cluster; may be repeated"},
+    {.name = "metrics",
+     .value = "FILE",
+     .kind = ARGS_LIST,
+     .field = offsetof(struct doctor_options, files),
+     .help = "examine saved metrics, such as those of an embedded store; give it twice, the older "
+             "file first"},
     CONNECT_ROWS(offsetof(struct doctor_options, reach), "print one JSON object"),
 };
 
