@@ -34,6 +34,7 @@ calls_of_pages = {
     'pyr_store_restore_log',
     'pyr_store_stat',
     'pyr_store_write_metrics',
+    'pyr_store_write_slow_log',
     'pyr_version',
     'pyr_version_details',
   ],

@@ -60,6 +60,7 @@ struct pyr_store_options {
     /* Number of shards, each with its own WAL and a share of the logs. 0 keeps the current number
      * (1 for a new store). Any other number reshards the store; see pyr_store_open. */
     uint32_t shards;
+    uint32_t slow_request_ms; /* Threshold of the slow log; 0 disables it. The default is 100. */
 };
 
 /* Options for opening a log. Call pyr_log_options_init before setting any field. */
@@ -204,6 +205,16 @@ PYR_API void pyr_store_stat(struct pyr_store *store, struct pyr_store_stat *ret_
 PYR_API enum pyr_err pyr_store_write_metrics(struct pyr_store *store,
                                              FILE *out,
                                              struct pyr_error *reterr);
+
+/**
+ * Write the slow log of @store to @out, in the JSON of a node's /debug/slow. Thread-safe.
+ *
+ * The slow log lists the appends, table writes and syncs that waited for the disk for at least
+ * slow_request_ms, and where that time went. Errors: those of pyr_store_write_metrics.
+ */
+PYR_API enum pyr_err pyr_store_write_slow_log(struct pyr_store *store,
+                                              FILE *out,
+                                              struct pyr_error *reterr);
 
 /**
  * Open the log @topic-@partition in @store, creating it if it does not exist.

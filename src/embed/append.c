@@ -287,6 +287,17 @@ static enum pyr_err check_records(const struct pyr_log *log,
     return PYR_OK;
 }
 
+/* Tell the slow log that @request has waited for buffer space since @since_ns. */
+static void record_space_wait(struct pyr_log *log, const struct request *request, uint64_t since_ns)
+{
+    struct trace trace = {.operation = "append",
+                          .bytes = request->bytes_max,
+                          .timer = {.start_ns = since_ns, .stage = TRACE_QUEUE}};
+    (void)snprintf(trace.partition, sizeof trace.partition, "%s", log->partition->name);
+    trace_enter(&trace.timer, TRACE_APPEND, io_now_mono_ns(log->store->io));
+    slow_log_add(log->store->slow_log, &trace);
+}
+
 /* Add the records to a batch, blocking while the buffers are full. The caller holds the store lock,
  * which is released while waiting. */
 static enum pyr_err add_records(struct pyr_log *log,
@@ -294,6 +305,7 @@ static enum pyr_err add_records(struct pyr_log *log,
                                 struct pyr_error *reterr)
 {
     struct pyr_store *store = log->store;
+    uint64_t waiting_since_ns = 0;
     enum pyr_err err = PYR_ERR_BUSY;
     while (err == PYR_ERR_BUSY) {
         /* Recheck after every wait, since other threads may append. */
@@ -310,8 +322,12 @@ static enum pyr_err add_records(struct pyr_log *log,
             return PYR_ERR_DISK_FULL; /* The buffers will not drain until the disk has space. */
         }
         if (err == PYR_ERR_BUSY) {
+            waiting_since_ns = waiting_since_ns ? waiting_since_ns : io_now_mono_ns(store->io);
             store_wait_for_space(store, log->partition->shard);
         }
+    }
+    if (waiting_since_ns > 0) {
+        record_space_wait(log, request, waiting_since_ns);
     }
     return err;
 }

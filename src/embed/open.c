@@ -14,6 +14,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "embed/log.h"
 #include "io/fork_guard.h"
 #include "io/system.h"
@@ -30,6 +31,7 @@ void pyr_store_options_init(struct pyr_store_options *options)
         .delete_grace_ms = DELETE_GRACE_MS_DEFAULT,
         .scrub_bytes_per_s = SCRUB_BYTES_PER_S_DEFAULT,
         .scrub_interval_ms = SCRUB_INTERVAL_MS_DEFAULT,
+        .slow_request_ms = 100,
     };
 }
 
@@ -246,6 +248,12 @@ static enum pyr_err store_io_open(struct pyr_store *store,
         return err;
     }
     io_mutex_init(&store->lock, store->io, USAGE_SITE_STORE);
+    uint64_t slow_ns = options->slow_request_ms * (uint64_t)NS_PER_MS;
+    store->slow_ns = slow_ns > 0 ? slow_ns : UINT64_MAX;
+    store->slow_log = slow_log_create(store->io, 0, slow_ns);
+    if (!store->slow_log) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the slow log");
+    }
     const struct io_loop_options loop_options = {.ops_max = STORE_OPS_MAX,
                                                  .helps_while_waiting = true};
     int error = io_loop_create(store->io, &loop_options, &store->loop);
@@ -267,6 +275,7 @@ static void store_free(struct pyr_store *store)
     }
     io_loop_destroy(store->loop);
     io_mutex_deinit(&store->lock);
+    slow_log_destroy(store->slow_log);
     io_destroy(store->io);
     fork_guard_free(store->fork_mark);
     (void)pthread_cond_destroy(&store->housekeeper_wake);

@@ -97,6 +97,16 @@ enum pyr_err pyr_store_write_metrics(struct pyr_store *store, FILE *out, struct 
     return err;
 }
 
+enum pyr_err pyr_store_write_slow_log(struct pyr_store *store, FILE *out, struct pyr_error *reterr)
+{
+    enum pyr_err err = store_check_fork(store, reterr);
+    err = err == PYR_OK ? slow_log_write(store->slow_log, out, reterr) : err;
+    if (err == PYR_OK && (fflush(out) != 0 || ferror(out))) {
+        err = err_set(reterr, PYR_ERR_IO, "cannot write the slow log to the output stream");
+    }
+    return err;
+}
+
 void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat)
 {
     if (store_check_fork(log->store, NULL) != PYR_OK) {

@@ -41,6 +41,7 @@
 #include "io/mutex.h"
 #include "partition/lifecycle.h"
 #include "stats/snapshot.h"
+#include "trace/slow_log.h"
 
 struct pyr_log;
 
@@ -82,6 +83,8 @@ struct pyr_store {
     struct stats_counters *counters; /* One per shard. */
     uint32_t shard_count;
     uint64_t opened_ns;
+    struct slow_log *slow_log;
+    uint64_t slow_ns; /* The threshold of the slow log, or UINT64_MAX. */
     struct dir dir;
     struct pyr_recovery recovery;
     char description[256];

@@ -3,6 +3,7 @@
  * Waiting for appends to become as durable as the sync policy requires, and explicit syncs.
  */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/assert.h"
 #include "embed/log.h"
@@ -21,6 +22,31 @@ static enum append_wait append_wait_of(const struct pyr_log *log)
         return APPEND_WAIT_COMMITTED;
     }
     return options->write_through ? APPEND_WAIT_WRITTEN : APPEND_WAIT_NONE;
+}
+
+/* Add the wait of @waiter, from @start_ns until now, to the slow log if it was slow. The caller
+ * does not hold the store lock. */
+static void record_if_slow(const struct waiter *waiter, uint64_t start_ns, enum pyr_err err)
+{
+    struct pyr_store *store = waiter->log->store;
+    uint64_t now_ns = io_now_mono_ns(store->io);
+    if (now_ns - start_ns < store->slow_ns) {
+        return;
+    }
+    struct trace trace = {.operation = waiter->kind == WAITER_DURABLE ? "sync" : "append",
+                          .error = err == PYR_OK ? NULL : err_name(err),
+                          .timer = {.start_ns = start_ns, .stage = TRACE_WAL_WRITE}};
+    store_lock(store);
+    const struct partition *partition = waiter->log->partition;
+    struct partition_sync sync = partition->last_sync;
+    (void)snprintf(trace.partition, sizeof trace.partition, "%s", partition->name);
+    store_unlock(store);
+    if (sync.end_ns > start_ns && sync.end_ns <= now_ns) {
+        trace_enter(&trace.timer, TRACE_FSYNC, sync.end_ns - sync.fsync_ns);
+        trace_enter(&trace.timer, TRACE_COMMIT, sync.end_ns);
+    }
+    trace_enter(&trace.timer, TRACE_RESPONSE, now_ns);
+    slow_log_add(store->slow_log, &trace);
 }
 
 /* Wait for the condition @kind. Releases the store lock, which the caller holds. */
@@ -42,7 +68,9 @@ static enum pyr_err log_wait_unlock(struct pyr_log *log,
         return err;
     }
     waiter.is_sync_requested = log->partition->offset_end >= offset_end;
+    uint64_t start_ns = io_now_mono_ns(log->store->io);
     err = store_wait_unlock(log->store, &waiter, deadline_ns);
+    record_if_slow(&waiter, start_ns, err);
     if (err == PYR_ERR_TIMEOUT) {
         return err_set(reterr, err,
                        "log '%s': timed out waiting for appended records to become durable",

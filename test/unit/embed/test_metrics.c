@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests pyr_store_write_metrics. Covers partition/collect_stats.c and io/process.c.
+ * Tests the metrics and the slow log of a store. Covers partition/collect_stats.c and io/process.c.
  */
 #include <sys/statvfs.h>
 
@@ -65,4 +65,43 @@ TEST(embed_metrics, describe_the_store)
     (void)fclose(out);
     pyr_log_close(log);
     pyr_store_close(store);
+}
+
+/* Return the slow log of @store. The caller must free it. */
+static char *slow_log_of(struct pyr_store *store)
+{
+    struct pyr_error error = {0};
+    char *text = NULL;
+    size_t bytes = 0;
+    FILE *out = open_memstream(&text, &bytes);
+    CHECK_OK(pyr_store_write_slow_log(store, out, &error), error);
+    CHECK_INT(fclose(out), 0);
+    return text;
+}
+
+TEST(embed_metrics, slow_log_lists_appends_above_the_threshold)
+{
+    static char value[4 << 20];
+    const struct pyr_record record = {.value = value, .value_bytes = sizeof value};
+    for (uint32_t threshold_ms = 0; threshold_ms < 2; threshold_ms++) {
+        struct pyr_store_options options;
+        struct pyr_store *store = NULL;
+        struct pyr_log *log = NULL;
+        struct pyr_error error = {0};
+        pyr_store_options_init(&options);
+        options.slow_request_ms = threshold_ms;
+        CHECK_OK(pyr_store_open(embed_path(case_dir(), "slow"), &options, &store, &error), error);
+        CHECK_OK(pyr_store_log(store, "orders", 3, NULL, &log, &error), error);
+        bool is_listed = false;
+        for (int tries = 0; tries < (threshold_ms > 0 ? 200 : 3) && !is_listed; tries++) {
+            CHECK_OK(pyr_log_append(log, &record, NULL, &error), error);
+            char *text = slow_log_of(store);
+            is_listed = strstr(text, "\"operation\":\"append\",\"partition\":\"orders-3\"") &&
+                        strstr(text, "fsync");
+            free(text);
+        }
+        CHECK_INT(is_listed, threshold_ms > 0);
+        pyr_log_close(log);
+        pyr_store_close(store);
+    }
 }
