@@ -41,6 +41,7 @@
 
 struct io;
 struct client;
+struct client_call;
 struct client_partition;
 struct client_stream;
 struct client_link;
@@ -94,6 +95,14 @@ MUST_CHECK enum pyr_err client_topic_open(struct client *client,
                                           uint32_t timeout_ms,
                                           struct client_topic **ret_topic,
                                           struct pyr_error *reterr);
+
+/** Like client_topic_open, but use the metadata that @call, a successful request for this one
+ * topic, has just returned. This avoids the wait for a refresh, which is rate-limited. */
+MUST_CHECK enum pyr_err client_topic_open_from(struct client *client,
+                                               const char *name,
+                                               const struct client_call *call,
+                                               struct client_topic **ret_topic,
+                                               struct pyr_error *reterr);
 
 /** Open the @count topics @names like client_topic_open, with one metadata request. On error none
  * is left open. */

@@ -400,6 +400,25 @@ enum pyr_err client_topic_open(struct client *client,
     return err;
 }
 
+enum pyr_err client_topic_open_from(struct client *client,
+                                    const char *name,
+                                    const struct client_call *call,
+                                    struct client_topic **ret_topic,
+                                    struct pyr_error *reterr)
+{
+    const struct wire_metadata_response *response = &call->response.as.metadata_response;
+
+    client_lock(client);
+    struct client_topic *held = topic_retain(client, name);
+    if (held && nodes_apply(client, call, response)) {
+        topic_update(client, held, response->topics);
+    }
+    client_unlock(client);
+    enum pyr_err err = client_topic_open(client, name, 0, ret_topic, reterr);
+    client_topic_close(client, held);
+    return err;
+}
+
 /* Wait until every partition of @topic has a leader, or until @deadline_ns. This asks for each
  * partition's end offset, because only a leader confirmed by a quorum answers that request. */
 static enum pyr_err leaders_await(struct client *client,

@@ -272,6 +272,8 @@ class HttpApi(unittest.TestCase):
         self.assertIsNone(next(events)[0]["value"])
         self.api("DELETE", "/topics/flags")
         self.assertEqual([event["error"]["code"] for event, _ in events], ["not_found"])
+        self.create("flags", table={})  # The node must not use its metadata of the deleted table.
+        self.assertEqual(self.api("GET", "/tables/flags/keys", node=2), {"entries": []})
 
     def test_table_hostile_requests(self):
         """http: malformed and oversized table requests get an error and change nothing"""

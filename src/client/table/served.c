@@ -4,22 +4,22 @@
 #include "io/io.h"
 #include "record/partitioner.h"
 
-/* Create a handle for the open @topic, whose configuration is @options. */
+/* Create a handle for the open @topic, whose metadata is @row. */
 static enum pyr_err served_create(struct pyr_client *client,
                                   struct client_topic *topic,
-                                  const struct pyr_topic_options *options,
+                                  const struct wire_topic *row,
                                   struct served_table **ret_table,
                                   struct pyr_error *reterr)
 {
     const char *name = client_topic_name(topic);
     uint32_t count = client_topic_partitions(client->client, topic);
-    if (!options->table.is_enabled) {
+    if (row->settings.table != WIRE_TABLE_ON) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "topic '%s' is not a table; a compacted topic becomes one with `pyralog "
                        "topic alter %s --table`",
                        name, name);
     }
-    if (count != options->partitions) {
+    if (count != row->partition_count) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "the partitions of table '%s' have just changed; retry", name);
     }
@@ -31,15 +31,14 @@ static enum pyr_err served_create(struct pyr_client *client,
     }
     table->client = client;
     table->topic = topic;
-    table->partitioner = options->table.partitioner;
+    table->partitioner = (enum pyr_table_partitioner)row->settings.table_partitioner;
     table->partition_count = count;
     for (uint32_t index = 0; index < count; index++) {
         struct served_partition *partition = &table->partitions[index];
         partition->route = client_topic_partition(client->client, topic, index);
         partition->log = client_partition_log(client->client, partition->route);
     }
-    const char *indexes = options->table.indexes ? options->table.indexes : "";
-    enum pyr_err err = table_indexes_parse(bytes_of_text(indexes), &table->indexes, reterr);
+    enum pyr_err err = table_indexes_parse(row->settings.table_indexes, &table->indexes, reterr);
     if (err != PYR_OK) {
         io_free(client->io, table);
         return err;
@@ -55,15 +54,19 @@ enum pyr_err served_connect(struct pyr_client *client,
                             struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
-    struct pyr_cluster *cluster = NULL;
-    enum pyr_err err = api_topic_open(client, name, &topic, reterr);
-    if (err == PYR_OK) {
-        err = pyr_cluster_read(client, name, &cluster, reterr);
+    struct client_call call;
+    enum pyr_err err = api_check_fork(client, reterr);
+    err = err ? err : api_check_topic(name, reterr);
+    if (err != PYR_OK) {
+        return err;
     }
+    err = api_fetch_metadata(client, name, &call, reterr);
+    err = err ? err : client_topic_open_from(client->client, name, &call, &topic, reterr);
     if (err == PYR_OK) {
-        err = served_create(client, topic, &cluster->topics[0].options, ret_table, reterr);
+        err = served_create(client, topic, call.response.as.metadata_response.topics, ret_table,
+                            reterr);
     }
-    pyr_cluster_free(cluster);
+    client_call_release(client->client, &call);
     if (err != PYR_OK) {
         client_topic_close(client->client, topic);
         return err == PYR_ERR_NOT_FOUND ? err_set(reterr, err, "there is no table '%s'", name)
