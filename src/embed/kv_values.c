@@ -100,6 +100,29 @@ static uint8_t *add_buffer(struct pyr_kv *kv,
     return loaded->data;
 }
 
+/* Make @result refer to the newest value of its key, with a new *@buffer if that is another value.
+ * Return whether @result is then complete. The caller holds the table lock. */
+static bool switch_to_newest(struct pyr_kv *kv,
+                             struct kv_loaded **list,
+                             uint8_t **buffer,
+                             struct pyr_kv_entry *result)
+{
+    const struct kv_entry *entry =
+        kv_engine_get(&kv->engine, (struct bytes){result->key, result->key_bytes});
+    if (!entry) {
+        *result = (struct pyr_kv_entry){.version = -1};
+        return true;
+    }
+    if (kv_entry_version(entry) != result->version) {
+        *buffer = add_buffer(kv, list, entry, result);
+    }
+    if (!*buffer || entry->is_on_disk) {
+        return false;
+    }
+    memcpy(*buffer, kv_entry_value(entry).data, entry->value_bytes);
+    return true;
+}
+
 enum pyr_err kv_load_value(struct pyr_kv *kv,
                            const struct kv_reader_slot *slot,
                            struct kv_loaded **list,
@@ -126,16 +149,7 @@ enum pyr_err kv_load_value(struct pyr_kv *kv,
         if (is_done) {
             kv_values_admit(kv->table, key, read.version, (struct bytes){buffer, read.value.count});
         } else if (slot->limit == INT64_MAX) { /* The reader is not pinned. */
-            entry = kv_engine_get(&kv->engine, key);
-            if (!entry) {
-                *result = (struct pyr_kv_entry){.version = -1};
-            } else if (kv_entry_version(entry) != read.version) {
-                buffer = add_buffer(kv, list, entry, result);
-            }
-            is_done = !entry || (buffer && !entry->is_on_disk);
-            if (is_done && entry) {
-                memcpy(buffer, kv_entry_value(entry).data, entry->value_bytes);
-            }
+            is_done = switch_to_newest(kv, list, &buffer, result);
         }
         kv_unlock(kv);
         if (is_done) {

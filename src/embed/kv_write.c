@@ -178,13 +178,13 @@ static enum pyr_err write_once(struct pyr_kv *kv,
     return err;
 }
 
-/* If the table is a cache, sleep briefly so that readers can release evicted entries. A reader that
+/* If the table evicts, sleep briefly so that readers can release evicted entries. A reader that
  * still holds one has usually just been descheduled. Returns whether to retry the write. */
 static bool wait_for_readers(const struct pyr_kv *kv, int *waits)
 {
     static const struct timespec delay = {.tv_nsec = 1000000};
 
-    if (!kv->is_cache || *waits == KV_CACHE_WAITS_MAX) {
+    if (!(kv->is_cache || kv->is_larger_than_memory) || *waits == KV_CACHE_WAITS_MAX) {
         return false;
     }
     (*waits)++;

@@ -99,7 +99,7 @@ static enum pyr_err block_reserve(struct kv_snapshot_writer *writer,
                                   size_t bytes,
                                   struct pyr_error *reterr)
 {
-    if (writer->block_used + bytes <= writer->block.count) {
+    if (writer->block.data && writer->block_used + bytes <= writer->block.count) {
         return PYR_OK;
     }
     size_t wanted = (size_t)align_up(writer->block_used + bytes + writer->block_bytes, BLOCK_BYTES);

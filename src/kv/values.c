@@ -100,6 +100,7 @@ uint32_t kv_values_fingerprint(const struct kv_table *table)
 /* Return @change with its value replaced by a summary, which is valid until the next call. */
 static struct kv_change summarize(struct kv_values *values, struct kv_change change)
 {
+    ASSERT(values);
     uint8_t *at = values->summary + sizeof(uint32_t);
     put_le32(values->summary, (uint32_t)change.value.count);
     for (uint32_t index = 0; index < values->field_count; index++) {

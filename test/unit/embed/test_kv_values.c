@@ -247,7 +247,11 @@ static void *read_randomly(void *arg)
         char key[KEY_BYTES + 1];
         struct pyr_kv_entry entry;
         key_of((int)prng_below(&prng, 1 + prng_below(&prng, KEYS)), key);
-        is_ok = pyr_kv_get(reader, key, KEY_BYTES, &entry, NULL) == PYR_OK && is_intact(&entry);
+        struct pyr_error error = {.message = "the value is wrong"};
+        is_ok = pyr_kv_get(reader, key, KEY_BYTES, &entry, &error) == PYR_OK && is_intact(&entry);
+        if (!is_ok) {
+            (void)printf("# key %s: %s\n", key, error.message);
+        }
     }
     pyr_kv_reader_close(reader);
     return is_ok ? NULL : arg;
