@@ -42,8 +42,9 @@ static enum pyr_err acquire_view(struct pyr_log *log,
         log_flush_for_readers(log);
     }
     if (offset >= log->partition->offset_committed) {
+        /* The WAL is full, and the batch becomes readable only when the WAL has taken it. */
         store_unlock(log->store);
-        err = pyr_log_wait(log, offset + 1, -1, reterr);
+        err = pyr_log_sync(log, reterr);
         store_lock(log->store);
     }
     struct cache_cursor cursor = {0};
