@@ -374,6 +374,23 @@ static bool sweep_append(struct table_host *table)
     return is_appended;
 }
 
+/* Run up to SWEEP_STEPS sweeps, and return how many of them deleted keys. */
+static int sweep_steps(struct table_host *table)
+{
+    bool may_append = true;
+    int found_count = 0;
+
+    table_use_headroom(table, true);
+    for (int step = 0; may_append && step < SWEEP_STEPS; step++) {
+        if (kv_engine_begin_sweep(&table->engine, log_clock, table->hosted->partition)) {
+            may_append = sweep_append(table);
+            found_count += may_append;
+        }
+    }
+    table_use_headroom(table, false);
+    return found_count;
+}
+
 void table_sweep(struct table_host *table)
 {
     struct hosted_partition *hosted = table->hosted;
@@ -385,16 +402,7 @@ void table_sweep(struct table_host *table)
         return;
     }
     if (table->sweep_ns <= now_ns) {
-        bool may_append = table_prepare_write(hosted, NULL) == PYR_OK;
-        int found_count = 0;
-        for (int step = 0; may_append && step < SWEEP_STEPS; step++) {
-            table_use_headroom(table, true);
-            if (kv_engine_begin_sweep(&table->engine, log_clock, hosted->partition)) {
-                may_append = sweep_append(table);
-                found_count++;
-            }
-            table_use_headroom(table, false);
-        }
+        int found_count = table_prepare_write(hosted, NULL) == PYR_OK ? sweep_steps(table) : 0;
         /* Keep going while expired keys are common. */
         table->sweep_ns =
             now_ns + (found_count > SWEEP_STEPS / 4 ? 0 : SWEEP_INTERVAL_MS * NS_PER_MS);

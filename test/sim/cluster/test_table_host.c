@@ -592,7 +592,7 @@ TEST(table_host, restarts_from_a_snapshot)
     CHECK(saved > BIG_KEYS / 2 && saved < BIG_KEYS + 100);
     restart_all(&world);
     CHECK_INT(stat_of(&world, 1).snapshot_version, saved);
-    CHECK(hosted_on(&world, 1)->table->unsaved_bytes < BIG_KEYS / 2 * BIG_BYTES);
+    CHECK(hosted_on(&world, 1)->table->unsaved_bytes < BIG_KEYS / (size_t)2 * BIG_BYTES);
     for (int32_t number = 0; number < NODES; number++) {
         expect_big(&world, number, BIG_KEYS + 100);
     }
