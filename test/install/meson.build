@@ -12,4 +12,4 @@ test('examples', python, args: [install_runner, 'examples', meson.project_build_
 test('client_programs', python, args: [install_runner, 'client', meson.project_build_root()],
   depends: [pyralog_shared, example_binaries, programs], protocol: 'tap', suite: 'cluster', timeout: 300)
 test('installed', python, args: [install_runner, 'tree', meson.project_build_root()],
-  depends: [pyralog_shared, pyralog_static, programs], protocol: 'tap', suite: 'cluster', timeout: 180)
+  depends: [pyralog_shared, pyralog_static, sql_extension, programs], protocol: 'tap', suite: 'cluster', timeout: 180)

@@ -9,6 +9,7 @@
 #include "base/time_units.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
+#include "cli/common/json.h"
 #include "transport/http_client.h"
 
 enum { TOP_MAX = 10, PAGE_BYTES_MAX = 1 << 20 };
@@ -123,6 +124,12 @@ static void print_request(const cJSON *row)
                  format_bytes(number_of(row, "bytes")).text,
                  text_of(row, "trace_id")[0] ? ", trace " : "", text_of(row, "trace_id"),
                  text_of(row, "error")[0] ? ", failed: " : "", text_of(row, "error"));
+    /* The label, such as the text of a query, comes from a client and may have control bytes. */
+    if (text_of(row, "label")[0]) {
+        (void)printf("    label ");
+        json_string(bytes_of_text(text_of(row, "label")));
+        (void)putchar('\n');
+    }
 }
 
 static void print_tables(const cJSON *latest, const cJSON *top)
