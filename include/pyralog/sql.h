@@ -18,7 +18,6 @@ extern "C" {
  * Each table and topic is an SQL table of the same name, whose columns are the key and the fields
  * of its JSON values. See docs/guides/sql.md. Only one thread at a time may use a session.
  *
- *     struct pyr_error error;
  *     struct pyr_sql *sql = NULL;
  *     struct pyr_sql_statement *statement = NULL;
  *     struct pyr_sql_result result;

@@ -31,7 +31,7 @@ pyralog_static = custom_target('pyralog_static', input: library_modules, output:
 sql_extension = []
 if dep_sqlite.found()
   sql_extension = shared_module('pyralog_sql', sql_vtab_sources, '../sql/extension.c', include_directories: includes,
-    link_with: [client_lib, embed_lib, transport_no_nng_lib],
+    link_with: [client_lib, embed_lib], link_whole: transport_no_nng_lib,
     dependencies: [dep_sqlite.partial_dependency(compile_args: true), dep_threads],
     link_args: ['-Wl,-z,nodelete', '-Wl,--version-script=' + meson.current_source_dir() / '../sql/extension.map'],
     link_depends: '../sql/extension.map', gnu_symbol_visibility: 'hidden', install: true)

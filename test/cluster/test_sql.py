@@ -93,6 +93,11 @@ def random_query(rng):
     return f"SELECT quote({one}) AS x, quote({two}) AS y, quote({unique[-1]}) AS z FROM {source} ORDER BY {order}{limit}"
 
 
+def random_queries(count, stream):
+    rng = random.Random(f"{SEED}/{stream}")
+    return [random_query(rng) for _ in range(count)]
+
+
 class Sql(unittest.TestCase):
     maxDiff = None
 
@@ -143,10 +148,12 @@ class Sql(unittest.TestCase):
         if re.search(rb"lib[at]san|__[atm]san_|__ubsan_", self.extension.with_suffix(".so").read_bytes()):
             self.skipTest("a program without sanitizers cannot load this build of the extension")
 
-    def compare(self, count, stream, run):
-        """Check that @run, which returns the CSV output of a script, agrees with plain SQLite on @count random queries."""
-        rng = random.Random(f"{SEED}/{stream}")
-        queries = [random_query(rng) for _ in range(count)]
+    def run_script(self, script):
+        return self.ok("sql", "--format=csv", lines=script)
+
+    def compare(self, queries, run):
+        """Check that @run, which returns the CSV output of a script, agrees with plain SQLite on @queries."""
+        count = len(queries)
         script = "".join(f"{query};\nSELECT 'end' AS end;\n" for query in queries)
 
         def results(output):
@@ -159,13 +166,21 @@ class Sql(unittest.TestCase):
 
     def test_random_queries(self):
         """sql: random queries return what plain SQLite returns"""
-        self.compare(QUERIES, "cli", lambda script: self.ok("sql", "--format=csv", lines=script))
+        self.compare(random_queries(QUERIES, "cli"), self.run_script)
+
+    def test_bounds(self):
+        """sql: each comparison on each column that is pushed down keeps the rows at its bound"""
+        bounds = {"events": {"partition": [0, 1.5, 2], "offset": [0, 7, 7.5, 39], "timestamp": [TIMES[5], TIMES[5] + 0.5]},
+                  "users": {"key": ["u1", ""], "city": ["Os", "", LONG + "a"], "age": [0, 30, 0.1, 2 ** 53 + 1]}}
+        self.compare([f"SELECT count(*) AS n FROM {table} WHERE {column} {operator} {literal(value)}"
+                      for table, columns in bounds.items() for column, values in columns.items()
+                      for value in values for operator in ("<", "<=", "=", ">=", ">")], self.run_script)
 
     def test_random_queries_in_sqlite3(self):
         """sql: so do random queries through the extension, in the sqlite3 shell"""
         self.need_extension()
         start = f".load {self.extension}\n.output /dev/null\nSELECT pyralog_connect('{self.address}', 'quorum');\n.output\n"
-        self.compare(QUERIES // 4, "extension", lambda script: self.sqlite3(start + script))
+        self.compare(random_queries(QUERIES // 4, "extension"), lambda script: self.sqlite3(start + script))
 
     def test_python(self):
         """sql: the Python example of the guide runs"""

@@ -50,7 +50,7 @@ def functions():
 def section_examples():
     """Return {section: [line, ...]} of the examples in the header's section comments."""
     found = {}
-    for match in re.finditer(r"^[/ ]\* -- (.+?) --$(.*?)\*/", HEADER, re.M | re.S):
+    for match in re.finditer(r"^[/ ]\* -- ([^\n]+?) --$(.*?)\*/", HEADER, re.M | re.S):
         lines = re.findall(r"^ \*     (.*)$", match[2], re.M)
         found[match[1]] = lines
     return found
