@@ -281,10 +281,11 @@ enum pyr_err kv_table_stage(struct kv_table *table,
         entry = stage(table, change);
     }
     if (!entry) {
+        const struct kv_pool *pool = table->primary ? &table->primary->pool : &table->pool;
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "the table is full, or the system is out of memory: the table uses %" PRIu64
                        " of %" PRIu64 " bytes",
-                       table->pool.bytes, table->pool.bytes_max);
+                       pool->bytes + pool->bytes_children, pool->bytes_max);
     }
     table->staged++;
     *ret_entry = entry;

@@ -23,6 +23,8 @@ enum {
     VICTIM_SCALE = 64,     /* Fixed-point scale of victim_frequency. */
     KEPT_PER_EVICTED = 3,
     BACKLOG_SHARE = 8,
+    /* One key can make a secondary index start a slab in several size classes at once. */
+    UNITS_PER_INDEX = 4,
     /* Bytes of pages that the writer may examine per byte that it has allocated. */
     SCAN_FACTOR = 16,
     SCAN_BYTES_MIN = 16 * 1024,
@@ -169,7 +171,8 @@ void kv_values_set_frequency(const struct kv_table *table,
 /* Return the memory that eviction keeps free, for the keys that arrive until it next runs. */
 static uint64_t margin_bytes(const struct kv_table *table)
 {
-    return table->pages.bytes_target / KV_PAGES_SHARE + 2 * table->pages.page_bytes;
+    return table->pages.bytes_target / KV_PAGES_SHARE + 2 * table->pages.page_bytes +
+           (uint64_t)table->values->field_count * UNITS_PER_INDEX * KV_UNIT_BYTES;
 }
 
 static uint64_t free_bytes(const struct kv_table *table)
