@@ -67,6 +67,7 @@ subdir('src')
 if dep_cmocka.found()
   subdir('test/lib')
 endif
+subdir('test/history')
 subdir('test/sim')
 subdir('src/cli')
 subdir('examples')

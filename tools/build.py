@@ -96,7 +96,7 @@ def select_targets(options):
         files |= {target["filename"][0] for target in targets
                   if target["type"] == "executable" and re.fullmatch(extra, target["name"])}
     elif options.target:
-        files = {directory / options.target}
+        files = {directory / target for target in options.target}
     elif options.test:
         tests = {test["name"]: test for test in introspect(options.kind, "tests")}
         if options.test not in tests:
@@ -113,7 +113,7 @@ def main():
     subset.add_argument("--without", metavar="DIR", help="leave out one source directory")
     subset.add_argument("--suites", metavar="A,B", help="build only what these meson suites need")
     subset.add_argument("--test", metavar="NAME", help="build only what this meson test needs")
-    subset.add_argument("--target", metavar="PATH", help="build only this ninja target")
+    subset.add_argument("--target", metavar="PATH", action="append", help="build only this ninja target; may be repeated")
     options = parser.parse_args()
     try:
         configure(options.kind)

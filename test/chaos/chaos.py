@@ -10,8 +10,8 @@
 Each round starts a new cluster whose settings, load and faults are derived from a seed. Producers and consumers
 (harness/clients.py) record their operations while faults.py injects faults. At the end all faults are healed, and
 every partition must accept writes, every replica must serve the whole log, and every node must shut down cleanly.
-checker.py then checks the histories and the data files. Kafka clients run alongside, and have their own checks
-(kafka_load.py).
+checker.py then checks the histories and the data files. Kafka clients and the clients of a served table run
+alongside, and have their own checks (kafka_load.py, table_load.py).
 
 The files of a failed round are kept in build/chaos/SEED/. Timing is not deterministic, so a seed reproduces a bug
 often but not always.
@@ -36,6 +36,7 @@ import faults  # noqa: E402
 import harness  # noqa: E402
 import kafka_load  # noqa: E402
 import reassigner  # noqa: E402
+import table_load  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 ROUND_SECONDS = 60
@@ -65,9 +66,9 @@ class Round:
         self.directory = options.directory / str(seed)
         self.counts, self.recoveries = collections.Counter(), []
         self.topic, self.partitions, self.topics = "orders", self.rng.randrange(1, 4), options.topics
-        self.logs = [(topic, number) for topic in self.topics if topic != kafka_load.TOPIC
+        self.logs = [(topic, number) for topic in self.topics if topic not in (kafka_load.TOPIC, table_load.TOPIC)
                      for number in range(self.partitions if topic == self.topic else 1)]
-        self.places, self.forced_at, self.kafka = {}, 0, None
+        self.places, self.forced_at, self.kafka, self.table = {}, 0, None, None
         self.producers, self.consumers, self.cluster, self.notes, self.disks = [], [], None, None, None
 
     def build(self):
@@ -98,6 +99,8 @@ class Round:
         if kafka_load.TOPIC in self.topics:
             clients.create_topic(self.cluster, kafka_load.TOPIC, kafka_load.PARTITION_COUNT)
             self.kafka = kafka_load.Load(self.cluster, self.directory, self.seed)
+        if table_load.TOPIC in self.topics:
+            self.table = table_load.Load(self.cluster, self.directory, self.seed)
 
     def load(self, topic, number, kind):
         """Add two producers of class @kind and two consumers for a partition."""
@@ -156,6 +159,8 @@ class Round:
         self.recoveries.append(time.monotonic() - begun)
         if self.kafka:
             self.kafka.recover(healed_ns, self.wipe_if_requested)
+        if self.table:
+            self.table.recover(healed_ns, self.wipe_if_requested)
 
     def wipe_if_requested(self):
         """Wipe and restart each node that refuses to start because its data is corrupt."""
@@ -197,6 +202,10 @@ class Round:
         self.clients_must_live()
         if self.kafka:
             self.counts.update(self.kafka.finish())
+        if self.table:
+            self.counts.update(self.table.finish(self.holders))
+            if self.options.table_histories:
+                shutil.copy(self.table.history, self.options.table_histories / f"{self.seed}.txt")
         self.counts["acknowledged"] = sum(client.acknowledged for client in self.producers)
         for log in self.logs:
             end = self.read_all(log, "leader", None, 0)
@@ -269,6 +278,8 @@ class Round:
                 client.stopping.set()
             if self.kafka:
                 self.kafka.close()
+            if self.table:
+                self.table.close()
             if self.cluster:
                 self.cluster.close()
         if not problem:
@@ -318,9 +329,10 @@ def options_of(arguments):
     parser.add_argument("--round-seconds", type=float, default=ROUND_SECONDS)
     parser.add_argument("--nodes", type=int, help="number of nodes (default: random, 3 to 5)")
     parser.add_argument("--faults", type=lambda text: text.split(","), help="comma-separated faults to inject (default: all)")
-    parser.add_argument("--topics", type=lambda text: text.split(","), default=["orders", *LOSSY_TOPICS, kafka_load.TOPIC],
+    parser.add_argument("--topics", type=lambda text: text.split(","), default=["orders", *LOSSY_TOPICS, kafka_load.TOPIC, table_load.TOPIC],
                         help="topics to use: orders (keeps all), news (retention), states (compacted), clicks (acks before fsync), "
-                        "payments (Kafka clients)")
+                        "payments (Kafka clients), accounts (a served table)")
+    parser.add_argument("--table-histories", type=Path, metavar="DIRECTORY", help="save the table's history of each round here")
     parser.add_argument("--pause-ms", type=float, default=0, help="producer delay after each response, to reduce the load")
     parser.add_argument("--small-disks", type=int, metavar="N",
                         help="in every N-th round, give one node a disk that fills up or stalls (needs root)")

@@ -8,6 +8,7 @@
  *   - Metadata: see model_metadata.c.
  *   - Records: every replica passes the checks of check_records.c, and the replicas of an
  *     uncompacted log are identical.
+ *   - The table: see check_table.c.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -398,6 +399,9 @@ static void check_stream(struct fuzz *fuzz, const struct fuzz_stream *stream)
 void checker_verify_all(struct fuzz *fuzz)
 {
     checker_verify_metadata(fuzz);
+    if (!fuzz->result->is_violated) {
+        checker_verify_table(fuzz);
+    }
     for (uint32_t number = 0; number < fuzz->stream_count; number++) {
         bool is_first = true;
         for (uint32_t other = 0; other < number; other++) {

@@ -111,6 +111,25 @@ static void records_draw(struct fuzz_options *options)
     }
 }
 
+void fuzz_options_add_table(struct fuzz_options *options)
+{
+    struct prng prng = prng_of(options->seed, 17);
+    options->table_clients = 2 + (uint32_t)prng_below(&prng, TABLE_CLIENTS_MAX - 1);
+    options->table_partitions = 1 + (uint32_t)prng_below(&prng, TABLE_PARTITIONS_MAX);
+    options->table_groups = 1 + (uint32_t)prng_below(&prng, WORKLOAD_GROUPS_MAX);
+    options->table_think_ns = (10 + prng_below(&prng, 150)) * NS_PER_MS;
+    if (is_chosen(&prng, 7)) {
+        options->table_segment_bytes = (4 + prng_below(&prng, 12)) * KIB;
+        options->table_tombstone_ms = 200 + prng_below(&prng, 3000);
+    }
+    if (is_chosen(&prng, 3)) { /* The fillers alone exceed the memory limit. */
+        options->table_partitions = 1;
+        options->table_memory_bytes = 2 * MIB;
+        options->table_fillers = 70;
+    }
+    memset(options->versions, 0, sizeof options->versions); /* Older nodes have no tables. */
+}
+
 void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
 {
     static const int32_t sizes[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5};
@@ -157,6 +176,10 @@ void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
     struct prng kafka = prng_of(seed, 15);
     options.kafka_writers =
         options.is_relaxed ? 0 : (uint32_t)prng_below(&kafka, KAFKA_WRITERS_MAX + 1);
+    struct prng table = prng_of(seed, 16);
+    if (is_chosen(&table, 2) && options.versions[0] == 0) {
+        fuzz_options_add_table(&options);
+    }
     *ret_options = options;
 }
 
@@ -254,6 +277,10 @@ static void on_response(void *ctx, const struct wire_message *response)
         writer_on_response(fuzz, client - ADMINS_MAX, response);
     } else if (client == CLIENT_COMMITTER) {
         committer_on_response(fuzz, response);
+    } else if (client == CLIENT_TABLE_WATCH) {
+        table_watch_on_response(fuzz, response);
+    } else if (client >= CLIENT_TABLE_FIRST) {
+        table_on_response(fuzz, client - CLIENT_TABLE_FIRST, response);
     } else {
         mover_on_response(fuzz, response);
     }
@@ -502,6 +529,7 @@ static void fuzz_tick(struct fuzz *fuzz)
     kafka_writers_step(fuzz);
     mover_step(fuzz);
     committer_step(fuzz);
+    table_clients_step(fuzz);
     relaxed_ack_step(fuzz);
     quorum_loss_step(fuzz);
     cluster_sim_run(fuzz->cluster, TICK_NS);
@@ -521,7 +549,8 @@ static void await_convergence(struct fuzz *fuzz, bool is_late, uint64_t ns)
     while (!fuzz->result->is_violated && reason) {
         fuzz_tick(fuzz);
         bool is_done = admins_are_done(fuzz) && writers_are_done(fuzz) && mover_is_done(fuzz) &&
-                       committer_is_done(fuzz) && kafka_writers_are_done(fuzz);
+                       committer_is_done(fuzz) && kafka_writers_are_done(fuzz) &&
+                       table_is_settled(fuzz);
         reason = is_done ? checker_why_not_converged(fuzz, is_late) : "a request has no response";
         reason = fuzz->disks.replace_ns > 0 ? "a disk has not been replaced yet" : reason;
         if (reason && cluster_sim_now_ns(fuzz->cluster) > end_ns) {
@@ -562,6 +591,7 @@ static void fuzz_begin(struct fuzz *fuzz)
     writers_init(fuzz);
     kafka_writers_init(fuzz);
     mover_init(fuzz);
+    table_clients_init(fuzz);
 }
 
 /* Inject faults until @end_ns, or until damage is due. */
@@ -687,6 +717,7 @@ void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result
     ret_result->events = cluster_sim_event_count(fuzz->cluster);
     cluster_sim_destroy(fuzz->cluster);
     kafka_writers_deinit(fuzz);
+    history_deinit(&fuzz->table.history);
     for (int32_t number = 0; number < options->nodes; number++) {
         sim_disk_destroy(fuzz->disks.backups[number]);
     }

@@ -6,8 +6,8 @@
  *      seed -> fuzz_options_draw -> options -> fuzz_run -> verdict, counters, hash
  *
  * Admin clients create, alter, delete and restore topics. Writers produce, fetch and transfer
- * leadership, and one client commits offsets. Further writers use Kafka's protocol. A run has three
- * phases:
+ * leadership, and one client commits offsets. Further writers use Kafka's protocol, and in some
+ * runs clients read, write and watch a served table. A run has three phases:
  *
  *   1. Faults are injected, most often on the controller: crashes, restarts, cut or slow links, and
  *      disk faults. Clients retry on other nodes, and some requests arrive twice.
@@ -88,6 +88,13 @@ enum fuzz_fault {
     X(kafka_written) /* Batches acknowledged to Kafka clients. */                              \
     X(kafka_scans)                                                                             \
     X(offset_commits)                                                                          \
+    X(table_reads)                                                                             \
+    X(table_writes)                                                                            \
+    X(table_commits)                                                                           \
+    X(table_conflicts) /* Conditions and read sets that did not hold. */                       \
+    X(table_abandoned) /* Writes whose outcome is unknown. */                                  \
+    X(table_changes)   /* Delivered to the watcher. */                                         \
+    X(table_watch_restarts)                                                                    \
     X(leader_transfers)                                                                        \
     X(reassignments)                                                                           \
     X(decommissions) /* Requested or canceled. */                                              \
@@ -130,10 +137,18 @@ struct fuzz_options {
     uint64_t scrub_interval_ns;       /* 0: no scrub. */
     uint8_t versions[FUZZ_NODES_MAX]; /* Protocol version until upgraded; 0: newest. */
     bool is_early;                    /* Faults start before the cluster has formed. */
-    bool is_relaxed;      /* Topics use relaxed acknowledgement, at least temporarily. */
-    bool has_quorum_loss; /* After converging, lose too many disks and run again. */
-    bool has_group;       /* A client commits consumer group offsets. */
-    bool is_long;         /* Run until every partition has its preferred leader. */
+    bool is_relaxed;        /* Topics use relaxed acknowledgement, at least temporarily. */
+    bool has_quorum_loss;   /* After converging, lose too many disks and run again. */
+    bool has_group;         /* A client commits consumer group offsets. */
+    bool is_long;           /* Run until every partition has its preferred leader. */
+    uint32_t table_clients; /* 0: there is no table. */
+    uint32_t table_partitions;
+    uint32_t table_groups;  /* See history/history.h. */
+    uint32_t table_fillers; /* Large values that are written first. */
+    uint64_t table_think_ns;
+    uint64_t table_segment_bytes; /* 0: large, so that nothing is compacted. */
+    uint64_t table_tombstone_ms;
+    uint64_t table_memory_bytes; /* 0: ample. */
     uint32_t weights[FUZZ_FAULT_END];
 
     FILE *history; /* If not NULL, receives a line per event. Not owned. */
@@ -152,6 +167,9 @@ struct fuzz_result {
 
 /** Fill @ret_options with the options that @seed determines. */
 void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options);
+
+/** Add a table and its clients, as determined by the seed, to @options. */
+void fuzz_options_add_table(struct fuzz_options *options);
 
 /** Return the name of @fault. */
 const char *fuzz_fault_name(enum fuzz_fault fault);

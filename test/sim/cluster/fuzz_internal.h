@@ -7,6 +7,7 @@
 #define SIM_CLUSTER_FUZZ_INTERNAL_H
 
 #include "base/time_units.h"
+#include "history/workload.h"
 #include "metadata/records.h"
 #include "record/builder.h"
 #include "sim/cluster/cluster.h"
@@ -15,6 +16,7 @@
 
 /* The topic of the Kafka clients. It has the first name of the first admin. */
 #define KAFKA_TOPIC "topic0"
+#define TABLE_TOPIC "table"
 
 ASSERT_STATIC((int)FUZZ_NODES_MAX == CLUSTER_SIM_NODES_MAX, "the options cover every node");
 
@@ -34,6 +36,10 @@ enum {
     COMMITS_MAX = 4096,
     COMMIT_PARTITIONS = 8,
     CLIENT_COMMITTER = ADMINS_MAX + WRITERS_MAX + 1,
+    TABLE_CLIENTS_MAX = 5,
+    TABLE_PARTITIONS_MAX = 3,
+    CLIENT_TABLE_WATCH = CLIENT_COMMITTER + 1,
+    CLIENT_TABLE_FIRST = CLIENT_TABLE_WATCH + 1,
     NAME_BYTES = 24,
     NO_NODE = -1,
 };
@@ -206,6 +212,69 @@ struct fuzz_committer {
     bool is_verified;                        /* The offsets were fetched after the faults ended. */
 };
 
+enum table_stage {
+    TABLE_CREATES,
+    TABLE_LOOKS_UP,
+    TABLE_GETS_ID,
+    TABLE_MOVES_LEADER,
+    TABLE_FILLS,
+    TABLE_READS,
+    TABLE_WRITES,
+    TABLE_PRODUCES,
+};
+
+/* Everything that a request to the table is built from, so that retries are identical. */
+struct table_request {
+    enum table_stage stage;
+    uint32_t partition;
+    int64_t producer; /* -1: none. */
+    int32_t epoch;
+    int32_t sequences[TABLE_PARTITIONS_MAX];
+    enum workload_task task;
+    struct history_op op;
+    int64_t read_version; /* The `version_end` at which a transaction has read. */
+    uint32_t filler;      /* This and the next: for TABLE_FILLS. */
+    char filler_key[NAME_BYTES];
+};
+
+struct table_client {
+    struct fuzz_call call;
+    uint64_t next_ns;
+    struct workload_client workload;
+    struct table_request request;
+    struct table_request duplicate; /* A completed write that may be resent. */
+    uint8_t level;
+    struct node_id leaders[TABLE_PARTITIONS_MAX]; /* Presumed leaders; 0: unknown. */
+    int64_t versions_min[TABLE_PARTITIONS_MAX];   /* The ends of the client's own writes. */
+};
+
+/* A client that watches the table, with one fetch at a time. */
+struct table_watch {
+    struct fuzz_call call;
+    uint64_t next_ns;
+    uint32_t partition; /* This and the next three: of the pending fetch. */
+    uint8_t level;
+    int64_t begin;
+    bool is_final;     /* It was sent after the last write had ended. */
+    uint32_t finished; /* Bitmask of partitions that a final fetch has read to the end. */
+    int64_t offsets[TABLE_PARTITIONS_MAX];
+    int64_t cleaned_to[TABLE_PARTITIONS_MAX];
+    uint32_t restarts[TABLE_PARTITIONS_MAX];
+};
+
+/* The served table, its clients and their history. */
+struct fuzz_table {
+    bool is_created;
+    bool is_known; /* `logs` and `keys` are set. */
+    struct log_id logs[TABLE_PARTITIONS_MAX];
+    uint32_t keys[TABLE_PARTITIONS_MAX]; /* See dir_shard_key. */
+    uint32_t filler_count;
+    struct table_client clients[TABLE_CLIENTS_MAX];
+    struct table_watch watch;
+    int64_t clock;
+    struct history history;
+};
+
 /* A simulated operator who reassigns partitions. */
 struct fuzz_mover {
     struct fuzz_call call;
@@ -246,6 +315,7 @@ struct fuzz {
     struct kafka_writer kafka_writers[KAFKA_WRITERS_MAX];
     struct fuzz_mover mover;
     struct fuzz_committer committer;
+    struct fuzz_table table;
     uint32_t request_count;
     struct fuzz_request requests[REQUESTS_MADE_MAX];
     uint32_t stream_count;
@@ -336,6 +406,42 @@ bool kafka_writers_are_done(const struct fuzz *fuzz);
 void committer_step(struct fuzz *fuzz);
 void committer_on_response(struct fuzz *fuzz, const struct wire_message *message);
 bool committer_is_done(const struct fuzz *fuzz);
+
+/* -- workload_table.c -- */
+
+void table_clients_init(struct fuzz *fuzz);
+void table_clients_step(struct fuzz *fuzz);
+void table_on_response(struct fuzz *fuzz, uint32_t index, const struct wire_message *message);
+bool table_clients_are_done(const struct fuzz *fuzz);
+
+/** Return the table's partition for @key. */
+uint32_t table_partition_of(const struct fuzz *fuzz, struct bytes key);
+
+/** Make @message the read of @request. It points into @keys, which has HISTORY_KEYS elements. */
+void table_read_request(const struct table_request *request,
+                        const struct wire_table_query *query,
+                        struct wire_table_key *keys,
+                        struct wire_message *message);
+
+/** Store @entries in the read steps of @request. Return false if they do not fit the request. */
+bool table_take_entries(struct table_request *request, const struct wire_table_entries *entries);
+
+/* -- check_table.c -- */
+
+/** Advance the logical clock of the table's history, and return its time. */
+int64_t table_clock(struct fuzz *fuzz);
+
+/** Add @op to the table's history. */
+void table_record(struct fuzz *fuzz, const struct history_op *op);
+
+void table_watch_step(struct fuzz *fuzz);
+void table_watch_on_response(struct fuzz *fuzz, const struct wire_message *message);
+
+/** Return whether the table's clients are done, and the watcher has seen their last writes. */
+bool table_is_settled(const struct fuzz *fuzz);
+
+/** Read every replica of the table, and check the history. */
+void checker_verify_table(struct fuzz *fuzz);
 
 /* -- check_records.c -- */
 

@@ -18,8 +18,10 @@ cluster_fuzz_lib = static_library('cluster_fuzz',
   'workload_produce.c',
   'kafka_client.c',
   'workload_kafka.c',
-  implicit_include_directories: false, dependencies: [cluster_sim_dep, kafka_dep])
-cluster_fuzz_dep = declare_dependency(link_with: cluster_fuzz_lib, dependencies: [cluster_sim_dep, kafka_dep])
+  'workload_table.c',
+  'check_table.c',
+  implicit_include_directories: false, dependencies: [cluster_sim_dep, kafka_dep, history_dep])
+cluster_fuzz_dep = declare_dependency(link_with: cluster_fuzz_lib, dependencies: [cluster_sim_dep, kafka_dep, history_dep])
 if dep_cmocka.found()
   test('groups', executable('test_groups', 'client.c', 'group_clients.c', 'test_groups.c', 'test_group_fuzz.c', 'test_long_poll.c',
     dependencies: [cluster_sim_dep, case_dep]),

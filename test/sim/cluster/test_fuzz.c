@@ -11,7 +11,7 @@
 #include "lib/case.h"
 #include "sim/cluster/fuzz.h"
 
-enum { SEEDS = 50, SEEDS_TWICE = 3, SEEDS_ALONE = 5 };
+enum { SEEDS = 50, SEEDS_TWICE = 3, SEEDS_ALONE = 5, SEEDS_TABLE = 12 };
 
 #define MS UINT64_C(1000000)
 #define S  (1000 * MS)
@@ -60,12 +60,43 @@ TEST(fuzz, kafka_clients_produce_and_fetch)
     CHECK(written >= 50 && scans >= 2);
 }
 
+/* The history of a served table is linearizable, and its watcher misses nothing. */
+TEST(fuzz, table_history_is_linearizable)
+{
+    uint64_t counts[FUZZ_COUNT_END] = {0};
+    for (uint64_t seed = 1; seed <= SEEDS_TABLE; seed++) {
+        struct fuzz_options options;
+        struct fuzz_result result;
+        fuzz_options_draw(seed, &options);
+        fuzz_options_add_table(&options);
+        options.admins = 1;
+        options.writers = 0;
+        options.kafka_writers = 0;
+        options.has_group = false;
+        options.is_long = false;
+
+        print_message("seed %" PRIu64 "\n", seed);
+
+        fuzz_run(&options, &result);
+
+        CHECK_TEXT(result.violation, "");
+        for (int count = 0; count < FUZZ_COUNT_END; count++) {
+            counts[count] += result.counts[count];
+        }
+    }
+    for (int count = FUZZ_COUNT_table_reads; count <= FUZZ_COUNT_table_changes; count++) {
+        print_message("%s: %" PRIu64 "\n", fuzz_count_name((enum fuzz_count)count), counts[count]);
+        CHECK(counts[count] > 0);
+    }
+}
+
 /* With this seed, a follower of an idle log had promised a higher epoch than its leader's, and the
  * leader never found out. */
 TEST(fuzz, replaces_an_idle_leader_that_a_follower_rejects)
 {
     struct fuzz_options options;
     fuzz_options_draw(UINT64_C(1798373515001850), &options);
+    options.table_clients = 0;
     run_fuzz(&options);
 }
 
@@ -92,6 +123,7 @@ TEST(fuzz, passes_regression_seeds)
         options.is_relaxed = false; /* As when the bugs were found. */
         options.has_quorum_loss = false;
         options.kafka_writers = 0;
+        options.table_clients = 0;
         memset(&options.weights[FUZZ_FAULT_io_error], 0,
                (FUZZ_FAULT_END - FUZZ_FAULT_io_error) * sizeof *options.weights);
         print_message("%s\n", rows[row].reason);
@@ -111,6 +143,7 @@ TEST(fuzz, controller_uses_complete_metadata)
         options.writers = 0;
         options.kafka_writers = 0;
         options.has_group = false;
+        options.table_clients = 0;
         options.metadata_segment_bytes = 0; /* An uncompacted log takes longer to replay. */
         options.think_ns = 20 * MS;
         options.grace_ns = 3600 * S;
