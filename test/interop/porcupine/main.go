@@ -31,7 +31,7 @@ type operation struct {
 	steps       []step
 }
 
-var stepPattern = regexp.MustCompile(`^(read|exists|write|add):([0-3])=(-?\d+)(?:\+(\d+))?(?:@\d+)?$`)
+var stepPattern = regexp.MustCompile(`^(read|exists|write|add):([0-3])(?:=(-?\d+))?(?:\+(\d+))?(?:@\d+)?$`)
 
 func number(text string) int64 {
 	value, err := strconv.ParseInt(text, 10, 64)

@@ -149,6 +149,7 @@ struct fuzz_options {
     uint64_t table_segment_bytes; /* 0: large, so that nothing is compacted. */
     uint64_t table_tombstone_ms;
     uint64_t table_memory_bytes; /* 0: ample. */
+    bool table_reads_back;       /* Clients often read a write at once, from any replica. */
     uint32_t weights[FUZZ_FAULT_END];
 
     FILE *history; /* If not NULL, receives a line per event. Not owned. */

@@ -69,6 +69,7 @@ TEST(fuzz, table_history_is_linearizable)
         struct fuzz_result result;
         fuzz_options_draw(seed, &options);
         fuzz_options_add_table(&options);
+        options.table_reads_back = true;
         options.admins = 1;
         options.writers = 0;
         options.kafka_writers = 0;

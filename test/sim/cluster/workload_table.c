@@ -437,6 +437,21 @@ static void on_entries(struct fuzz *fuzz,
     }
 }
 
+/* Read the group that @client has just written, before the followers know of the commit. */
+static void read_back(struct fuzz *fuzz, struct table_client *client)
+{
+    struct table_request *request = &client->request;
+    workload_read_group(request->op.client, request->op.group, HISTORY_KEYS, &request->op);
+    request->op.kind = HISTORY_LOCAL;
+    request->op.begin = table_clock(fuzz);
+    request->op.version_min = client->versions_min[request->partition];
+    request->task = WORKLOAD_GET;
+    request->stage = TABLE_READS;
+    client->level = WIRE_LEVEL_LOCAL;
+    client_open(fuzz, client);
+    send_request(fuzz, &client->call, request, client->level);
+}
+
 static void on_written(struct fuzz *fuzz,
                        struct table_client *client,
                        int64_t offset,
@@ -449,6 +464,10 @@ static void on_written(struct fuzz *fuzz,
     bool is_commit = request->stage == TABLE_WRITES && request->task >= WORKLOAD_TXN_GET;
     fuzz_count(fuzz, is_commit ? FUZZ_COUNT_table_commits : FUZZ_COUNT_table_writes);
     client_record(fuzz, client);
+    if (fuzz->options->table_reads_back && request->stage != TABLE_FILLS &&
+        prng_chance(&client->workload.prng, 1, 3)) {
+        read_back(fuzz, client);
+    }
 }
 
 static void on_write_response(struct fuzz *fuzz,
