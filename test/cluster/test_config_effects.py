@@ -101,6 +101,7 @@ listens("network.kafka_address")
 listens("network.http_address")
 key("network.allow_insecure", True, beside={"network.http_address": lambda node: f"0.0.0.0:{node.http.number}"})(says("node_started"))
 key("limits.network_bytes", "1000000GiB")(says("pyralog: serve: .*memory"))
+key("limits.table_bytes", "1000000GiB")(says("pyralog: serve: .*memory"))
 key("log.format", "json")(says('"node_started"'))
 key("log.file", "own.log")(has_files("own.log"))
 

@@ -67,6 +67,9 @@ class HttpApi(unittest.TestCase):
         cls.cluster = harness.Cluster(3, with_proxy=False)
         cls.addClassCleanup(cls.cluster.close)
         cls.cluster.start()
+        # A node is ready before the metadata lists all the others.
+        harness.wait_for("all nodes are registered", lambda: all(len(json.loads(cls.curl(cls, "/api/v1/cluster", node=node)[1]).get("nodes", [])) == 3
+                                                                 for node in cls.cluster.nodes))
 
     def curl(self, path, *words, body=None, node=1):
         """Return the status and the body."""
@@ -210,6 +213,8 @@ class HttpApi(unittest.TestCase):
         self.assertLessEqual({"key": encoded(b"\0\xff"), **binary}.items(), self.api("GET", "/tables/users/keys")["entries"][0].items())
         self.assertEqual([self.api("POST", "/tables/users/increment", {"key": "n", **more})["sum"]
                           for more in ({}, {"amount": 10}, {"amount": -1})], [1, 11, 10])
+        self.assertEqual(self.api("POST", "/tables/users/increment", {"key": "n", "amount": 0})["receipt"]["offset"],
+                         self.api("GET", "/tables/users/keys/n")["version"])
         self.api("PUT", path, {"value": "short-lived", "ttl_ms": 50})
         harness.wait_for("the key expires", lambda: self.curl("/api/v1" + path)[0] == 404)
         self.assertEqual(self.api("PATCH", "/topics/users", {"table": {"indexes": "age:number"}})["table"]["memory_bytes"], 1 << 26)

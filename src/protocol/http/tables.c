@@ -319,8 +319,12 @@ static enum pyr_err increment_key(struct http_request *request, struct pyr_error
         return err_set(reterr, PYR_ERR_INVALID, "field 'key': a string is required");
     }
     amount = has_amount ? amount : 1;
-    err = err ? err : pyr_kv_add(table->kv, key.data, key.count, amount, &sum, reterr);
-    (void)fprintf(request->out, "{\"sum\":%" PRId64 "}\n", sum);
+    const struct pyr_kv_write write = {.key = key.data, .key_bytes = key.count};
+    struct pyr_receipt receipt = {.offset = 0};
+    err = err ? err : pyr_kv_increment(table->kv, &write, amount, &sum, &receipt, reterr);
+    (void)fprintf(request->out, "{\"sum\":%" PRId64 ",\"receipt\":", sum);
+    records_put_receipt(request->out, request->args[0], &receipt);
+    (void)fputs("}\n", request->out);
     return err;
 }
 
