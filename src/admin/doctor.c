@@ -152,7 +152,8 @@ static void read_file(struct doctor_node *node, const char *path, FILE *reading)
         return;
     }
     for (size_t bytes = 1; bytes > 0 && ftell(reading) < PAGE_BYTES_MAX;) {
-        bytes = fwrite(chunk, 1, fread(chunk, 1, sizeof chunk, file), reading);
+        bytes = fread(chunk, 1, sizeof chunk, file);
+        bytes = fwrite(chunk, 1, bytes, reading);
     }
     (void)fclose(file);
 }

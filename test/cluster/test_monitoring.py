@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests configs/monitoring with promtool, and with Prometheus against a live cluster."""
-import contextlib
 import json
 import re
 import shutil
@@ -27,13 +26,14 @@ TWO_NODES_DOWN = {"NodeNotReady", "NoController"}
 SLOW_DISK = {"SlowFsync", "SlowWrites"}
 HUNG_SHARD = {"NodeUnhealthy"}
 REJECTED_WRITES = {"WriteErrors"}
-CORRUPT_SEGMENT = {"DataCorruption", "CompactionFailing"}
+CORRUPT_SEGMENT = {"DataCorruption"}
 CRASH_LOOP = {"NodeRestarting"}
 
 # The other alerts get an hour of recorded samples, in promtool's notation.
 SAMPLES = {
     "ReplicaFailed": {"pyralog_failed_replicas": "1+0x60"},
     "FrequentElections": {"pyralog_elections_won_total": "0+2x60", "pyralog_replicas": "10+0x60"},
+    "CompactionFailing": {"pyralog_compaction_errors_total": "0+0x50 1+0x10"},
     "WalStalled": {"pyralog_wal_waiting_seconds": "0+60x60"},
 }
 
@@ -207,7 +207,8 @@ class OneNode(Monitored):
         preload.give(cls.node, preload.DELAYED)
         cls.cluster.start()
         cls.type("topic", "create", "orders")
-        cls.type("topic", "create", "--compact", "--segment-size=4KiB", "users")
+        cls.type("topic", "create", "--compact", "users")
+        cls.type("topic", "create", "--segment-size=4KiB", "history")
         cls.start_prometheus()
 
     def provoke(self, alerts, fault):
@@ -229,11 +230,11 @@ class OneNode(Monitored):
         self.provoke(REJECTED_WRITES, lambda: subprocess.run(kcat, input=b"no key\n" * 20, capture_output=True, check=False))
 
     def test_2_corrupt_segment(self):
-        """monitoring: a corrupt segment raises the alerts of the scrub and of compaction"""
+        """monitoring: a corrupt segment raises its alert"""
         def corrupt():
-            self.produce("users", "".join(f"key{number}:{'x' * 500}\n" for number in range(10)), "--key-delimiter=:")
-            for path in sorted((self.node.data / "users-0").glob("*.log"))[:-1]:
-                with contextlib.suppress(FileNotFoundError), path.open("r+b") as file:
+            self.produce("history", "x" * 5000 + "\n")
+            for path in sorted((self.node.data / "history-0").glob("*.log"))[:-1]:
+                with path.open("r+b") as file:
                     file.seek(200)
                     file.write(b"corrupt")
         self.provoke(CORRUPT_SEGMENT, corrupt)

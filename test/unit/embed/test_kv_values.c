@@ -270,7 +270,7 @@ TEST(kv_values, serves_readers_during_writes_and_snapshots)
         write_round(&fixture, round);
         CHECK_OK(pyr_kv_snapshot(fixture.kv, &fixture.error), fixture.error);
     }
-    await_compaction(&fixture, 2 * KEYS);
+    await_compaction(&fixture, 2 * (int64_t)KEYS);
     atomic_store(&fixture.is_stopping, true);
     for (int index = 0; index < 2; index++) {
         void *result = NULL;
