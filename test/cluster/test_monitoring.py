@@ -26,7 +26,6 @@ TWO_NODES_DOWN = {"NodeNotReady", "NoController"}
 SLOW_DISK = {"SlowFsync", "SlowWrites"}
 HUNG_SHARD = {"NodeUnhealthy"}
 REJECTED_WRITES = {"WriteErrors"}
-CORRUPT_SEGMENT = {"DataCorruption"}
 CRASH_LOOP = {"NodeRestarting"}
 
 # The other alerts get an hour of recorded samples, in promtool's notation.
@@ -34,6 +33,7 @@ SAMPLES = {
     "ReplicaFailed": {"pyralog_failed_replicas": "1+0x60"},
     "FrequentElections": {"pyralog_elections_won_total": "0+2x60", "pyralog_replicas": "10+0x60"},
     "CompactionFailing": {"pyralog_compaction_errors_total": "0+0x50 1+0x10"},
+    "DataCorruption": {"pyralog_scrub_corruptions_total": "0+0x50 1+0x10", "pyralog_repairs_total": "0+0x60"},
     "WalStalled": {"pyralog_wal_waiting_seconds": "0+60x60"},
 }
 
@@ -49,7 +49,7 @@ class Rules(unittest.TestCase):
         rules = (FILES / "alert-rules.yml").read_text() + (FILES / "recording-rules.yml").read_text()
         self.assertEqual(set(re.findall(r"- alert: Pyralog(\w+)", rules)),
                          LAGGING_GROUP | FULL_DISK | ONE_NODE_DOWN | TWO_NODES_DOWN | SLOW_DISK | HUNG_SHARD | REJECTED_WRITES
-                         | CORRUPT_SEGMENT | CRASH_LOOP | set(SAMPLES))
+                         | CRASH_LOOP | set(SAMPLES))
         guide = (harness.ROOT / "docs" / "guides" / "monitoring.md").read_text()
         self.assertEqual([name for name in re.findall(r"- (?:alert|record): (\w+)", rules) if f"| `{name}` |" not in guide], [])
 
@@ -201,14 +201,13 @@ class OneNode(Monitored):
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = harness.Cluster(1, {"storage.backend": "posix", "storage.shards": 1, "storage.scrub.interval_ms": 1000}, with_proxy=False)
+        cls.cluster = harness.Cluster(1, {"storage.backend": "posix", "storage.shards": 1}, with_proxy=False)
         cls.addClassCleanup(cls.cluster.close)
         cls.node = cls.cluster.nodes[1]
         preload.give(cls.node, preload.DELAYED)
         cls.cluster.start()
         cls.type("topic", "create", "orders")
         cls.type("topic", "create", "--compact", "users")
-        cls.type("topic", "create", "--segment-size=4KiB", "history")
         cls.start_prometheus()
 
     def provoke(self, alerts, fault):
@@ -229,17 +228,7 @@ class OneNode(Monitored):
         kcat = ["kcat", "-P", "-b", self.cluster.kafka_bootstrap, "-t", "users", "-X", "batch.num.messages=1"]
         self.provoke(REJECTED_WRITES, lambda: subprocess.run(kcat, input=b"no key\n" * 20, capture_output=True, check=False))
 
-    def test_2_corrupt_segment(self):
-        """monitoring: a corrupt segment raises its alert"""
-        def corrupt():
-            self.produce("history", "x" * 5000 + "\n")
-            for path in sorted((self.node.data / "history-0").glob("*.log"))[:-1]:
-                with path.open("r+b") as file:
-                    file.seek(200)
-                    file.write(b"corrupt")
-        self.provoke(CORRUPT_SEGMENT, corrupt)
-
-    def test_3_crash_loop(self):
+    def test_2_crash_loop(self):
         """monitoring: a node that keeps crashing raises its alert"""
         def crash():
             self.cluster.kill(1)
@@ -247,7 +236,7 @@ class OneNode(Monitored):
             harness.wait_for("two scrapes", lambda: self.get("query", query="2 < pyralog_uptime_seconds < 4")["result"])
         self.provoke(CRASH_LOOP, crash)
 
-    def test_4_slow_disk(self):
+    def test_3_slow_disk(self):
         """monitoring: a slow disk raises the latency alerts, and a hung one that for a blocked shard"""
         delay = self.node.directory / "delay"
         self.addCleanup(delay.unlink)

@@ -60,7 +60,9 @@ static struct pyr_topic_options options_of(struct result_arena *arena,
         .table = {settings->table == WIRE_TABLE_ON,
                   (enum pyr_table_partitioner)settings->table_partitioner,
                   settings->table_memory_bytes,
-                  result_arena_string(arena, settings->table_indexes)},
+                  settings->table_indexes.count > 0
+                      ? result_arena_string(arena, settings->table_indexes)
+                      : ""},
         .version = topic->version};
 }
 
