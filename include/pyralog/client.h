@@ -110,7 +110,7 @@ struct pyr_table_options {
     uint64_t memory_bytes; /* Memory limit of each replica of a partition; 0: the node decides. */
     /* Up to 8 secondary indexes, separated by commas, or NULL. Each is NAME:text[:FIELD],
      * NAME:number[:FIELD] or NAME:bytes:FIRST:COUNT, as in "city:text:address.city,age:number". */
-    const char *indexes;
+    const char *indexes; /* From pyr_cluster_read: valid until pyr_cluster_free. */
 };
 
 /* Topic options. Initialize them with pyr_topic_options_init, then change what you need. */

@@ -29,7 +29,7 @@ static size_t cluster_bytes(const struct wire_metadata_response *response)
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *topic = &response->topics[index];
         bytes += sizeof(struct pyr_topic) + topic->name.count + 1 +
-                 topic->settings.table_indexes.count + 1;
+                 topic->settings.table_indexes.count + (topic->settings.table_indexes.count > 0);
         for (uint32_t number = 0; number < topic->partition_count; number++) {
             bytes += sizeof(struct pyr_partition) +
                      (topic->partitions[number].replica_count * sizeof(int32_t));
