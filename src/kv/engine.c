@@ -72,7 +72,7 @@ static enum pyr_err prepare_definitions(struct kv_engine *engine,
 {
     if (count > KV_FIELDS_MAX || (count > 0 && !indexes)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "invalid list of %zu indexes: it must not be NULL, and the maximum is %d",
+                       "index_count is %zu, but it must be at most %d, and 0 if indexes is NULL",
                        count, KV_FIELDS_MAX);
     }
     size_t bytes = 0;

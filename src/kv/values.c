@@ -19,9 +19,12 @@
 
 enum {
     FREQUENCY_BITS = 4,
-    MISSES_PER_PERIOD = 4, /* A period ends after this many misses per cached value. */
-    VICTIM_SCALE = 64,     /* Fixed-point scale of victim_frequency. */
+    /* Read frequencies age, as in TinyLFU, after this many misses per cached value. */
+    MISSES_PER_PERIOD = 4,
+    VICTIM_SCALE = 64, /* Fixed-point scale of victim_frequency. */
+    /* victim_frequency settles where eviction keeps this many values for each one it evicts. */
     KEPT_PER_EVICTED = 3,
+    /* Stop caching new values once unpruned versions take 1/BACKLOG_SHARE of the cache. */
     BACKLOG_SHARE = 8,
     /* One key can make a secondary index start a slab in several size classes at once. */
     UNITS_PER_INDEX = 4,
@@ -297,7 +300,7 @@ static bool is_victim(const struct kv_table *table, const struct kv_entry *entry
     return true;
 }
 
-/* Take @entry out of the oldest page, by moving it or by evicting its value. */
+/* Move @entry or evict its value, so that the oldest memory page, which holds it, can be freed. */
 static void move_or_evict(struct kv_table *table, struct kv_entry *entry, bool may_evict)
 {
     struct kv_entry *newer = NULL;

@@ -133,7 +133,7 @@ static struct pyr_sql_result result_finish(struct result *result, bool is_cached
 
 /* -- The result cache -- */
 
-/* Free the results that cannot be used again or do not fit, and leave space for one more. */
+/* Trim the result cache: drop unusable results and those over its limit, and free one slot. */
 static void cache_trim(struct pyr_sql *sql)
 {
     uint64_t total = 0;
