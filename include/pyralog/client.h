@@ -101,6 +101,9 @@ enum pyr_table_partitioner {
     PYR_TABLE_CRC32 = 2,   /* The CRC-32 of the key, as in librdkafka and kcat. */
 };
 
+/* The size of a table's list of indexes, including the terminating NUL. */
+#define PYR_TABLE_INDEXES_BYTES 256
+
 /* The options that make a compacted topic a table, which the nodes serve by key. */
 struct pyr_table_options {
     /* Serve the topic as a table. Its cleanup policy must be PYR_CLEANUP_COMPACT, which is the
@@ -108,9 +111,9 @@ struct pyr_table_options {
     bool is_enabled;
     enum pyr_table_partitioner partitioner;
     uint64_t memory_bytes; /* Memory limit of each replica of a partition; 0: the node decides. */
-    /* Up to 8 secondary indexes, separated by commas, or NULL. Each is NAME:text[:FIELD],
+    /* Up to 8 secondary indexes, separated by commas. Each is NAME:text[:FIELD],
      * NAME:number[:FIELD] or NAME:bytes:FIRST:COUNT, as in "city:text:address.city,age:number". */
-    const char *indexes; /* From pyr_cluster_read: valid until pyr_cluster_free. */
+    char indexes[PYR_TABLE_INDEXES_BYTES];
 };
 
 /* Topic options. Initialize them with pyr_topic_options_init, then change what you need. */

@@ -368,13 +368,13 @@ int32_t topic_config_quorum_min(const struct cluster_topic *topic)
     return least < topic->rules.voter_count ? (int32_t)least : topic->rules.voter_count;
 }
 
-struct pyr_table_options topic_config_table(const struct cluster_topic *topic)
+struct topic_table topic_config_table(const struct cluster_topic *topic)
 {
     const char *indexes = topic_config_override(topic, TOPIC_CONFIG_TABLE_INDEXES);
     if (topic->overrides.bytes == 0) {
-        return (struct pyr_table_options){.indexes = ""};
+        return (struct topic_table){.indexes = ""};
     }
-    return (struct pyr_table_options){
+    return (struct topic_table){
         .is_enabled = topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0,
         .partitioner =
             (enum pyr_table_partitioner)topic_config_number(topic, TOPIC_CONFIG_TABLE_PARTITIONER),

@@ -125,7 +125,15 @@ MUST_CHECK enum pyr_err topic_configs_record(struct cluster_topic *topic,
 /** Return the smallest write quorum that min.insync.replicas allows on @topic; 1 if it is unset. */
 int32_t topic_config_quorum_min(const struct cluster_topic *topic);
 
-/** Return the table options of @topic. Their `indexes` is never NULL, and may point into @topic. */
-struct pyr_table_options topic_config_table(const struct cluster_topic *topic);
+/* The table options of a topic; see struct pyr_table_options. */
+struct topic_table {
+    bool is_enabled;
+    enum pyr_table_partitioner partitioner;
+    uint64_t memory_bytes;
+    const char *indexes; /* Never NULL. May point into the topic. */
+};
+
+/** Return the table options of @topic. */
+struct topic_table topic_config_table(const struct cluster_topic *topic);
 
 #endif /* METADATA_TOPIC_CONFIG_H */

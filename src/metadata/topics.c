@@ -244,10 +244,10 @@ static enum pyr_err check_quorums_and_settings(const struct cluster_topic *topic
 
 /* Check the table options of @topic, which were @before until now. */
 static enum pyr_err check_table(const struct cluster_topic *topic,
-                                const struct pyr_table_options *before,
+                                const struct topic_table *before,
                                 struct pyr_error *reterr)
 {
-    const struct pyr_table_options table = topic_config_table(topic);
+    const struct topic_table table = topic_config_table(topic);
 
     /* Each replica applies retention limits at its own time, so the tables would diverge. */
     if (table.is_enabled && topic->settings.cleanup != PYR_CLEANUP_COMPACT) {
@@ -274,7 +274,7 @@ static enum pyr_err configure(const struct controller_ctx *ctx,
                               struct pyr_error *reterr)
 {
     const struct cluster_topic defaults = default_topic(ctx, topic->rules.voter_count);
-    const struct pyr_table_options table = topic_config_table(topic);
+    const struct topic_table table = topic_config_table(topic);
     enum pyr_err err = check_quorums_and_settings(topic, reterr);
     before = before ? before : &defaults;
     if (err == PYR_OK && before != topic) {

@@ -496,6 +496,16 @@ static void check_oversized_write(struct fixture *fixture)
     CHECK_INT(pyr_kv_write(fixture->kv, writes, ROWS, NULL, NULL), PYR_ERR_TOO_LARGE);
 }
 
+/* A copy of a topic's options does not point into the result that it came from. */
+static void check_copied_options(struct fixture *fixture)
+{
+    struct pyr_cluster *cluster = NULL;
+    OK(pyr_cluster_read(fixture->client, "users", &cluster, &fixture->error));
+    const struct pyr_topic_options copy = cluster->topics[0].options;
+    pyr_cluster_free(cluster);
+    CHECK_TEXT(copy.table.indexes, "rank:number");
+}
+
 /* The deletion of the table must not look like the end of a scan, or like a missing key. */
 static void check_deleted_table(struct fixture *fixture)
 {
@@ -535,7 +545,7 @@ TEST(table_api, works_on_a_served_table)
     pyr_topic_options_init(&topic);
     topic.partitions = PARTITIONS;
     topic.table.is_enabled = true;
-    topic.table.indexes = "rank:number";
+    (void)snprintf(topic.table.indexes, sizeof topic.table.indexes, "rank:number");
     OK(dev_cluster_start(&options, &fixture->cluster, &fixture->error));
     OK(pyr_client_open(dev_cluster_client_address(fixture->cluster, 0), NULL, &fixture->client,
                        &fixture->error));
@@ -548,6 +558,7 @@ TEST(table_api, works_on_a_served_table)
     check_increments_count_once(fixture);
     check_forgotten_producer(fixture);
     check_oversized_write(fixture);
+    check_copied_options(fixture);
     check_deleted_table(fixture);
     pyr_kv_reader_close(fixture->reader);
     pyr_kv_close(fixture->kv);

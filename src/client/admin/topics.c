@@ -15,6 +15,8 @@
 #include "client/result_arena.h"
 #include "io/io.h"
 
+ASSERT_STATIC(PYR_TABLE_INDEXES_BYTES == TABLE_INDEXES_BYTES_MAX + 1, "every list of indexes fits");
+
 /* -- Reading -- */
 
 /* Return the size of the pyr_cluster for @response, including its arrays and strings. */
@@ -28,8 +30,7 @@ static size_t cluster_bytes(const struct wire_metadata_response *response)
     }
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *topic = &response->topics[index];
-        bytes += sizeof(struct pyr_topic) + topic->name.count + 1 +
-                 topic->settings.table_indexes.count + (topic->settings.table_indexes.count > 0);
+        bytes += sizeof(struct pyr_topic) + topic->name.count + 1;
         for (uint32_t number = 0; number < topic->partition_count; number++) {
             bytes += sizeof(struct pyr_partition) +
                      (topic->partitions[number].replica_count * sizeof(int32_t));
@@ -38,12 +39,10 @@ static size_t cluster_bytes(const struct wire_metadata_response *response)
     return bytes;
 }
 
-static struct pyr_topic_options options_of(struct result_arena *arena,
-                                           const struct wire_topic *topic)
+static struct pyr_topic_options options_of(const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
-
-    return (struct pyr_topic_options){
+    struct pyr_topic_options options = {
         .partitions = topic->partition_count,
         .replicas = settings->replication_factor,
         .write_quorum = settings->write_quorum,
@@ -59,11 +58,13 @@ static struct pyr_topic_options options_of(struct result_arena *arena,
                        settings->tombstone_retention_ms, settings->dirty_percent},
         .table = {settings->table == WIRE_TABLE_ON,
                   (enum pyr_table_partitioner)settings->table_partitioner,
-                  settings->table_memory_bytes,
-                  settings->table_indexes.count > 0
-                      ? result_arena_string(arena, settings->table_indexes)
-                      : ""},
+                  settings->table_memory_bytes, ""},
         .version = topic->version};
+
+    if (settings->table_indexes.count > 0) { /* The decoder has checked the length. */
+        memcpy(options.table.indexes, settings->table_indexes.data, settings->table_indexes.count);
+    }
+    return options;
 }
 
 /* Copy the partitions of @topic into @arena. Their node IDs go to *@replicas, which is
@@ -116,7 +117,7 @@ static struct pyr_cluster *cluster_of(const struct wire_metadata_response *respo
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *row = &response->topics[index];
         topics[index] = (struct pyr_topic){.name = result_arena_string(&arena, row->name),
-                                           .options = options_of(&arena, row),
+                                           .options = options_of(row),
                                            .partitions = partitions_copy(&rows, row, &replicas)};
     }
     for (uint32_t index = 0; index < response->node_count; index++) {
@@ -215,7 +216,8 @@ static struct wire_settings settings_of(const struct pyr_topic_options *options)
         .table = table->is_enabled ? WIRE_TABLE_ON : WIRE_TABLE_OFF,
         .table_partitioner = (uint8_t)table->partitioner,
         .table_memory_bytes = table->memory_bytes,
-        .table_indexes = bytes_of_text(table->indexes ? table->indexes : "")};
+        .table_indexes = {(const uint8_t *)table->indexes,
+                          strnlen(table->indexes, TABLE_INDEXES_BYTES_MAX)}};
 }
 
 /* Send the change @message for topic @name to the controller and wait. If @adds_partitions, also

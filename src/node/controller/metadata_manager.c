@@ -181,7 +181,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .segment_age_ms = segment_age_ms(settings),
         .retention_ms = settings->retention_ms,
         .retention_bytes = settings->retention_bytes};
-    const struct pyr_table_options table = topic_config_table(topic);
+    const struct topic_table table = topic_config_table(topic);
     msg->limits = (struct produce_limits){
         .batch_bytes_max = (uint32_t)topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES),
         .sets_append_time = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_TYPE) != 0,

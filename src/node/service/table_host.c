@@ -41,7 +41,7 @@ static const struct table_demand *node_demand(struct broker_shard *broker)
     }
     *demand = (struct table_demand){.applied_end = view->applied_end};
     for (uint32_t index = 0; index < view->topic_count; index++) {
-        struct pyr_table_options options = topic_config_table(&view->topics[index]->topic);
+        struct topic_table options = topic_config_table(&view->topics[index]->topic);
         uint32_t count = options.is_enabled
                              ? local_replica_count(view->topics[index], broker->node->self.node)
                              : 0;

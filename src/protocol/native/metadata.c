@@ -11,7 +11,7 @@ ASSERT_STATIC(sizeof(struct wire_replica_node) == sizeof(struct node_id), "layou
 static struct wire_settings settings_out(const struct cluster_topic *topic)
 {
     const struct pyr_compaction *compaction = &topic->settings.compaction;
-    const struct pyr_table_options table = topic_config_table(topic);
+    const struct topic_table table = topic_config_table(topic);
     return (struct wire_settings){.replication_factor = (uint32_t)topic->rules.voter_count,
                                   .write_quorum = (uint32_t)topic->rules.write_quorum,
                                   .read_quorum = (uint32_t)topic->rules.read_quorum,

@@ -132,7 +132,7 @@ TEST(topic_config, a_table_is_compacted_and_keeps_its_keys_in_place)
     CHECK_INT(alter(&test, growth), PYR_ERR_UNSUPPORTED);
     CHECK_INT(change(&test, unset("pyralog.table.partitioner")), PYR_ERR_INVALID);
     CHECK_INT(change(&test, set("cleanup.policy", "compact,delete")), PYR_ERR_INVALID);
-    const struct pyr_table_options table = topic_config_table(&test.topic);
+    const struct topic_table table = topic_config_table(&test.topic);
     CHECK(table.is_enabled && table.partitioner == PYR_TABLE_CRC32 && table.memory_bytes == 4096);
 
     CHECK_INT(change(&test, unset("pyralog.table")), PYR_OK);
