@@ -8,6 +8,8 @@ enum {
     BLOCK_ENTRIES = 64, /* Entries per read; about 4 KiB. */
     BAD_ENTRIES_MAX = 16,
     PROBE_ENTRIES = 4, /* Entries read per binary search step, in case the first is corrupt. */
+    INTERPOLATION_STEPS_MAX = 4,
+    INTERPOLATION_ENTRIES = 16, /* Entries read per interpolation step. */
     /* A search starts this many index entries before the entry that the caller suggests, in case
      * the suggestion is too high. */
     GUESS_SLOTS = 4,
@@ -126,6 +128,53 @@ static void narrow_search(struct search *search,
     }
 }
 
+/* Return the slot at which the offset that @search wants would be if the offsets between the bounds
+ * of the search were evenly spaced. */
+static uint32_t estimate_slot(const struct search *search)
+{
+    int64_t first = search->key == SEGMENT_KEY_RECORD ? digest_entry_record_offset(&search->point)
+                                                      : search->point.offset;
+    double distance = (double)search->value - (double)first;
+    double span = (double)search->after.offset - (double)search->point.offset;
+    double share = distance <= 0 ? 0 : distance >= span ? 1 : distance / span;
+    return search->low + (uint32_t)(share * (search->high - search->low));
+}
+
+/* Narrow @search by the valid entries of @block. */
+static void narrow_by_block(const struct digest_index *points,
+                            struct search *search,
+                            const struct block *block)
+{
+    for (uint32_t slot = block->first; slot < search->high && slot < block->first + block->count;
+         slot++) {
+        struct digest_entry point;
+        if (block_entry(points, block, slot, &point)) {
+            narrow_search(search, true, slot, &point);
+        }
+    }
+}
+
+/* Narrow the search for an offset by interpolation. If the records are of similar sizes, this ends
+ * the search in one to three reads, where bisecting a large segment takes ten or more. */
+static enum pyr_err interpolate(const struct digest_index *points,
+                                struct search *search,
+                                struct block *block,
+                                struct pyr_error *reterr)
+{
+    for (int step = 0; step < INTERPOLATION_STEPS_MAX && search->high - search->low > BLOCK_ENTRIES;
+         step++) {
+        uint32_t slot = estimate_slot(search);
+        slot = slot - search->low > INTERPOLATION_ENTRIES / 2 ? slot - INTERPOLATION_ENTRIES / 2
+                                                              : search->low + 1;
+        enum pyr_err err = read_block(points, slot, INTERPOLATION_ENTRIES, block, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+        narrow_by_block(points, search, block);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err bisect(const struct digest_index *points,
                            struct search *search,
                            struct block *block,
@@ -155,7 +204,7 @@ static enum pyr_err bisect(const struct digest_index *points,
     return PYR_OK;
 }
 
-/* Bisect down to one block, then scan it. */
+/* Narrow the search down to one block, then scan it. */
 static enum pyr_err search_from(const struct digest_index *points,
                                 struct search *search,
                                 struct pyr_error *reterr)
@@ -164,7 +213,9 @@ static enum pyr_err search_from(const struct digest_index *points,
     ASSERT(search->bad_count == 0);
 
     struct block block;
-    enum pyr_err err = bisect(points, search, &block, reterr);
+    bool is_offset = search->key == SEGMENT_KEY_OFFSET || search->key == SEGMENT_KEY_RECORD;
+    enum pyr_err err = is_offset ? interpolate(points, search, &block, reterr) : PYR_OK;
+    err = err == PYR_OK ? bisect(points, search, &block, reterr) : err;
     if (err != PYR_OK) {
         return err;
     }

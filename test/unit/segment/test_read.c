@@ -110,6 +110,35 @@ TEST(segment_read, needs_two_disk_reads_per_lookup)
     }
 }
 
+/* Look up every 7th batch without a cursor, and return the most disk reads that one needed. */
+static uint64_t most_reads_per_lookup(struct fixture *fixture)
+{
+    uint64_t most = 0;
+    for (int64_t offset = 0; offset < log_case_end(&fixture->log); offset += 21) {
+        fixture->cursor = (struct segment_cursor){0};
+        expect_at(fixture, offset, 1);
+        most = fixture->reads > most ? fixture->reads : most;
+    }
+    return most;
+}
+
+TEST(segment_read, interpolates_in_a_large_index)
+{
+    struct fixture fixture;
+    setup_filled(&fixture, 500, 1500);
+    CHECK_INT(log_case_append(&fixture.log, 500), PYR_OK);
+    CHECK_INT(most_reads_per_lookup(&fixture), 2);
+
+    /* Most offsets are now in a small part of the index, so the estimates are far off. */
+    fixture.log.value_bytes = 0;
+    for (int round = 0; round < 20; round++) {
+        CHECK_INT(log_case_append(&fixture.log, 500), PYR_OK);
+    }
+    /* Four steps of interpolation, five of bisection, a block of entries, and the batches. */
+    CHECK(most_reads_per_lookup(&fixture) <= 11);
+    teardown(&fixture);
+}
+
 /* Sequential reads use the cursor and need no index search. */
 TEST(segment_read, continues_without_a_search)
 {
