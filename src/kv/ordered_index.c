@@ -457,9 +457,11 @@ static struct path set_row(struct kv_order *order,
     struct path path;
     descend(order, kv_entry_key(entry), &path);
     struct kv_order_node *leaf = path.nodes[path.depth - 1];
-    uint32_t row = lower_bound(leaf, kv_entry_key(entry), false);
-    ASSERT(row < leaf->count);
-    ASSERT(row_of(leaf, row) == entry);
+    /* Compare pointers. A binary search by key would take a CPU cache miss for each entry. */
+    uint32_t row = 0;
+    while (row_of(leaf, row) != entry) {
+        row++;
+    }
     atomic_store_explicit(&leaf->rows[row], to, memory_order_release);
     return path;
 }
