@@ -267,6 +267,7 @@ static void policies(const char *name, const struct bench_options *options)
 
     (void)name;
     struct histogram *latency = bench_histogram();
+    double single = 0; /* The rate of one thread under the current policy. */
     for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row++) {
         void *store = contender->open(
             options, (struct contender_plan){.keys = MILLION, .sync = rows[row].sync});
@@ -276,7 +277,9 @@ static void policies(const char *name, const struct bench_options *options)
                                           .ctx = store};
         histogram_clear(latency);
         uint64_t spent_ns = team_run(&team, latency);
-        print(rows[row].name, bench_rate(latency->count, spent_ns), 0, rows[row].policy);
+        double rate = bench_rate(latency->count, spent_ns);
+        print(rows[row].name, rate, rows[row].threads > 1 ? single : 0, rows[row].policy);
+        single = rows[row].threads > 1 ? single : rate;
         contender->close(store, options);
     }
     free(latency);

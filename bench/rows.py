@@ -239,20 +239,22 @@ STORES = {"peer_lmdb": "LMDB", "peer_rocksdb_kv": "RocksDB"}
 MIX = "80 % get, 20 % put"
 
 
-def table(row, case, figure, rivals, aim="", theirs=None):
-    """Return the entries for a table result: one alone if it has a target, and one for each of @rivals."""
+def table(row, case, figure, rivals, aim="", theirs=None, **times):
+    """Return the entries for a table result: one alone if it has the target @aim, and one for each of @rivals. @times gives the
+    target ratio for a rival."""
     name = figure if figure == case else f"{figure}, {case.removesuffix(' in order')}"
     ours = {"program_case": case, "figure": figure}
     return [entry(row, name, "bench_kv", aim, **ours)] * bool(aim) + [
-        entry(row, f"{name}: beside {against}", "bench_kv", **ours, peer=(rival, case, theirs or figure), against=against)
+        entry(row, f"{name}: beside {against}", "bench_kv", f"ratio>={times[rival]}" if rival in times else "", **ours,
+              peer=(rival, case, theirs or figure), against=against)
         for rival, against in rivals.items()]
 
 
-for keys, singly, by_batches in (("1 M keys", 10_000_000, 20_400_000), ("10 M keys", 7_000_000, 15_000_000)):
-    ROWS += table("L1", keys, "get", HASH | STORES, f"value>{singly}")
+for keys in ("1 M keys", "10 M keys"):
+    ROWS += table("L1", keys, "get", HASH | STORES, peer_hash=0.8, peer_lmdb=5)
     ROWS += table("L1", keys, "get, zipf", HASH | STORES)
-    ROWS += table("L1", keys, "get by 64", HASH | STORES, f"value>{by_batches}", theirs="get")
-    ROWS += table("L2", keys, "put", HASH | STORES, "value>1140000")
+    ROWS += table("L1", keys, "get by 64", HASH | STORES, theirs="get", peer_hash=0.8, peer_lmdb=5)
+    ROWS += table("L2", keys, "put", HASH | STORES, peer_lmdb=2)
     ROWS += table("L3", keys, MIX, STORES, "value>885000")
     ROWS += table("L3", keys, f"{MIX}, zipf", STORES)
     ROWS += table("L4", keys, "get, 2 threads", HASH | STORES, "ratio>=1.9")
@@ -262,7 +264,7 @@ for keys, singly, by_batches in (("1 M keys", 10_000_000, 20_400_000), ("10 M ke
     ROWS += table("L13", keys, "memory beside key and value", HASH, "value<64")
 ROWS += table("L12", "10 M keys", "open again", {}, "value<5")
 for policy in ("always", "always, 2 threads", "always, 64 threads", "batch", "batch, 2 threads", "os", "os, 2 threads"):
-    ROWS += table("L2", "each put by itself", f"put, {policy}", STORES)
+    ROWS += table("L2", "each put by itself", f"put, {policy}", STORES, "ratio>=0.8" if policy == "os, 2 threads" else "")
 ROWS += table("L6", "read of values of 1 MiB", "read of values of 1 MiB", STORES, "value>5000000000")
 ROWS += table("L7", "1 M keys in order", "scan", STORES, "value>10000000")
 ROWS += table("L7", "1 M keys in order", "scan backwards", STORES, "value>10000000")
