@@ -354,11 +354,16 @@ bool kv_values_shrink(struct kv_table *table)
 {
     uint64_t count = table->pages.count;
     uint64_t evicted = table->evicted;
-    if (table->pool.bytes + table->pool.bytes_children <= table->pages.bytes_target) {
+    uint64_t held = table->pool.bytes + table->pool.bytes_children;
+    uint64_t bytes_max = table->pool.bytes_max;
+    if (held <= table->pages.bytes_target) {
         return false;
     }
     table->values->allocated_bytes += SHRINK_SCAN_BYTES / SCAN_FACTOR;
+    /* Evicting a value allocates its summary first, which the lowered limit would forbid. */
+    table->pool.bytes_max = held > bytes_max ? held : bytes_max;
     kv_values_make_space(table, 0);
+    table->pool.bytes_max = bytes_max;
     kv_epochs_collect(&table->epochs, true);
     kv_pages_trim(&table->pages);
     return table->pages.count < count || table->evicted > evicted;
