@@ -76,7 +76,10 @@ static void batch_free(struct producer_batch *pending)
     *(pending->next ? &pending->next->previous : &producer->last) = pending->previous;
     producer->bytes -= pending->bytes;
     bool has_failed = pending->append.error.code != PYR_OK && pending->has_unreported;
-    if (has_failed && producer->first_error.code == PYR_OK) {
+    /* A batch that fails only because an earlier one did may complete before that one. */
+    if (has_failed &&
+        (producer->first_error.code == PYR_OK || pending->number < producer->first_error_number)) {
+        producer->first_error_number = pending->number;
         producer->first_error = pending->append.error;
     }
     free(pending->listeners);

@@ -94,6 +94,7 @@ struct pyr_producer {
     struct producer_batch *failed; /* Unsent batches that await their error callbacks. */
     /* First error since the last flush among records without a callback. */
     struct pyr_error first_error;
+    uint64_t first_error_number; /* The number of the batch that `first_error` came from. */
     /* Reports failed batches and sends those whose linger has expired. */
     struct client_timer timer;
 };
