@@ -67,6 +67,11 @@ static void account(struct kv_pool *pool, int64_t bytes)
     ASSERT(pool->bytes <= INT64_MAX);
 }
 
+static void count_used(struct kv_pool *pool, int64_t bytes)
+{
+    (pool->parent ? pool->parent : pool)->bytes_used += (uint64_t)bytes;
+}
+
 void kv_pool_deinit(struct kv_pool *pool)
 {
     account(pool, -(int64_t)pool->bytes);
@@ -202,7 +207,9 @@ static void *alloc_unit(struct kv_pool *pool, bool use_reserve)
 
 void *kv_pool_alloc_unit(struct kv_pool *pool)
 {
-    return alloc_unit(pool, false);
+    void *unit = alloc_unit(pool, false);
+    count_used(pool, unit ? (int64_t)KV_UNIT_BYTES : 0);
+    return unit;
 }
 
 /* -- Slabs -- */
@@ -261,6 +268,7 @@ static void *alloc_large(struct kv_pool *pool, size_t bytes, bool use_reserve)
     *slab = (struct kv_slab){.bytes = total_bytes, .class = CLASS_LARGE};
     push_slab(&pool->large, slab);
     account(pool, (int64_t)total_bytes);
+    count_used(pool, (int64_t)total_bytes);
     return (uint8_t *)slab + SLAB_HEADER_BYTES;
 }
 
@@ -291,6 +299,7 @@ void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve)
         slab->next_unused++;
     }
     slab->used++;
+    count_used(pool, (int64_t)slab->bytes);
     ASSERT(slab->used <= slab->capacity);
     if (slab->used == slab->capacity) {
         remove_slab(&pool->slabs[class], slab);
@@ -305,10 +314,12 @@ void kv_pool_free(struct kv_pool *pool, void *object)
     }
     size_t past = (uintptr_t)object % KV_UNIT_BYTES;
     if (past == 0) {
+        count_used(pool, -(int64_t)KV_UNIT_BYTES);
         free_unit(pool, object);
         return;
     }
     struct kv_slab *slab = (void *)((uint8_t *)object - past);
+    count_used(pool, -(int64_t)slab->bytes);
     if (slab->class == CLASS_LARGE) {
         ASSERT(pool->bytes >= slab->bytes);
         account(pool, -(int64_t)slab->bytes);

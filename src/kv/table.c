@@ -116,9 +116,13 @@ struct kv_entry *kv_table_make_entry(struct kv_table *table,
     size_t expiry_at = bytes + (older ? sizeof(void *) : 0);
     size_t total_bytes =
         sizeof(struct kv_entry) + expiry_at + (change->expiry_ms != 0 ? sizeof(int64_t) : 0);
-    struct kv_entry *entry = has_uses && !change->is_on_disk
-                                 ? kv_pages_alloc(&table->pages, total_bytes, use_reserve)
-                                 : kv_pool_alloc(&table->pool, total_bytes, use_reserve);
+    /* A served table must still accept overwrites when it is full. An overwrite adds a link, so
+     * allocate space for one now, which keeps both entries in the same size class. */
+    size_t spare_bytes = table->can_discard && !older ? sizeof(void *) : 0;
+    struct kv_entry *entry =
+        has_uses && !change->is_on_disk
+            ? kv_pages_alloc(&table->pages, total_bytes, use_reserve)
+            : kv_pool_alloc(&table->pool, total_bytes + spare_bytes, use_reserve);
     if (!entry) {
         return NULL;
     }
@@ -452,6 +456,11 @@ void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max, uint64_t hea
 {
     table->pool.bytes_max = bytes_max + headroom_bytes;
     table->pages.bytes_target = bytes_max;
+}
+
+uint64_t kv_table_key_bytes(const struct kv_table *table)
+{
+    return table->pool.bytes_used;
 }
 
 bool kv_table_has_expiring(const struct kv_table *table)

@@ -107,6 +107,9 @@ void kv_table_prefault(struct kv_table *table, uint64_t bytes);
  * is full until it has shrunk. Keys, but not cached values, may use another @headroom_bytes. */
 void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max, uint64_t headroom_bytes);
 
+/** Return the memory in use by the keys and indexes of @table, which eviction cannot free. */
+uint64_t kv_table_key_bytes(const struct kv_table *table);
+
 /** Return whether any entry of @table has an expiry time. */
 bool kv_table_has_expiring(const struct kv_table *table);
 

@@ -573,7 +573,20 @@ void rpc_drop_deferred(struct hosted_partition *hosted);
 
 /* -- service/produce.c -- */
 
-/** Append the batch of @produce, which is valid. On PYR_ERR_BUSY, retry later. */
+/** Copy the valid batch of @produce into reserved space in the log, and return the copy. The caller
+ * must then call produce_submit or replica_unreserve. On PYR_ERR_BUSY, retry later. */
+MUST_CHECK enum pyr_err produce_reserve(struct hosted_partition *hosted,
+                                        struct produce_op *produce,
+                                        struct bytes *ret_batch,
+                                        struct pyr_error *reterr);
+
+/** Append @batch, the result of produce_reserve. On PYR_ERR_BUSY, start over later. */
+MUST_CHECK enum pyr_err produce_submit(struct hosted_partition *hosted,
+                                       struct produce_op *produce,
+                                       struct bytes batch,
+                                       struct pyr_error *reterr);
+
+/** Call produce_reserve and then produce_submit. */
 MUST_CHECK enum pyr_err produce_append(struct hosted_partition *hosted,
                                        struct produce_op *produce,
                                        struct pyr_error *reterr);

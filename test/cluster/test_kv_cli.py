@@ -143,15 +143,29 @@ class Tables(unittest.TestCase):
         self.kv("import", stdin=b'{"key":"good","value":null}\n')
         self.assertEqual(self.kv("scan"), "")
 
-    def test_import_into_a_full_table(self):
-        """kv: an import whose keys do not fit says so, and loses nothing"""
+    def test_full_table(self):
+        """kv: a full table refuses new keys from producers, and still serves reads, overwrites and deletions"""
         self.create("--table-memory=2MiB")
-        rows = "".join(f'{{"key":"{number:01000}","value":"v"}}\n' for number in range(5000))
-        done = self.execute("kv", "import", "--timeout=2s", self.table, stdin=rows.encode())
-        self.assertEqual(done.returncode, 1, done.stderr)
+        keys = [f"{number:01000}" for number in range(5000)]
+        rows = "".join(f'{{"key":"{key}","value":"v"}}\n' for key in keys).encode()
+        self.kv("put", keys[0], "v")
+        self.fails(f"table '{self.table}-0' is full: the write does not fit in its memory limit of 2097152 bytes",
+                   "kv", "import", self.table, stdin=rows)
+        with self.assertRaisesRegex(rdkafka.KafkaError, "Policy violation"):
+            self.kcat("-P", "-K=", "-z", "lz4", "-X", "batch.num.messages=50", lines="".join(f"{key}=v\n" for key in keys[:3000]))
+        self.kcat("-P", "-K=", lines=f"{keys[0]}=new\n")
+        self.assertEqual(self.kv("get", keys[0]), "new\n")
+        self.kcat("-P", "-K=", "-Z", "-X", "batch.num.messages=50", lines="".join(f"{key}=\n" for key in keys))
+        self.assertEqual(self.kv("scan"), "")
+
+        # A value need not fit in memory, but a key has a limit.
+        self.kv("import", stdin=b'{"key":"large","value":"' + b"v" * (3 << 20) + b'"}\n')
+        self.assertEqual(len(self.kv("get", "large")), (3 << 20) + 1)
+        with self.assertRaisesRegex(rdkafka.KafkaError, "validate record"):
+            self.kcat("-P", "-K=", lines="k" * 65537 + "=v\n")
         self.ok("topic", "alter", "--table-memory=64MiB", self.table)
-        if b"all lines were written" in done.stderr:  # On a stalled machine, the short timeout can end the import itself.
-            self.assertEqual(self.kv("get", f"{4999:01000}"), "v\n")
+        harness.wait_for("the new limit", lambda: self.execute("kv", "import", self.table, stdin=rows).returncode == 0)
+        self.assertEqual(self.kv("get", keys[-1]), "v\n")
 
     def test_watch(self):
         """kv: a watch continues from the position that it prints when it is interrupted"""

@@ -300,24 +300,6 @@ static enum pyr_err import_lines(struct import *import, uint8_t *buffer, struct 
     return err;
 }
 
-/* Wait until the table has applied the import. A producer's records are in the log before the table
- * sees them, so this is where an import into a full table fails. */
-static enum pyr_err await_applied(struct kv_cli *cli, struct pyr_error *reterr)
-{
-    struct pyr_kv_info info;
-    struct pyr_kv_stat stat;
-    enum pyr_err err = PYR_OK;
-
-    pyr_kv_describe(cli->kv, &info);
-    for (uint32_t number = 0; number < info.partitions && err == PYR_OK; number++) {
-        err = pyr_kv_partition_stat(cli->kv, number, &stat, reterr);
-    }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "all lines were written, but cannot be read yet");
-    }
-    return err;
-}
-
 enum pyr_err kv_cli_import(struct kv_cli *cli, struct pyr_error *reterr)
 {
     struct import import = {.options = &cli->options};
@@ -346,7 +328,6 @@ enum pyr_err kv_cli_import(struct kv_cli *cli, struct pyr_error *reterr)
     }
     free(buffer);
     input_close(&import.input);
-    err = err == PYR_OK ? await_applied(cli, reterr) : err;
     if (err == PYR_OK && cli->options.reach.is_json) {
         (void)printf("{\"records\":%" PRIu64 "}\n", import.records);
     } else if (err == PYR_OK) {

@@ -219,9 +219,10 @@ static int64_t raw_expected_end(const struct partition *partition, int64_t recor
                                                                    : INT64_MAX;
 }
 
-enum pyr_err produce_append(struct hosted_partition *hosted,
-                            struct produce_op *produce,
-                            struct pyr_error *reterr)
+enum pyr_err produce_reserve(struct hosted_partition *hosted,
+                             struct produce_op *produce,
+                             struct bytes *ret_batch,
+                             struct pyr_error *reterr)
 {
     struct bytes_mut buffer = {0};
     enum pyr_err err = replica_reserve(hosted->replica, produce->batch.count, &buffer, reterr);
@@ -237,20 +238,42 @@ enum pyr_err produce_append(struct hosted_partition *hosted,
         batch_set_max_timestamp((struct bytes_mut){buffer.data, bytes},
                                 produce->validation.header.max_timestamp);
     }
+    produce->append_time_ms = now_ms;
+    *ret_batch = (struct bytes){buffer.data, bytes};
+    return PYR_OK;
+}
+
+enum pyr_err produce_submit(struct hosted_partition *hosted,
+                            struct produce_op *produce,
+                            struct bytes batch,
+                            struct pyr_error *reterr)
+{
     const struct replica_request wanted = {
         .token = produce->token,
         .expected_end = raw_expected_end(hosted->partition, produce->expected_end),
         .since_ns = produce->op.since_ns,
         .is_strict = produce->is_strict,
         .resume_position = produce->resume_position};
-    err = replica_append_if(hosted->replica, bytes, &wanted, &produce->response, reterr);
+    enum pyr_err err =
+        replica_append_if(hosted->replica, batch.count, &wanted, &produce->response, reterr);
     if (err != PYR_OK) {
         replica_unreserve(hosted->replica);
-    } else if (produce->response.result == REPLICA_APPENDED) {
+    }
+    if (err != PYR_OK || produce->response.result != REPLICA_APPENDED) {
         /* Only a new append gets a time. For a duplicate batch, the original time is unknown. */
-        produce->append_time_ms = now_ms;
+        produce->append_time_ms = -1;
     }
     return err;
+}
+
+enum pyr_err produce_append(struct hosted_partition *hosted,
+                            struct produce_op *produce,
+                            struct pyr_error *reterr)
+{
+    struct bytes batch = {0};
+    enum pyr_err err = produce_reserve(hosted, produce, &batch, reterr);
+
+    return err == PYR_OK ? produce_submit(hosted, produce, batch, reterr) : err;
 }
 
 /* Return the status for a write that @hosted rejects because it is not the leader. This is normally
@@ -312,6 +335,8 @@ static enum status append_op(struct hosted_partition *hosted,
     enum status status = err != PYR_OK ? validator_status(err)
                          : is_table
                              ? table_write_append(hosted, (struct table_write_op *)produce, reterr)
+                         : hosted->table && hosted->table->settings.is_enabled
+                             ? table_produce(hosted->table, produce, reterr)
                              : status_of(produce_append(hosted, produce, reterr));
     if (status == STATUS_OK) {
         tracing_on_append(hosted, produce);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/service/table_host.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "kv/replay.h"
@@ -73,6 +74,29 @@ static uint64_t memory_share(const struct table_host *table)
 void table_use_headroom(struct table_host *table, bool is_used)
 {
     kv_table_set_limit(table->engine.table, table->bytes_max, is_used ? table->bytes_max / 4 : 0);
+}
+
+/* An overwrite or a deletion needs memory until it commits. The leader gives it only half of the
+ * headroom, so that the change also fits on a replica whose memory is laid out differently. */
+enum pyr_err table_limit_change(struct table_host *table, struct bytes key, bool has_value)
+{
+    struct kv_table *keys = table->engine.table;
+    bool is_new = has_value && !kv_table_newest(keys, key);
+
+    kv_table_set_limit(keys, table->bytes_max, is_new ? 0 : table->bytes_max / 8);
+    /* New keys must not take over the headroom that earlier overwrites have allocated and freed. */
+    return is_new && kv_table_key_bytes(keys) >= table->bytes_max ? PYR_ERR_NO_MEMORY : PYR_OK;
+}
+
+enum pyr_err table_fail_full(const struct table_host *table,
+                             enum pyr_err code,
+                             struct pyr_error *reterr)
+{
+    return err_set(reterr, code,
+                   "table '%s' is full: the write does not fit in its memory limit of %" PRIu64
+                   " bytes; delete keys, write fewer at a time, or raise the limit with 'pyralog "
+                   "topic alter --table-memory' (within the node's limits.table_bytes)",
+                   table->hosted->partition->name, table->bytes_max);
 }
 
 /* -- The engine -- */
@@ -256,6 +280,7 @@ static void engine_prepare(struct table_host *table)
         return;
     }
     if (!table->has_tried_snapshot && table->hosted->partition->offset_end > 0) {
+        table_use_headroom(table, true); /* The snapshot of a full table needs it. */
         table_snapshot_load(table);
     }
     table->has_tried_snapshot = true;
@@ -365,6 +390,103 @@ void table_confirm(struct table_host *table, const struct replica_response *resp
     kv_engine_confirm(&table->engine, response->record_offset);
     table->applied =
         (struct table_position){response->proposal.offset_end, response->record_offset + count};
+}
+
+/* -- Ordinary producers -- */
+
+/* Apply @batch, which is about to be appended. Returns PYR_ERR_TOO_LARGE if it does not fit. */
+static enum pyr_err apply_produced(struct table_host *table,
+                                   struct bytes batch,
+                                   struct pyr_error *reterr)
+{
+    struct kv_replay replay;
+    struct record_view record;
+    int64_t version = table->applied.version;
+    enum pyr_err err = PYR_OK;
+
+    table->turn_bytes += batch.count;
+    kv_replay_begin(&replay, table->engine.io, batch, 0);
+    while (err == PYR_OK && kv_replay_next(&replay, &record)) {
+        err = table_limit_change(table, record.key, !record_is_null(record.value));
+        err = err == PYR_OK ? kv_engine_apply(&table->engine, &record, version++, NULL) : err;
+    }
+    table_use_headroom(table, false);
+    enum pyr_err end_err = kv_replay_end(&replay, &version, reterr);
+    return err == PYR_OK ? end_err : PYR_ERR_TOO_LARGE;
+}
+
+/* Refuse the batch of @produce, unless it repeats a batch that is in the log already. */
+static enum status refuse_batch(struct table_host *table,
+                                struct produce_op *produce,
+                                struct pyr_error *reterr)
+{
+    struct hosted_partition *hosted = table->hosted;
+    const struct batch_header *header = &produce->validation.header;
+    const struct producer_batch batch = {.id = header->producer_id,
+                                         .epoch = header->producer_epoch,
+                                         .sequence_first = header->base_sequence,
+                                         .sequence_count = header->record_count};
+    struct replica_response response;
+    enum pyr_err err = replica_check_producer(hosted->replica, &batch, &response, reterr);
+
+    if (err != PYR_OK) {
+        return status_of(err);
+    }
+    if (response.result == REPLICA_REPEATED || response.result == REPLICA_OLD) {
+        return status_of(produce_append(hosted, produce, reterr));
+    }
+    table->changes_rejected += (uint64_t)header->record_count;
+    (void)table_fail_full(table, PYR_ERR_TOO_LARGE, reterr);
+    broker_log(hosted->broker, "table_full", "%s", reterr->message); /* Some clients hide it. */
+    return STATUS_TABLE_FULL;
+}
+
+enum status table_produce(struct table_host *table,
+                          struct produce_op *produce,
+                          struct pyr_error *reterr)
+{
+    struct hosted_partition *hosted = table->hosted;
+    struct bytes batch = {0};
+    enum pyr_err err = table_prepare_write(hosted, reterr);
+
+    if (err != PYR_OK) {
+        return err == PYR_ERR_NO_MEMORY ? refuse_batch(table, produce, reterr) : status_of(err);
+    }
+    bool has_tail = table->published.raw < table->applied.raw;
+    if (table->turn_bytes >= TURN_BYTES_MAX) {
+        continue_soon(table);
+    }
+    if (table->turn_bytes >= TURN_BYTES_MAX ||
+        (has_tail && table->published.raw < table->retry_raw)) {
+        return status_of(err_set(reterr, PYR_ERR_BUSY,
+                                 "table '%s' is still applying earlier writes; retry",
+                                 hosted->partition->name));
+    }
+    err = produce_reserve(hosted, produce, &batch, reterr);
+    if (err != PYR_OK) {
+        return status_of(err);
+    }
+    err = apply_produced(table, batch, reterr);
+    bool is_full = err == PYR_ERR_TOO_LARGE;
+    if (err == PYR_OK) {
+        err = produce_submit(hosted, produce, batch, reterr);
+    } else {
+        replica_unreserve(hosted->replica);
+    }
+    const struct replica_response *response = &produce->response;
+    if (err == PYR_OK && response->result == REPLICA_APPENDED) {
+        ASSERT(response->record_offset == table->applied.version);
+        table->applied.raw = response->proposal.offset_end;
+        table->applied.version += produce->validation.header.record_count;
+        table->unsaved_bytes += batch.count;
+        return STATUS_OK;
+    }
+    rewind_to_published(table);
+    if (is_full && has_tail) { /* Uncommitted changes hold memory, so try again without them. */
+        table->retry_raw = hosted->partition->offset_end;
+        return status_of(table_fail_full(table, PYR_ERR_BUSY, reterr));
+    }
+    return is_full ? refuse_batch(table, produce, reterr) : status_of(err);
 }
 
 /* -- Life cycle -- */

@@ -62,6 +62,7 @@ struct table_host {
 
     struct op_queue reading; /* Reads that wait for their consistency level or version. */
     uint64_t sweep_ns;       /* When the leader next looks for expired keys. */
+    int64_t retry_raw;       /* A batch that did not fit waits until this offset is published. */
     uint64_t changes_accepted;
     uint64_t changes_rejected;
 };
@@ -93,8 +94,26 @@ MUST_CHECK enum pyr_err table_prepare_write(struct hosted_partition *hosted,
 void table_confirm(struct table_host *table, const struct replica_response *response);
 
 /** Let the engine exceed its memory limit by a quarter, or stop doing so. The headroom is for
- * changes that cannot be refused: deletions, and records that are in the log already. */
+ * changes that cannot be refused: expiry, and records that are in the log already. */
 void table_use_headroom(struct table_host *table, bool is_used);
+
+/** Set the engine's memory limit for a client's put (if @has_value) or deletion of @key. Returns
+ * PYR_ERR_NO_MEMORY if the key is new and the table is full. The caller must restore the limit with
+ * table_use_headroom. */
+MUST_CHECK enum pyr_err table_limit_change(struct table_host *table,
+                                           struct bytes key,
+                                           bool has_value);
+
+/** Say in @reterr that @table is full and what to do, and return @code. */
+enum pyr_err table_fail_full(const struct table_host *table,
+                             enum pyr_err code,
+                             struct pyr_error *reterr);
+
+/** Append the valid batch of an ordinary producer, if it fits in @table. On STATUS_BUSY, retry
+ * later. */
+enum status table_produce(struct table_host *table,
+                          struct produce_op *produce,
+                          struct pyr_error *reterr);
 
 /** Return the batches of @partition, committed or not, from the one that holds the raw @offset to
  * the end of its cache chunk. The result is empty if @offset is not cached, and is valid until the

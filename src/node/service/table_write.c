@@ -79,13 +79,15 @@ static enum pyr_err stage_change(struct table_host *table,
                        "a change has kind %u and condition %u, but both must be 0 to 3", row->kind,
                        row->condition);
     }
-    table_use_headroom(table, row->kind == WIRE_CHANGE_DELETE);
     enum pyr_err err =
-        row->kind == WIRE_CHANGE_ADD
-            ? kv_engine_stage_add(&table->engine, &change, row->amount, ret_sum, reterr)
-            : kv_engine_stage(&table->engine, &change, reterr);
+        table_limit_change(table, row->key, !is_event && row->kind != WIRE_CHANGE_DELETE);
+    if (err == PYR_OK) {
+        err = row->kind == WIRE_CHANGE_ADD
+                  ? kv_engine_stage_add(&table->engine, &change, row->amount, ret_sum, reterr)
+                  : kv_engine_stage(&table->engine, &change, reterr);
+    }
     table_use_headroom(table, false);
-    return err;
+    return err == PYR_ERR_NO_MEMORY ? table_fail_full(table, err, reterr) : err;
 }
 
 /* Encode the engine's staged records into *@ret_batch, which the caller must free with io_free. */

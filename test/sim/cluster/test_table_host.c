@@ -12,7 +12,7 @@
 #include "node/service/table_host.h"
 #include "sim/cluster/client.h"
 
-enum { NODES = 3, TEXT_BYTES = 256, LARGE_BYTES = 60000 };
+enum { NODES = 3, TEXT_BYTES = 256, LARGE_BYTES = 60000, RUN_KEYS = 1000 };
 
 struct world {
     struct cluster_sim *cluster;
@@ -128,15 +128,9 @@ static int64_t put(struct world *world, const char *key, const char *value)
     return response.offset;
 }
 
-/* Append @key and @value as an ordinary producer does, and wait only for the leader's memory. */
-static void produce(struct world *world, const char *key, struct bytes value)
+/* Append @batch as an ordinary producer does, and wait only for the leader's memory. */
+static struct wire_produce_response produce_batch(struct world *world, struct bytes_mut batch)
 {
-    static uint8_t memory[2 * LARGE_BYTES];
-    struct builder builder;
-    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    const struct record record = {.timestamp = 1, .key = ask_text(key), .value = value};
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
-    struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     const struct wire_message request = {.kind = WIRE_PRODUCE,
                                          .payload = {batch.data, batch.count},
                                          .as.produce = {.log = world->log,
@@ -144,7 +138,35 @@ static void produce(struct world *world, const char *key, struct bytes value)
                                                         .timeout_ms = 5000,
                                                         .token = -1,
                                                         .expected_end = -1}};
-    CHECK_INT(ask(world, world->leader, request).as.produce_response.error, PYR_OK);
+    return ask(world, world->leader, request).as.produce_response;
+}
+
+static void produce(struct world *world, const char *key, struct bytes value)
+{
+    static uint8_t memory[2 * LARGE_BYTES];
+    struct builder builder;
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    const struct record record = {.timestamp = 1, .key = ask_text(key), .value = value};
+    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    CHECK_INT(produce_batch(world, builder_seal(&builder, &BATCH_IDENTITY_NONE)).error, PYR_OK);
+}
+
+/* Produce one batch that gives @value to RUN_KEYS keys, which are numbered from @first. */
+static enum pyr_err produce_run(struct world *world,
+                                int first,
+                                struct bytes value,
+                                const struct batch_identity *identity)
+{
+    static uint8_t memory[2 * LARGE_BYTES];
+    char key[TEXT_BYTES];
+    struct builder builder;
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    for (int number = first; number < first + RUN_KEYS; number++) {
+        (void)snprintf(key, sizeof key, "%047d", number);
+        const struct record record = {.timestamp = 1, .key = ask_text(key), .value = value};
+        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    }
+    return produce_batch(world, builder_seal(&builder, identity)).error;
 }
 
 /* -- Reads -- */
@@ -469,16 +491,65 @@ TEST(table_host, full_table_rejects_writes_and_recovers_with_a_higher_limit)
     const struct wire_table_change deletion = {.kind = WIRE_CHANGE_DELETE, .key = ask_text(key)};
     CHECK_INT(apply(&world, deletion).error, PYR_OK);
 
-    /* An ordinary producer is not subject to the limit, and can stall the table. */
+    /* A table stalls if it has to be rebuilt with too little memory for its keys. */
+    world.settings.table_memory_bytes = 64 * MIB;
+    alter(&world);
     for (int index = 0; index < 60; index++) {
         key[1] = (char)('!' + index);
         produce(&world, key, ask_text(""));
     }
-    run_ms(&world, 2000);
+    world.settings.table_memory_bytes = 4 * MIB;
+    alter(&world);
+    restart_all(&world);
     CHECK_INT(stat_of(&world, 0).error, PYR_ERR_NO_MEMORY);
+    CHECK_INT(produce_run(&world, 0, ask_text("1"), &BATCH_IDENTITY_NONE), PYR_ERR_TOO_LARGE);
     world.settings.table_memory_bytes = 64 * MIB;
     alter(&world);
     CHECK_INT(stat_of(&world, 0).keys, count - 2 + 60);
+    cluster_sim_destroy(world.cluster);
+}
+
+/* Produce new keys, starting with number @count, until the table is full. Return the new count. */
+static int fill(struct world *world, int count)
+{
+    enum pyr_err err = PYR_OK;
+    while ((err = produce_run(world, count, ask_text("1"), &BATCH_IDENTITY_NONE)) == PYR_OK) {
+        count += RUN_KEYS;
+        CHECK(count < 50 * RUN_KEYS);
+    }
+    CHECK_INT(err, PYR_ERR_TOO_LARGE);
+    return count;
+}
+
+TEST(table_host, full_table_refuses_only_new_keys_from_producers)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB});
+    const struct batch_identity idempotent = {.producer_id = world.next.producer, .epoch = -1};
+    CHECK_INT(produce_run(&world, 0, ask_text("1"), &idempotent), PYR_OK);
+    int count = fill(&world, RUN_KEYS);
+    CHECK(count > 10 * RUN_KEYS);
+
+    /* Overwrites do not use up the headroom, and new keys do not either. */
+    for (int first = 0; first < count; first += RUN_KEYS) {
+        CHECK_INT(produce_run(&world, first, ask_text("2"), &BATCH_IDENTITY_NONE), PYR_OK);
+    }
+    count = fill(&world, count);
+    CHECK(kv_table_key_bytes(hosted_on(&world, world.leader)->table->engine.table) <= 2 * MIB);
+    run_ms(&world, 2000);
+    restart_all(&world);
+    for (int32_t number = 0; number < NODES; number++) {
+        struct wire_table_stat_response stat = stat_of(&world, number);
+        CHECK(stat.keys == (uint64_t)count && stat.snapshot_version > 0);
+    }
+
+    /* Deletions make space. A repeated batch succeeds even if its keys would no longer fit. */
+    CHECK_INT(produce_run(&world, 0, (struct bytes){0}, &BATCH_IDENTITY_NONE), PYR_OK);
+    CHECK_INT(produce_run(&world, RUN_KEYS, (struct bytes){0}, &BATCH_IDENTITY_NONE), PYR_OK);
+    int end = fill(&world, count);
+    CHECK(end > count);
+    CHECK_INT(produce_run(&world, 0, ask_text("1"), &idempotent), PYR_OK);
+    CHECK_INT(stat_of(&world, world.leader).keys, end - 2 * RUN_KEYS);
     cluster_sim_destroy(world.cluster);
 }
 
