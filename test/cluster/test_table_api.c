@@ -12,12 +12,15 @@
 #include "pyralog.h"
 
 #include "base/endian.h"
+#include "base/limits.h"
 #include "client/internal.h"
 #include "client/table/served.h"
 #include "lib/case.h"
 #include "server/dev_cluster.h"
 
-enum { PARTITIONS = 3, ROWS = 1500, THREADS = 4, ROUNDS = 25, WAIT_MS = 60000, TEXT_BYTES = 64 };
+enum { NODES = 3, PARTITIONS = 3 };
+
+enum { ROWS = 1500, THREADS = 4, ROUNDS = 25, WAIT_MS = 60000, TEXT_BYTES = 64 };
 
 struct fixture {
     struct dev_cluster *cluster;
@@ -506,16 +509,27 @@ static void check_copied_options(struct fixture *fixture)
     CHECK_TEXT(copy.table.indexes, "rank:number");
 }
 
+/* Nodes learn of a deletion one by one, and until the last has, it may still serve the table. */
+static void wait_for_replicas_deleted(const char *dir)
+{
+    for (int replica = 0; replica < NODES * PARTITIONS; replica++) {
+        char path[PATH_BYTES_MAX];
+        (void)snprintf(path, sizeof path, "%s/node%d/users-%d", dir, 1 + (replica / PARTITIONS),
+                       replica % PARTITIONS);
+        for (int waited_ms = 0; access(path, F_OK) == 0; waited_ms++) {
+            CHECK(waited_ms < WAIT_MS);
+            (void)usleep(1000);
+        }
+    }
+}
+
 /* The deletion of the table must not look like the end of a scan, or like a missing key. */
-static void check_deleted_table(struct fixture *fixture)
+static void check_deleted_table(struct fixture *fixture, const char *dir)
 {
     OK(pyr_kv_scan(fixture->reader, NULL, &fixture->error));
     OK(pyr_topic_delete(fixture->client, "users", &fixture->error));
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK) { /* Nodes stop serving the table a little later. */
-        err = pyr_kv_get(fixture->reader, "row/0000", 8, NULL, NULL);
-    }
-    CHECK_INT(err, PYR_ERR_CLOSED);
+    wait_for_replicas_deleted(dir);
+    CHECK_INT(pyr_kv_get(fixture->reader, "row/0000", 8, NULL, NULL), PYR_ERR_CLOSED);
     int count = 0;
     while (pyr_kv_next(fixture->reader, NULL)) {
         count++;
@@ -536,7 +550,7 @@ TEST(table_api, works_on_a_served_table)
     static const char *const assignments[] = {"storage.wal.file_bytes=1MiB",
                                               "storage.wal.files_max=2", "log.file=/dev/null"};
     const struct dev_cluster_options options = {.dir = case_dir(),
-                                                .nodes = 3,
+                                                .nodes = NODES,
                                                 .assignments = assignments,
                                                 .assignment_count = 3,
                                                 .failed = failed};
@@ -559,7 +573,7 @@ TEST(table_api, works_on_a_served_table)
     check_forgotten_producer(fixture);
     check_oversized_write(fixture);
     check_copied_options(fixture);
-    check_deleted_table(fixture);
+    check_deleted_table(fixture, options.dir);
     pyr_kv_reader_close(fixture->reader);
     pyr_kv_close(fixture->kv);
     pyr_client_close(fixture->client);

@@ -201,13 +201,13 @@ static bool run_case(const struct case_entry *entry, size_t number, int memory_f
     int saved_fd = capture_output(memory_fd);
     int failed = _cmocka_run_group_tests("case", &test, 1, NULL, NULL);
     restore_output(saved_fd);
-    remove_dirs();
 
     bool is_skipped = print_captured(memory_fd, reason, sizeof reason);
     (void)printf("%sok %zu - %s%s%s\n", failed == 0 ? "" : "not ", number, entry->name,
                  failed == 0 && is_skipped ? " # SKIP " : "",
                  failed == 0 && is_skipped ? reason : "");
     (void)fflush(stdout);
+    remove_dirs(); /* Last, because threads that a failed case left running may abort now. */
     return failed == 0;
 }
 
