@@ -2,8 +2,8 @@
 """A served table for the chaos test.
 
 table_client.c reads, writes and watches the table through the C library, and test/history checks its history. The
-table has small segments, short-lived tombstones and more data than its memory limit. At the end, all replicas must
-have the same entries.
+table has small segments, frequent compactions, short-lived tombstones and more data than its memory limit. At the end,
+all replicas must have the same entries.
 """
 import collections
 import subprocess
@@ -15,7 +15,7 @@ import wire
 TOPIC = "accounts"
 PARTITION_COUNT = 2
 INDEX = "group"  # As in test/history/workload.h.
-SETTINGS = {"cleanup_policy": 2, "segment_bytes": 64 << 10, "tombstone_retention_ms": 1000,
+SETTINGS = {"cleanup_policy": 2, "segment_bytes": 64 << 10, "dirty_percent": 1, "tombstone_retention_ms": 1000,
             "table": 2, "table_memory_bytes": 2 << 20, "table_indexes": f"{INDEX}:bytes:8:2"}
 SECONDS_MAX = 120
 TAIL_BYTES = 16384

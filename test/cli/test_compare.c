@@ -7,7 +7,6 @@
  */
 #include <fcntl.h>
 #include <stdio.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -16,8 +15,6 @@
 #include "lib/case.h"
 #include "program.h"
 
-#define SEGMENT_FIRST "one/log-0/00000000000000000000.log"
-
 enum {
     KEYS = 3,
     RECORDS = 400,
@@ -25,30 +22,28 @@ enum {
     WAIT_NS = 20000000,
 };
 
-static off_t first_segment_bytes(void)
+/* Return whether the store "one" has record 100 of the word "first", which is not in the first
+ * segment and is later overwritten. */
+static bool has_overwritten_record(void)
 {
-    struct stat status;
-    CHECK_INT(stat(SEGMENT_FIRST, &status), 0);
-    return status.st_size;
+    return system("grep -qs 'first 0*100' one/log-0/*.log") == 0;
 }
 
-/* Wait until compaction has shrunk the first segment below @bytes. */
-static void wait_compacted(off_t bytes)
+static void wait_compacted(void)
 {
-    for (int waits = 0; waits < WAITS_MAX && first_segment_bytes() >= bytes; waits++) {
+    for (int waits = 0; waits < WAITS_MAX && has_overwritten_record(); waits++) {
         (void)nanosleep(&(struct timespec){.tv_nsec = WAIT_NS}, NULL);
     }
-    CHECK(first_segment_bytes() < bytes);
+    CHECK(!has_overwritten_record());
 }
 
 /* Append RECORDS records with few distinct keys to a log with small segments. Each value starts
- * with @word, and the first record has a key of its own. */
+ * with @word, and the first record has a key of its own. If @word is "unique", all of them do. */
 static void log_fill(const char *dir, const char *word, bool is_compacted)
 {
     struct pyr_store_options store;
     struct pyr_log_options options;
     struct pyr_log *log = NULL;
-    off_t first_bytes = is_compacted ? first_segment_bytes() : 0; /* It may shrink once open. */
     pyr_store_options_init(&store);
     store.wal_file_bytes = 1 << 20;
     pyr_log_options_init(&options);
@@ -60,9 +55,11 @@ static void log_fill(const char *dir, const char *word, bool is_compacted)
     options.store = &store;
     CHECK_INT(pyr_log_open(dir, &options, &log, NULL), PYR_OK);
     for (int number = 0; number < RECORDS; number++) {
-        char key[16];
+        char key[32];
         char value[64];
-        (void)snprintf(key, sizeof key, "%d%s", number % KEYS, number == 0 ? word : "");
+        bool is_unique = number == 0 || strcmp(word, "unique") == 0;
+        (void)snprintf(key, sizeof key, "%d%s", is_unique ? number : number % KEYS,
+                       is_unique ? word : "");
         (void)snprintf(value, sizeof value, "%s %040d", word, number);
         const struct pyr_record record = {.key = key,
                                           .key_bytes = strlen(key),
@@ -71,7 +68,7 @@ static void log_fill(const char *dir, const char *word, bool is_compacted)
         CHECK_INT(pyr_log_append(log, &record, NULL, NULL), PYR_OK);
     }
     if (is_compacted) {
-        wait_compacted(first_bytes);
+        wait_compacted();
     }
     pyr_log_close(log);
 }
@@ -113,6 +110,20 @@ TEST(log_compare, accepts_a_compacted_replica)
         CHECK_TEXT(program->out, "");
     }
     free(program);
+}
+
+/* Compaction leaves a segment alone if it has nothing to drop, so a compacted segment can follow
+ * one that is not. */
+TEST(log_compare, accepts_a_compacted_segment_after_an_unchanged_one)
+{
+    CHECK_INT(chdir(case_dir()), 0);
+    log_fill("one", "unique", false);
+    log_fill("one", "first", false);
+    CHECK_INT(system("cp -r one two"), 0);
+
+    log_fill("one", "second", true);
+
+    check_compared(0, "they agree");
 }
 
 /* A compacted segment may have gaps, so only the keys reveal that a cleaner dropped too much. */

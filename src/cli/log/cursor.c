@@ -94,12 +94,14 @@ static void digest_load(struct cursor *cursor, int64_t base)
     struct cursor_file file = {0};
     struct segment_digest_header header;
     struct digest_entry first;
-    size_t first_at = (size_t)digest_entry_position(0);
     bool exists = segment_map(cursor, base, SEGMENT_KIND_DIGEST, &file, NULL) == PYR_OK &&
-                  file.data.count >= first_at + DIGEST_ENTRY_BYTES;
+                  file.data.count >= (size_t)digest_entry_position(0) + DIGEST_ENTRY_BYTES;
+    /* In a compacted segment, the entry for the segment's start follows the history entries. */
     bool is_valid = exists &&
                     segment_digest_header_get(file.data.data, &identity, &header) == PYR_OK &&
-                    digest_entry_get(file.data.data + first_at, &identity, 0, &first);
+                    header.history_count < digest_entry_slots((int64_t)file.data.count) &&
+                    digest_entry_get(file.data.data + digest_entry_position(header.history_count),
+                                     &identity, header.history_count, &first);
     if (is_valid && cursor->has_digest && cursor->digest != first.digest) {
         FAULT(cursor, "'%s': its running hash of the log does not match the preceding segments",
               file.path);
