@@ -347,6 +347,11 @@ def options_of(arguments):
     return options
 
 
+def reason_last(problem):
+    """Return the text @problem with its excerpts from node logs first, because CI shows only the end of the output."""
+    return "\n".join(sorted(problem.splitlines(), key=lambda line: not line.startswith("    node ")))
+
+
 def main(arguments):
     options = options_of(arguments)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
@@ -363,12 +368,12 @@ def main(arguments):
         row = Round(seed, options).run(lambda result, seconds: seconds >= options.round_seconds
                                          or is_enough(seconds, result.counts["kill cycles"]))
         results.add(row)
-        print(f"seed {seed}: {row['seconds']:.0f} s, {row['nodes']} nodes, {row['counts']}"
-              f"{': ' + row['problem'] if row['problem'] else ''}", flush=True)
+        print(f"seed {seed}: {row['seconds']:.0f} s, {row['nodes']} nodes, {row['counts']}", flush=True)
         seed += 1
     print(results.summary())
     if results.failed():
         print(f"files kept in {options.directory}; to reproduce: chaos.py --seed={results.failed()[0]}")
+        print(reason_last(results.rounds[-1]["problem"]))
     return 1 if results.failed() else 0
 
 

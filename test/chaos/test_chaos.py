@@ -46,7 +46,7 @@ class FakeNode(unittest.TestCase):
             self.runs[bug] = self.start(bug)
             said, _ = self.runs[bug].communicate(timeout=SECONDS_MAX)
         self.assertEqual(self.runs[bug].returncode, 1, said)
-        self.assertIn(f"{check}: orders-", said)
+        self.assertIn(f"{check}: orders-", said.rpartition("    node 1: ")[2], said)  # The reason follows the node's log.
 
     def test_sound(self):
         """chaos: a correct node passes"""
