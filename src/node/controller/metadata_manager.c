@@ -289,15 +289,8 @@ static bool notify_if_moved(struct metadata_manager *manager, const struct clust
 
 bool manager_is_caught_up(const struct metadata_manager *manager)
 {
-    const struct consensus *consensus = replica_consensus(manager->log->replica);
-    int64_t committed = manager->log->partition->offset_committed;
-
-    bool is_leader = consensus->role == CONSENSUS_LEADER && consensus->epoch_start_offset >= 0 &&
-                     consensus->committed > consensus->epoch_start_offset;
-    bool follows = consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER &&
-                   consensus->leader_commit > 0 && consensus->leader_commit <= committed &&
-                   epochs_before(&consensus->epochs, committed) == consensus->promised_epoch;
-    return (is_leader || follows) && metadata_image_end(manager->meta) >= committed;
+    return replica_is_caught_up(manager->log->replica) &&
+           metadata_image_end(manager->meta) >= manager->log->partition->offset_committed;
 }
 
 /* Start notifying the shards of the next metadata change. Return false if there is none. */

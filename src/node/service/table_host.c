@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/mutant.h"
 #include "kv/replay.h"
 #include "metadata/topic_config.h"
 
@@ -149,7 +150,7 @@ static void publish_committed(struct table_host *table)
     const struct partition *partition = table->hosted->partition;
     struct table_position end = table->applied;
 
-    if (end.raw > partition->offset_committed) {
+    if (end.raw > partition->offset_committed && !MUTANT(table_publishes_uncommitted)) {
         end.raw = partition->offset_committed; /* TBL-1 */
         end.version = partition_record_offset(partition, end.raw);
     }
@@ -287,7 +288,8 @@ static void engine_prepare(struct table_host *table)
     if (!table->engine.table) {
         return;
     }
-    if (table->applied.raw > table->published.raw && !tail_is_valid(table)) {
+    if (table->applied.raw > table->published.raw && !tail_is_valid(table) &&
+        !MUTANT(table_keeps_uncommitted)) {
         rewind_to_published(table); /* TBL-2 */
     }
     table_use_headroom(table, true);
@@ -299,6 +301,25 @@ static void engine_prepare(struct table_host *table)
     table->is_shrinking = kv_values_shrink(table->engine.table);
     if (table->is_shrinking) {
         continue_soon(table);
+    }
+}
+
+/* TBL-1: segments that were copied from other replicas, perhaps before a restart, may lack records
+ * whose successors this replica has not received yet. The leader's commit offset is past those. */
+static void update_readable_from(struct table_host *table)
+{
+    const struct hosted_partition *hosted = table->hosted;
+    uint64_t installs = replica_counts(hosted->replica)->installs;
+
+    if (table->readable_from < INT64_MAX && table->installs == installs) {
+        return;
+    }
+    table->installs = installs;
+    if (segment_log_cleaned_end(hosted->partition->segments) == 0) {
+        table->readable_from = 0;
+    } else {
+        table->readable_from =
+            replica_is_caught_up(hosted->replica) ? hosted->partition->offset_committed : INT64_MAX;
     }
 }
 
@@ -315,6 +336,7 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     if (hosted->is_closing) { /* Start no further segment reads. */
         return err_set(reterr, PYR_ERR_NOT_LEADER, "the replica is closed");
     }
+    update_readable_from(table);
     table->turn_bytes = table->turn == broker->turns ? table->turn_bytes : 0;
     table->turn = broker->turns;
     if (table->applier.retry_ns > broker->now_ns) {
@@ -507,6 +529,7 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
                            hosted->partition->name);
         }
         table->hosted = hosted;
+        table->readable_from = INT64_MAX;
         table->applier = (struct applier){.hosted = hosted,
                                           .error_event = "table_stalled",
                                           .bytes_max = TURN_BYTES_MAX,

@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/mutant.h"
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
 #include "node/service/table_host.h"
@@ -183,9 +184,16 @@ static enum pyr_err read_check_ready(struct table_host *table,
     }
     read->committed = read->check.is_allowed ? read->committed : partition->offset_committed;
     read->check.is_allowed = true;
-    if (table->published.raw < read->committed || table->is_outdated || !table->engine.table ||
-        table->published.raw < partition->cleaned_to) { /* TBL-1 */
+    if (table->published.raw < read->committed || table->is_outdated || !table->engine.table) {
         return err_set(reterr, PYR_ERR_BUSY, "table '%s' is still applying its log",
+                       partition->name);
+    }
+    if ((table->published.raw < partition->cleaned_to ||
+         table->published.raw < table->readable_from) &&
+        !MUTANT(table_reads_compacted_prefix)) { /* TBL-1 */
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "this replica of table '%s' has not caught up with its leader since it "
+                       "started or copied compacted segments",
                        partition->name);
     }
     if (table->published.version < query->version_min) {

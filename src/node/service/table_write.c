@@ -12,6 +12,7 @@
 #include <inttypes.h>
 
 #include "base/endian.h"
+#include "base/mutant.h"
 #include "base/time_units.h"
 #include "kv/replay.h"
 #include "node/service/table_host.h"
@@ -185,6 +186,9 @@ static enum pyr_err append_rejection(struct hosted_partition *hosted,
     uint8_t memory[2 * BATCH_HEADER_BYTES];
     struct builder builder;
 
+    if (MUTANT(table_rejection_unlogged) && verdict->code == PYR_ERR_CONDITION) {
+        return err_set(reterr, verdict->code, "%s", verdict->message);
+    }
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     enum pyr_err err = builder_add(&builder, &(struct record){0}, reterr);
     if (err == PYR_OK) {

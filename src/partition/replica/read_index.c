@@ -18,6 +18,19 @@ static bool log_is_caught_up(const struct replica *replica)
     return replica->partition->offset_committed >= replica->consensus.committed;
 }
 
+bool replica_is_caught_up(const struct replica *replica)
+{
+    const struct consensus *consensus = &replica->consensus;
+    int64_t committed = replica->partition->offset_committed;
+
+    bool is_leader = consensus->role == CONSENSUS_LEADER && consensus->epoch_start_offset >= 0 &&
+                     consensus->committed > consensus->epoch_start_offset;
+    bool follows = consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER &&
+                   consensus->leader_commit > 0 && consensus->leader_commit <= committed &&
+                   epochs_before(&consensus->epochs, committed) == consensus->promised_epoch;
+    return is_leader || follows;
+}
+
 bool replica_barrier_holds(struct replica *replica, uint64_t since_ns)
 {
     ASSERT(since_ns > 0);

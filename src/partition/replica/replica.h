@@ -484,6 +484,10 @@ MUST_CHECK enum pyr_err replica_reconfigure(struct replica *replica,
  * voters where their logs end. The log is then read as usual, up to the commit offset.
  */
 
+/** Return whether @replica has committed a batch of the current epoch, and everything that the
+ * leader has reported as committed. */
+bool replica_is_caught_up(const struct replica *replica);
+
 /** Return whether a quorum has confirmed this leader through heartbeats sent at or after @since_ns
  * (as in Raft's ReadIndex). If so, it has everything that was committed before then. */
 bool replica_barrier_holds(struct replica *replica, uint64_t since_ns);

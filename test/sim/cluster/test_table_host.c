@@ -363,6 +363,44 @@ TEST(table_host, conditions_see_uncommitted_records_and_reads_do_not)
     cluster_sim_destroy(world.cluster);
 }
 
+/* TBL-1: while a follower applies a compacted log, a key that was never deleted can be missing. */
+TEST(table_host, read_waits_for_the_end_of_the_compacted_log)
+{
+    static const uint8_t filler[LARGE_BYTES];
+    struct world world;
+    world_begin(&world, (struct wire_settings){.segment_bytes = 4096, .dirty_percent = 1});
+    int32_t follower = (world.leader + 1) % NODES;
+    isolate(&world, follower, true);
+    put(&world, "x", "old");
+    for (char key[] = "a"; key[0] < 'p'; key[0]++) {
+        produce(&world, key, (struct bytes){filler, sizeof filler});
+    }
+    CHECK_INT(put(&world, "x", "new"), 16);
+    produce(&world, "y", (struct bytes){filler, sizeof filler});
+    put(&world, "z", "1");
+    run_ms(&world, 120000);
+    CHECK(hosted_on(&world, world.leader)->partition->cleaned_to > 16);
+
+    isolate(&world, follower, false);
+    struct wire_table_query query = query_of(&world, WIRE_LEVEL_LOCAL);
+    query.version_min = 1;
+    query.timeout_ms = 9000;
+    CHECK_TEXT(text_of(&world, lookup(&world, follower, query, "x")), "=new@16");
+
+    /* A restarted replica does not remember whether it had caught up. */
+    isolate(&world, follower, true);
+    cluster_sim_crash(world.cluster, follower);
+    cluster_sim_start(world.cluster, follower);
+    isolate(&world, follower, true);
+    run_ms(&world, 20000);
+    CHECK(lookup(&world, follower, query, "x").error != PYR_OK);
+    isolate(&world, follower, false);
+    run_ms(&world, 20000);
+    isolate(&world, follower, true);
+    CHECK_TEXT(get(&world, follower, WIRE_LEVEL_LOCAL, "x"), "=new@16");
+    cluster_sim_destroy(world.cluster);
+}
+
 TEST(table_host, repeated_increment_returns_the_first_result)
 {
     struct world world;
