@@ -286,7 +286,9 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
     }
     if (err == PYR_OK && exchange->page.is_truncated) {
         return err_set(reterr, PYR_ERR_BUSY,
-                       "the response does not fit into the memory that is left for HTTP; retry");
+                       "the response does not fit into the free part of the %zu MiB that all HTTP "
+                       "requests share; retry, or ask for less data",
+                       HTTP_PAGES_BYTES_MAX / MIB);
     }
     return err;
 }

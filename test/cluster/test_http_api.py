@@ -241,6 +241,9 @@ class HttpApi(unittest.TestCase):
                              ("prefix=63&encoding=hex", ["c"]), ("index=age&first=8&limit=3", ["edc", "ba"])):
             self.assertEqual(keys(query), pages, query)
         self.assertNotIn("value", self.api("GET", "/tables/people/keys?keys_only=1")["entries"][0])
+        for query, wanted in (("", ["g", "missing", "a"]), ("?encoding=hex&level=quorum", ["67", "00", "61"])):
+            self.assertEqual(self.api("POST", "/tables/people/multi-get" + query, {"keys": wanted})["entries"],
+                             [self.api("GET", f"/tables/people/keys/{key}") for key in "ga"])
         self.assertIn("partition", batch([{"key": key, "delete": True} for key in "abcdefg"], 400)["error"]["message"])
         batch([{"key": "{a}1", "value": "x"}, {"key": "a", "delete": True, "if_version": 99}], 409)
         self.assertEqual(keys(""), ["abcdefg"])
@@ -287,13 +290,17 @@ class HttpApi(unittest.TestCase):
         for body in (b"", b"{", {}, {"value": None}, {"value": "x", "delete": True}, {"value": "x", "if": "absent", "if_version": 0},
                      {"value": "x", "if_verison": 1}, {"value": "x", "ttl_ms": -1}, {"value": "x", "if": "never"}):
             self.api("PUT", "/tables/strict/keys/k", body, 400)
-        self.api("PUT", "/tables/strict/keys/k?if_version=1", {"value": "x"}, 400)
+        for query in "if_version=1", "if=present":
+            self.api("PUT", f"/tables/strict/keys/k?{query}", {"value": "x"}, 400)
+        self.api("DELETE", "/tables/strict/keys/k?if_verison=1", status=400)
+        for keys, status in (None, 400), ([], 400), (["k", 1], 400), (["k"] * 1001, 413), (["k" * 70000], 413):
+            self.api("POST", "/tables/strict/multi-get", {"keys": keys}, status)
         self.api("DELETE", "/tables/strict/keys/k", {"if_version": 1}, 400)
         for changes in (None, [], 1, [1], [[1]], [{"value": "x"}], [{"key": "k", "value": "x"}, {"key": "k"}]):
             self.api("POST", "/tables/strict/batch", {"changes": changes}, 400)
         for changes in ([{"key": "k", "value": ""}] * 1001, [{"key": "k" * 70000, "value": ""}]):
             self.api("POST", "/tables/strict/batch", {"changes": changes}, 413)
-        for body in ({}, {"key": "k", "amount": 0.5}, {"key": "k", "amount": "1"}, {"key": "k", "amount": 1e19}):
+        for body in ({}, {"key": "k", "amount": 0.5}, {"key": "k", "amount": "1"}, {"key": "k", "amount": 2 ** 53 + 1}):
             self.api("POST", "/tables/strict/increment", body, 400)
         for path in ("plain/keys", "strict/keys/k?level=best", "strict/keys/abc?encoding=hex", "strict/keys?after=zz", "strict/keys?limit=0",
                      "strict/watch?from=1", "strict/watch?from=1,2,3", "strict/watch?from=0,-9", "strict/watch?from=", "strict/watch?index=i"):

@@ -140,8 +140,10 @@ class Tables(unittest.TestCase):
                                        '{"key":"a","value":"\\u0000"}', '{"key":"%s","value":""}' % ("k" * 70000))):
             self.fails("line 2", "kv", "import", self.table, stdin=f'{{"key":"good","value":"{number}"}}\n{line}\n{{"key":"z","value":""}}\n'.encode())
             self.assertEqual(self.kv("scan"), f"good\t{number}\n")
+        self.fails("field 'value': expected a string", "kv", "import", self.table, stdin=b'{"key":"a","value":{}}')
         self.kv("import", stdin=b'{"key":"good","value":null}\n')
-        self.assertEqual(self.kv("scan"), "")
+        self.kv("import", "--key-field=id", stdin=b'{"id":-1}\r\n\r\n')
+        self.assertEqual(self.kv("scan"), '-1\t{"id":-1}\n')
 
     def test_full_table(self):
         """kv: a full table refuses new keys from producers, and still serves reads, overwrites and deletions"""

@@ -307,7 +307,8 @@ static enum pyr_err add_operand(const struct args_command *command,
         return err_set(reterr, PYR_ERR_INVALID, "unexpected argument '%s'", word);
     }
     if (word[0] == '\0') {
-        return err_set(reterr, PYR_ERR_INVALID, "%s is empty", command->operand);
+        return err_set(reterr, PYR_ERR_INVALID, "%s is empty",
+                       strchr(command->operand, ' ') ? "an argument" : command->operand);
     }
     found->operands[found->operand_count++] = word;
     return PYR_OK;

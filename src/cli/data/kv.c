@@ -11,6 +11,7 @@
 #include "cli/commands.h"
 #include "cli/common/topic_print.h"
 #include "client/api.h"
+#include "protocol/http/records.h"
 
 typedef enum pyr_err kv_action(struct kv_cli *cli, struct pyr_error *reterr);
 
@@ -128,10 +129,7 @@ static enum pyr_err write_changes(struct kv_cli *cli,
     }
     int64_t last = receipt.offset_end - 1;
     if (options->reach.is_json) {
-        (void)printf("{\"partition\":%" PRIu32 ",\"offset\":%" PRId64 ",\"offset_end\":%" PRId64
-                     ",\"replicas_in_memory\":%" PRIu32 ",\"replicas_durable\":%" PRIu32 "}\n",
-                     receipt.partition, receipt.offset, receipt.offset_end,
-                     receipt.replicas_in_memory, receipt.replicas_durable);
+        records_put_receipt(stdout, cli->name, &receipt);
     } else if (last < receipt.offset) {
         (void)printf("nothing to delete\n");
     } else if (last == receipt.offset) {
@@ -153,7 +151,7 @@ static enum pyr_err put_one(struct kv_cli *cli, const char *value, struct pyr_er
     }
     write.value = value ? value : input;
     write.value_bytes = value ? strlen(value) : fread(input, 1, BATCH_BYTES_MAX + 1, stdin);
-    enum pyr_err err = ferror(stdin) ? err_set_errno(reterr, errno, "read the value")
+    enum pyr_err err = ferror(stdin) ? err_set_errno(reterr, errno, "cannot read the value")
                        : write.value_bytes > BATCH_BYTES_MAX
                            ? err_set(reterr, PYR_ERR_TOO_LARGE, "the value is larger than %s",
                                      format_bytes(BATCH_BYTES_MAX).text)
@@ -231,15 +229,9 @@ static enum pyr_err run_on_table(struct kv_cli *cli, kv_action *action, struct p
 
     enum pyr_err err =
         pyr_client_open(cli->options.reach.addresses, &client_options, &cli->client, reterr);
-    if (err == PYR_OK) {
-        err = pyr_kv_connect(cli->client, cli->name, &options, &cli->kv, reterr);
-    }
-    if (err == PYR_OK) {
-        err = pyr_kv_reader_open(cli->kv, &cli->reader, reterr);
-    }
-    if (err == PYR_OK) {
-        err = action(cli, reterr);
-    }
+    err = err ? err : pyr_kv_connect(cli->client, cli->name, &options, &cli->kv, reterr);
+    err = err ? err : pyr_kv_reader_open(cli->kv, &cli->reader, reterr);
+    err = err ? err : action(cli, reterr);
     pyr_kv_reader_close(cli->reader);
     pyr_kv_close(cli->kv);
     pyr_client_close(cli->client);
@@ -274,7 +266,7 @@ static int kv_run(const struct args_command *command, int argc, char **argv, kv_
     return err == PYR_OK ? 0 : args_fail(command, &error);
 }
 
-/* -- Tables -- */
+/* -- Options and help -- */
 
 static const char *const levels[] =
     {[PYR_LEVEL_LEADER] = "leader", [PYR_LEVEL_LOCAL] = "local", [PYR_LEVEL_QUORUM] = "quorum"};
@@ -325,7 +317,7 @@ KV_COMMAND(describe, describe_table, "TABLE", 1, 1,
 static const struct args_option get_rows[] = {
     LEVEL_ROW,
     NUMBER_ROW("min-version", min_version, 0,
-               "wait until the replica has this version of the first key's partition"),
+               "with --level=local, wait for the write that gave the first KEY this version"),
     COUNTER_ROW, SERVER_ROWS("print one JSON object per key, with its version")};
 KV_COMMAND(get, get_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
     .summary = "print the values of keys",
@@ -342,7 +334,9 @@ KV_COMMAND(put, put_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
     .usage = LINES("pyralog kv put [options] TABLE KEY VALUE [KEY VALUE]...",
                    "pyralog kv put [options] TABLE KEY < FILE"),
     .about = LINES("Sets keys and prints their new versions. Several keys are written atomically,",
-                   "and must be in one partition: give them the same {tag}."),
+                   "and must be in one partition: give them the same {tag}, as in {ada}:cart.",
+                   "Put -- before a key or value that starts with a hyphen. An empty value can",
+                   "only come from the standard input."),
     .examples = LINES("pyralog kv put users ada '{\"born\":1815}'",
                       "pyralog kv put --if-absent --ttl=30s locks backup host-7"));
 
@@ -373,7 +367,7 @@ static const struct args_option incr_rows[] = {
 KV_COMMAND(incr, increment_counter, "TABLE KEY", 2, 2,
     .summary = "add to a counter",
     .usage = LINES("pyralog kv incr [options] TABLE KEY"),
-    .about = LINES("Adds to a counter exactly once, and prints the sum. A missing key counts as 0.",
+    .about = LINES("Adds to a counter and prints its new value. A missing key counts as 0.",
                    "A counter is an 8-byte big-endian integer; read it with kv get --counter."),
     .examples = LINES("pyralog kv incr visits home", "pyralog kv incr --by=-5 stock apples"));
 
@@ -395,14 +389,16 @@ KV_COMMAND(scan, kv_cli_scan, "TABLE", 1, 1,
 static const struct args_option watch_rows[] = {
     RANGE_ROWS,
     {.name = "from", .value = "POSITION", .default_value = "end", .kind = ARGS_TEXT, FIELD(from),
-     .help = "start, end, or a comma-separated list with a version for each partition"},
+     .help = "where to begin: start, end, or a comma-separated list with one version for each "
+             "partition"},
     NUMBER_ROW("limit", limit, 1, "stop after N changes"),
     LEVEL_ROW, COUNTER_ROW, SERVER_ROWS("print one JSON object per change")};
 KV_COMMAND(watch, kv_cli_watch, "TABLE", 1, 1,
     .summary = "print a table's changes as they happen",
     .usage = LINES("pyralog kv watch [options] TABLE"),
-    .about = LINES("Prints each change: put, del or event, the key and the value, separated by",
-                   "tabs. When stopped, prints the --from option that continues without a gap."),
+    .about = LINES("Prints a line for each change, with put or del, the key and the value,",
+                   "separated by tabs. A record without a key is shown as an event. When it stops,",
+                   "the command prints a --from option with which to continue without a gap."),
     .examples = LINES("pyralog kv watch --prefix=feature/ settings",
                       "pyralog kv watch --from=120,97,133 users"));
 

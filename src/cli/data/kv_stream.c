@@ -15,6 +15,7 @@
 #include "cli/data/produce_input.h"
 #include "client/api.h"
 #include "protocol/http/body.h"
+#include "protocol/http/tables.h"
 #include "record/iterator.h"
 
 enum {
@@ -121,48 +122,16 @@ enum pyr_err kv_cli_scan(struct kv_cli *cli, struct pyr_error *reterr)
 
 /* -- Watch -- */
 
-/* Open a watch at --from: "start", "end", or one version for each of the @partitions. */
-static enum pyr_err open_watch(struct kv_cli *cli,
-                               uint32_t partitions,
-                               struct pyr_kv_watch **ret_watch,
-                               struct pyr_error *reterr)
-{
-    const struct pyr_kv_range range = range_of(&cli->options);
-    const char *at = cli->options.from;
-    if (strcmp(at, "start") == 0 || strcmp(at, "end") == 0) {
-        return pyr_kv_watch_open(cli->kv, &range, at[0] == 's' ? PYR_READ_FIRST : PYR_READ_END,
-                                 ret_watch, reterr);
-    }
-    int64_t *versions = calloc(partitions, sizeof *versions);
-    if (!versions) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the versions");
-    }
-    bool is_valid = true;
-    for (uint32_t index = 0; index < partitions && is_valid; index++) {
-        char *end = NULL;
-        versions[index] = strtoll(at, &end, 10);
-        is_valid = end != at && versions[index] >= 0 && *end == (index + 1 < partitions ? ',' : 0);
-        at = end + 1;
-    }
-    enum pyr_err err =
-        is_valid ? pyr_kv_watch_resume(cli->kv, &range, versions, partitions, ret_watch, reterr)
-                 : err_set(reterr, PYR_ERR_INVALID,
-                           "--from must be 'start', 'end', or a comma-separated list of %s, one "
-                           "for each partition",
-                           plural(partitions, "version").text);
-    free(versions);
-    return err;
-}
-
 enum pyr_err kv_cli_watch(struct kv_cli *cli, struct pyr_error *reterr)
 {
+    const struct pyr_kv_range range = range_of(&cli->options);
     struct pyr_kv_info info;
     struct pyr_kv_watch *watch = NULL;
     struct pyr_record change;
     int64_t left = cli->options.limit > 0 ? cli->options.limit : INT64_MAX;
 
     pyr_kv_describe(cli->kv, &info);
-    enum pyr_err err = open_watch(cli, info.partitions, &watch, reterr);
+    enum pyr_err err = http_table_watch_open(cli->kv, &range, cli->options.from, &watch, reterr);
     while (err == PYR_OK && left > 0 && fflush(stdout) == 0 &&
            !interrupt_is_requested(&cli->interrupt)) {
         err = pyr_kv_watch_next(watch, WATCH_WAIT_MS, &change, reterr);
@@ -212,7 +181,7 @@ static struct pyr_record record_of_line(const char *key_field,
     const char *name = key_field ? key_field : "key";
     struct bytes key = {0};
     if (cJSON_IsNumber(cJSON_GetObjectItemCaseSensitive(object, name))) {
-        const struct parse_range exact = {0, BODY_NATURAL.max - 1};
+        const struct parse_range exact = {1 - BODY_NATURAL.max, BODY_NATURAL.max - 1};
         (void)snprintf(number->text, sizeof number->text, "%" PRId64,
                        body_take_int(object, name, exact, error));
         key = bytes_of_text(number->text);
@@ -244,6 +213,7 @@ static enum pyr_err import_line(struct import *import, struct bytes line, struct
     cJSON *object = NULL;
 
     import->lines++;
+    line.count -= line.count > 0 && line.data[line.count - 1] == '\r';
     if (line.count == 0) {
         return PYR_OK;
     }
@@ -260,7 +230,7 @@ static enum pyr_err import_line(struct import *import, struct bytes line, struct
     }
     cJSON_Delete(object);
     if (reterr->code != PYR_OK) {
-        err_wrap(reterr, "stopped before line %" PRIu64, import->lines);
+        err_wrap(reterr, "stopped at line %" PRIu64, import->lines);
     }
     import->records += reterr->code == PYR_OK;
     return reterr->code;

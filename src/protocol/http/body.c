@@ -71,7 +71,12 @@ cJSON *body_take(cJSON *object, const char *name, int type, struct pyr_error *er
     }
     field->string[0] = '\0'; /* An empty name marks a field as taken. */
     if (!(field->type & (type | cJSON_NULL))) {
-        reject(error, name, "wrong type; see /api/v1/openapi.json");
+        reject(error, name,
+               type == cJSON_String   ? "expected a string"
+               : type == cJSON_Number ? "expected a number"
+               : type == cJSON_Array  ? "expected an array"
+               : type & cJSON_Object  ? "expected an object"
+                                      : "expected true or false");
     }
     return field->type & type ? field : NULL;
 }

@@ -5,21 +5,20 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "pyralog.h"
-
 #include "admin/describe.h"
 #include "admin/json.h"
 #include "base/limits.h"
+#include "base/strbuf.h"
 #include "protocol/http/api.h"
 #include "protocol/http/body.h"
 #include "protocol/http/records.h"
 
 enum {
-    ENTRIES_MAX = 1000, /* In one batch of changes, or one page of a scan. */
+    ENTRIES_MAX = 1000, /* In one batch of changes, one multi-get, or one page of a scan. */
     PAGE_BYTES = MIB,   /* A page ends after the entry that exceeds this. */
     EVENTS_BYTES = 32 * KIB,
     WATCH_POLL_MS = 500,
-    WATCH_PARTITIONS_MAX = 128, /* Each partition occupies one of the client's calls. */
+    WATCH_PARTITIONS_MAX = 128, /* Each one keeps a request pending on the node's shared client. */
 };
 
 /* The `state` of a request. */
@@ -29,9 +28,8 @@ struct table_request {
     struct pyr_kv_info info;
     struct pyr_kv_reader *reader;
     struct pyr_kv_watch *watch;
-    bool is_hex; /* The keys in the URL are hexadecimal. */
-    size_t decoded_bytes;
-    uint8_t decoded[HTTP_TARGET_BYTES_MAX / 2];
+    enum pyr_level level;
+    bool is_hex; /* With encoding=hex, the keys in the URL or in a multi-get are hexadecimal. */
 };
 
 static void table_request_release(void *state)
@@ -44,35 +42,39 @@ static void table_request_release(void *state)
     free(table);
 }
 
-/* Parse the query parameter @name, whose default is the first of its @count @choices. */
-static enum pyr_err query_choice(const struct http_request *request,
-                                 const char *name,
-                                 const char *const *choices,
-                                 size_t count,
-                                 size_t *ret_index,
-                                 struct pyr_error *reterr)
+/* Return the index of the query parameter @name among the @count @choices; by default 0. */
+static size_t query_choice(const struct http_request *request,
+                           const char *name,
+                           const char *const *choices,
+                           size_t count,
+                           struct pyr_error *error)
 {
     const char *text = http_query(request, name);
-    if (parse_choice(text ? text : choices[0], choices, count, ret_index, reterr) != PYR_OK) {
-        err_wrap(reterr, "query parameter '%s'", name);
-        return PYR_ERR_INVALID;
+    size_t index = 0;
+    if (text && parse_choice(text, choices, count, &index, error) != PYR_OK) {
+        err_wrap(error, "query parameter '%s'", name);
     }
-    return PYR_OK;
+    return index;
 }
 
-static enum pyr_err query_level(const struct http_request *request,
-                                enum pyr_level *ret_level,
-                                struct pyr_error *reterr)
+/* A write must not ignore a misplaced or misspelled condition. */
+static void reject_unknown_parameters(const struct http_request *request, struct pyr_error *error)
 {
-    static const char *const levels[] = {"leader", "local", "quorum"};
-    size_t index = 0;
-    enum pyr_err err = query_choice(request, "level", levels, 3, &index, reterr);
-    *ret_level = (enum pyr_level)index;
-    return err;
+    for (size_t index = 0; index < HTTP_QUERY_MAX && request->query[index][0]; index++) {
+        const char *name = request->query[index][0];
+        if (strcmp(name, "encoding") != 0 && strcmp(name, "level") != 0 &&
+            (strcmp(name, "if_version") != 0 || strcmp(request->method, "DELETE") != 0)) {
+            (void)err_set(
+                error, PYR_ERR_INVALID,
+                "a %s does not take the query parameter '%.64s'; see /api/v1/openapi.json",
+                request->method, name);
+        }
+    }
 }
 
 enum pyr_err http_table_prepare(struct http_request *request, struct pyr_error *reterr)
 {
+    static const char *const levels[] = {"leader", "local", "quorum"};
     static const char *const encodings[] = {"utf8", "hex"};
     enum pyr_err err = http_api_prepare(request, reterr);
     struct table_request *table = err ? NULL : calloc(1, sizeof *table);
@@ -84,10 +86,14 @@ enum pyr_err http_table_prepare(struct http_request *request, struct pyr_error *
     request->release = table_request_release;
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
-    size_t encoding = 0;
-    err = query_choice(request, "encoding", encodings, 2, &encoding, reterr);
-    table->is_hex = encoding == 1;
-    err = err ? err : query_level(request, &options.level, reterr);
+    reterr->code = PYR_OK;
+    table->is_hex = query_choice(request, "encoding", encodings, 2, reterr) == 1;
+    table->level = options.level =
+        (enum pyr_level)query_choice(request, "level", levels, 3, reterr);
+    if (strcmp(request->method, "GET") != 0) {
+        reject_unknown_parameters(request, reterr);
+    }
+    err = reterr->code;
     err =
         err ? err : pyr_kv_connect(request->client, request->args[0], &options, &table->kv, reterr);
     err = err ? err : pyr_kv_reader_open(table->kv, &table->reader, reterr);
@@ -98,11 +104,8 @@ enum pyr_err http_table_prepare(struct http_request *request, struct pyr_error *
     return err;
 }
 
-/* Return the bytes that @text, a part of the URL or NULL, stands for. */
-static struct pyr_kv_key url_key(struct table_request *table,
-                                 const char *text,
-                                 bool is_hex,
-                                 struct pyr_error *error)
+/* Return the key in @text, which may be NULL. A hexadecimal key is decoded in place. */
+static struct pyr_kv_key decode_key(const char *text, bool is_hex, struct pyr_error *error)
 {
     size_t digits = text ? strlen(text) : 0;
     if (!text || !is_hex) {
@@ -111,23 +114,34 @@ static struct pyr_kv_key url_key(struct table_request *table,
     if (digits % 2 != 0 || strspn(text, "0123456789abcdefABCDEF") != digits) {
         (void)err_set(error, PYR_ERR_INVALID, "'%.64s' is not a hexadecimal string", text);
     }
-    const struct pyr_kv_key key = {table->decoded + table->decoded_bytes, digits / 2};
+    uint8_t *decoded = bytes_unconst(text);
     for (size_t at = 0; at + 1 < digits; at += 2) {
-        table->decoded[table->decoded_bytes++] =
-            (uint8_t)strtol((const char[]){text[at], text[at + 1], '\0'}, NULL, 16);
+        decoded[at / 2] = (uint8_t)strtol((const char[]){text[at], text[at + 1], '\0'}, NULL, 16);
     }
-    return key;
+    return (struct pyr_kv_key){decoded, digits / 2};
 }
 
 static struct pyr_kv_range query_range(const struct http_request *request, struct pyr_error *error)
 {
     struct table_request *table = request->state;
     struct pyr_kv_range range = {.index = http_query(request, "index")};
-    range.prefix = url_key(table, http_query(request, "prefix"), table->is_hex, error);
-    range.first = url_key(table, http_query(request, "first"), table->is_hex, error);
-    range.end = url_key(table, http_query(request, "end"), table->is_hex, error);
-    range.after = url_key(table, http_query(request, "after"), true, error);
+    range.prefix = decode_key(http_query(request, "prefix"), table->is_hex, error);
+    range.first = decode_key(http_query(request, "first"), table->is_hex, error);
+    range.end = decode_key(http_query(request, "end"), table->is_hex, error);
+    range.after = decode_key(http_query(request, "after"), true, error);
     return range;
+}
+
+/* Take the array @name, the only field of @body, and return its first element. */
+static cJSON *take_list(cJSON *body, const char *name, struct pyr_error *error)
+{
+    const cJSON *list = body_take(body, name, cJSON_Array, error);
+    int count = cJSON_GetArraySize(list);
+    if (body_finish(body, error) == PYR_OK && (count == 0 || count > ENTRIES_MAX)) {
+        (void)err_set(error, count == 0 ? PYR_ERR_INVALID : PYR_ERR_TOO_LARGE,
+                      "field '%s': expected 1 to %d elements, found %d", name, ENTRIES_MAX, count);
+    }
+    return error->code == PYR_OK ? list->child : NULL;
 }
 
 /* -- Reading -- */
@@ -157,12 +171,11 @@ static enum pyr_err get_table(struct http_request *request, struct pyr_error *re
 static enum pyr_err get_key(struct http_request *request, struct pyr_error *reterr)
 {
     struct table_request *table = request->state;
-    struct pyr_kv_key key = url_key(table, request->args[1], table->is_hex, reterr);
+    struct pyr_kv_key key = decode_key(request->args[1], table->is_hex, reterr);
     struct pyr_receipt seen = {.partition = pyr_kv_partition(table->kv, key.data, key.bytes)};
-    struct pyr_kv_read_options options = {.min_versions = &seen, .min_version_count = 1};
+    struct pyr_kv_read_options options = {table->level, &seen, 1, NULL};
     struct pyr_kv_entry entry;
     enum pyr_err err = reterr->code;
-    err = err ? err : query_level(request, &options.level, reterr);
     err = err ? err : http_query_int(request, "offset_end", 0, INT64_MAX, &seen.offset_end, reterr);
     pyr_kv_reader_set_options(table->reader, &options);
     err = err ? err : pyr_kv_get(table->reader, key.data, key.bytes, &entry, reterr);
@@ -172,6 +185,32 @@ static enum pyr_err get_key(struct http_request *request, struct pyr_error *rete
     }
     pyr_kv_release(table->reader);
     return err;
+}
+
+/* Looks up one key at a time, so that the node holds only one value besides the response. */
+static enum pyr_err get_many(struct http_request *request, struct pyr_error *reterr)
+{
+    const struct table_request *table = request->state;
+    const cJSON *item = take_list(table->body, "keys", reterr);
+    size_t count = 0;
+    (void)fputs("{\"entries\":[", request->out);
+    for (; item && reterr->code == PYR_OK && !ferror(request->out); item = item->next) {
+        struct pyr_kv_key key = decode_key(cJSON_GetStringValue(item), table->is_hex, reterr);
+        struct pyr_kv_entry entry = {.value = NULL};
+        if (!key.data) {
+            return err_set(reterr, PYR_ERR_INVALID, "field 'keys': expected only strings");
+        }
+        reterr->code =
+            reterr->code ? reterr->code : pyr_kv_get_many(table->reader, &key, 1, &entry, reterr);
+        if (reterr->code == PYR_OK && entry.value) {
+            (void)fputs(count++ > 0 ? "," : "", request->out);
+            table_put_entry(request->out, &entry, pyr_kv_partition(table->kv, key.data, key.bytes),
+                            true);
+        }
+    }
+    (void)fputs("]}\n", request->out);
+    pyr_kv_release(table->reader);
+    return reterr->code;
 }
 
 static enum pyr_err scan_keys(struct http_request *request, struct pyr_error *reterr)
@@ -208,7 +247,7 @@ static enum pyr_err scan_keys(struct http_request *request, struct pyr_error *re
     }
     (void)fputs(is_full ? "\"}\n" : "}\n", request->out);
     err = err ? err : pyr_kv_scan_error(table->reader, reterr);
-    /* Give the pages back now: the client may take long to read the response. */
+    /* Free the scan's memory now, because the client may take long to read the response. */
     pyr_kv_release(table->reader);
     return err;
 }
@@ -259,19 +298,16 @@ static enum pyr_err changes_write(struct http_request *request,
 static enum pyr_err put_key(struct http_request *request, struct pyr_error *reterr)
 {
     struct table_request *table = request->state;
-    struct pyr_kv_key key = url_key(table, request->args[1], table->is_hex, reterr);
+    struct pyr_kv_key key = decode_key(request->args[1], table->is_hex, reterr);
     struct pyr_kv_write change =
         change_take(table->body, (struct bytes){key.data, key.bytes}, reterr);
-    if (http_query(request, "if_version")) { /* Ignoring it would make the write unconditional. */
-        return err_set(reterr, PYR_ERR_INVALID, "give if_version in the body, not in the URL");
-    }
     return changes_write(request, &change, 1, reterr);
 }
 
 static enum pyr_err delete_key(struct http_request *request, struct pyr_error *reterr)
 {
     struct table_request *table = request->state;
-    struct pyr_kv_key key = url_key(table, request->args[1], table->is_hex, reterr);
+    struct pyr_kv_key key = decode_key(request->args[1], table->is_hex, reterr);
     struct pyr_kv_write change = {.key = key.data, .key_bytes = key.bytes, .version = -1};
     if (request->body.count > 0) {
         return err_set(reterr, PYR_ERR_INVALID, "a DELETE has no body; give if_version in the URL");
@@ -284,22 +320,13 @@ static enum pyr_err delete_key(struct http_request *request, struct pyr_error *r
 static enum pyr_err write_batch(struct http_request *request, struct pyr_error *reterr)
 {
     const struct table_request *table = request->state;
-    const cJSON *list = body_take(table->body, "changes", cJSON_Array, reterr);
-    size_t count = (size_t)cJSON_GetArraySize(list);
-    if (body_finish(table->body, reterr) != PYR_OK) {
-        return reterr->code;
-    }
-    if (count == 0 || count > ENTRIES_MAX) {
-        return err_set(reterr, count == 0 ? PYR_ERR_INVALID : PYR_ERR_TOO_LARGE,
-                       "field 'changes': a batch has 1 to %d changes", ENTRIES_MAX);
-    }
-    struct pyr_kv_write *changes = calloc(count, sizeof *changes);
+    struct pyr_kv_write *changes = calloc(ENTRIES_MAX, sizeof *changes);
+    size_t count = 0;
     if (!changes) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the changes");
     }
-    struct pyr_kv_write *change = changes;
-    for (cJSON *object = list->child; object; object = object->next) {
-        *change++ = change_take(object, body_take_bytes(object, "key", reterr), reterr);
+    for (cJSON *item = take_list(table->body, "changes", reterr); item; item = item->next) {
+        changes[count++] = change_take(item, body_take_bytes(item, "key", reterr), reterr);
     }
     enum pyr_err err = changes_write(request, changes, count, reterr);
     free(changes);
@@ -309,7 +336,8 @@ static enum pyr_err write_batch(struct http_request *request, struct pyr_error *
 static enum pyr_err increment_key(struct http_request *request, struct pyr_error *reterr)
 {
     const struct table_request *table = request->state;
-    const struct parse_range range = {-BODY_NATURAL.max, BODY_NATURAL.max};
+    /* The parser rounds 2^53 + 1 to 2^53, so that amount is ambiguous. */
+    const struct parse_range range = {1 - BODY_NATURAL.max, BODY_NATURAL.max - 1};
     bool has_amount = cJSON_IsNumber(cJSON_GetObjectItemCaseSensitive(table->body, "amount"));
     int64_t amount = body_take_int(table->body, "amount", range, reterr);
     struct bytes key = body_take_bytes(table->body, "key", reterr);
@@ -363,26 +391,39 @@ static bool watch_stream_next(struct http_request *request)
     return err == PYR_OK || err == PYR_ERR_TIMEOUT || records_end_stream(request->out, &error);
 }
 
-/* Parse the position @text into @versions, one for each of the @count partitions. */
-static enum pyr_err position_parse(const char *text,
-                                   int64_t *versions,
-                                   uint32_t count,
+enum pyr_err http_table_watch_open(struct pyr_kv *kv,
+                                   const struct pyr_kv_range *range,
+                                   const char *position,
+                                   struct pyr_kv_watch **ret_watch,
                                    struct pyr_error *reterr)
 {
-    const char *at = text;
-    for (uint32_t partition = 0; partition < count; partition++) {
+    if (strcmp(position, "start") == 0 || strcmp(position, "end") == 0) {
+        return pyr_kv_watch_open(kv, range, position[0] == 's' ? PYR_READ_FIRST : PYR_READ_END,
+                                 ret_watch, reterr);
+    }
+    struct pyr_kv_info info;
+    pyr_kv_describe(kv, &info);
+    int64_t *versions = calloc(info.partitions, sizeof *versions);
+    if (!versions) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the versions");
+    }
+    bool is_valid = true;
+    const char *at = position;
+    for (uint32_t index = 0; index < info.partitions && is_valid; index++) {
         char *end = NULL;
-        versions[partition] = strtoll(at, &end, 10);
-        if (end == at || versions[partition] < PYR_READ_FIRST ||
-            *end != (partition + 1 < count ? ',' : '\0')) {
-            return err_set(reterr, PYR_ERR_INVALID,
-                           "the position '%.64s' is not 'start' or a list of %" PRIu32
-                           " versions, one for each partition",
-                           text, count);
-        }
+        versions[index] = strtoll(at, &end, 10);
+        is_valid = end != at && versions[index] >= PYR_READ_FIRST &&
+                   *end == (index + 1 < info.partitions ? ',' : '\0');
         at = end + 1;
     }
-    return PYR_OK;
+    enum pyr_err err =
+        is_valid ? pyr_kv_watch_resume(kv, range, versions, info.partitions, ret_watch, reterr)
+                 : err_set(reterr, PYR_ERR_INVALID,
+                           "the position '%.64s' is not 'start', 'end', or a comma-separated list "
+                           "of %s, one for each partition",
+                           position, plural(info.partitions, "version").text);
+    free(versions);
+    return err;
 }
 
 static enum pyr_err watch_table(struct http_request *request, struct pyr_error *reterr)
@@ -391,24 +432,15 @@ static enum pyr_err watch_table(struct http_request *request, struct pyr_error *
     const char *from =
         request->last_event_id ? request->last_event_id : http_query(request, "from");
     const struct pyr_kv_range range = query_range(request, reterr);
-    uint32_t count = table->info.partitions;
-    int64_t versions[WATCH_PARTITIONS_MAX];
     enum pyr_err err = reterr->code;
-    if (count > WATCH_PARTITIONS_MAX) {
+    if (table->info.partitions > WATCH_PARTITIONS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "an HTTP watch can follow %d partitions; use pyralog kv watch",
+                       "an HTTP watch can follow at most %d partitions; use pyralog kv watch",
                        WATCH_PARTITIONS_MAX);
     }
-    if (from && strcmp(from, "start") == 0) {
-        err =
-            err ? err : pyr_kv_watch_open(table->kv, &range, PYR_READ_FIRST, &table->watch, reterr);
-    } else {
-        err = err    ? err
-              : from ? position_parse(from, versions, count, reterr)
-                     : pyr_kv_versions(table->reader, versions, reterr);
-        err = err ? err
-                  : pyr_kv_watch_resume(table->kv, &range, versions, count, &table->watch, reterr);
-    }
+    err =
+        err ? err
+            : http_table_watch_open(table->kv, &range, from ? from : "end", &table->watch, reterr);
     if (err == PYR_OK) {
         event_finish(request->out, table);
         request->next = watch_stream_next;
@@ -423,6 +455,7 @@ const struct http_route http_table_routes[] = {
     {"GET", "/api/v1/tables/{table}/keys/{key...}", HTTP_JSON, get_key, HTTP_ROUTE_NORMAL},
     {"PUT", "/api/v1/tables/{table}/keys/{key...}", HTTP_JSON, put_key, HTTP_ROUTE_NORMAL},
     {"DELETE", "/api/v1/tables/{table}/keys/{key...}", HTTP_JSON, delete_key, HTTP_ROUTE_NORMAL},
+    {"POST", "/api/v1/tables/{table}/multi-get", HTTP_JSON, get_many, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/tables/{table}/batch", HTTP_JSON, write_batch, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/tables/{table}/increment", HTTP_JSON, increment_key, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/tables/{table}/watch", "text/event-stream", watch_table, HTTP_ROUTE_LONG},
