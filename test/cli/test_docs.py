@@ -134,6 +134,8 @@ class Docs(unittest.TestCase):
 
     def test_sql(self):
         """docs: the SQL guide matches the actual output"""
+        if not harness.has_sqlite():
+            self.skipTest("this build has no SQLite")
         self.follow("docs/guides/sql.md")
 
     def test_operations(self):

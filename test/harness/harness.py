@@ -38,6 +38,12 @@ POLL_S = 0.02
 LOG_TAIL_LINES = 30
 
 
+def has_sqlite():
+    """Return whether the build of program() supports SQL."""
+    found = json.loads((program().parents[2] / "meson-info" / "intro-dependencies.json").read_text())
+    return any(dependency["name"] == "sqlite3" for dependency in found)
+
+
 def program():
     """Return the path of pyralog in PYRALOG_BUILD or, by default, in the most recent build."""
     builds = [Path(os.environ["PYRALOG_BUILD"]).resolve()] if "PYRALOG_BUILD" in os.environ else [

@@ -33,7 +33,7 @@ PRINTED = [
 SECTIONS = {"Client": "3 nodes, ", "Topics": "deleted\n", "Replicas": "node 2 lags by ",
             "Producer": "2 copies on stable storage\n",
             "Consumer": ": begin\n", "Group": "PYR_OK\n",
-            "Groups": " records left, read by none\n", "SQL": " orders\n"}
+            "Groups": " records left, read by none\n", "SQL": " orders\n" if harness.has_sqlite() else "install libsqlite3-dev"}
 LINES = 20000
 
 

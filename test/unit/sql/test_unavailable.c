@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests the SQL API of a build without SQLite.
+ * Tests the SQL API of a build without SQLite. It calls every function, so that a missing one fails
+ * to link.
  */
 #include <string.h>
 
@@ -11,9 +12,15 @@
 TEST(unavailable, says_what_to_install)
 {
     struct pyr_sql *sql = NULL;
+    struct pyr_sql_options options;
     struct pyr_error error;
 
-    CHECK_INT(pyr_sql_open(NULL, NULL, &sql, &error), PYR_ERR_UNSUPPORTED);
+    pyr_sql_options_init(&options);
+    CHECK_INT(pyr_sql_open(NULL, &options, &sql, &error), PYR_ERR_UNSUPPORTED);
     CHECK(strstr(error.message, "libsqlite3-dev"));
+    CHECK_INT(pyr_sql_add_table(sql, "t", NULL, NULL), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(pyr_sql_prepare(sql, "SELECT 1", NULL, NULL), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(pyr_sql_execute(NULL, NULL, 0, NULL, NULL), PYR_ERR_UNSUPPORTED);
+    pyr_sql_finalize(NULL);
     pyr_sql_close(sql);
 }
