@@ -6,6 +6,7 @@
  *
  * The function registers the cluster's tables and topics. Calling it again picks up new ones.
  */
+#include "base/parse.h"
 #include "sql/vtab.h"
 
 SQLITE_EXTENSION_INIT1
@@ -14,7 +15,7 @@ enum { SQLITE_VERSION_MIN = 3038000 }; /* The first with sqlite3_vtab_rhs_value.
 
 struct extension {
     struct sql_catalog catalog;
-    char *addresses; /* Those of catalog.client. */
+    char *addresses; /* The cluster's addresses, or NULL until pyralog_connect succeeds. */
 };
 
 static enum pyr_err extension_connect(struct extension *extension,
@@ -26,10 +27,7 @@ static enum pyr_err extension_connect(struct extension *extension,
     struct sql_catalog *catalog = &extension->catalog;
     size_t index = 0;
 
-    while (level && index <= PYR_LEVEL_QUORUM && strcmp(level, levels[index]) != 0) {
-        index++;
-    }
-    if (!addresses || !level || index > PYR_LEVEL_QUORUM) {
+    if (!addresses || !level || parse_choice(level, levels, 3, &index, NULL) != PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "usage: pyralog_connect('HOST:PORT' [, 'leader' | 'local' | 'quorum'])");
     }
@@ -42,7 +40,7 @@ static enum pyr_err extension_connect(struct extension *extension,
     if (extension->addresses) {
         return sql_catalog_refresh(catalog, reterr);
     }
-    /* No virtual table has used the client of a failed attempt. */
+    /* An earlier attempt may have failed after it opened a client. */
     pyr_client_close(catalog->client);
     catalog->client = NULL;
     enum pyr_err err = pyr_client_open(addresses, NULL, &catalog->client, reterr);

@@ -9,11 +9,11 @@
 #include <stdlib.h>
 
 #include "base/strbuf.h"
-#include "io/io.h"
+#include "io/system.h"
 #include "sql/vtab.h"
 
 enum {
-    RESULTS_MAX = 256,
+    RESULTS_MAX = 256, /* In the cache. */
     RESULT_BYTES_DEFAULT = 256 << 20,
     RESULT_BYTES_MAX = 512 << 20,
     PROGRESS_INSTRUCTIONS = 1000,
@@ -22,6 +22,7 @@ enum {
 
 /* A result. The strings are used as growing buffers. */
 struct result {
+    struct result *next; /* In the cache. */
     sqlite3_str *key;
     sqlite3_str *values; /* An array of struct pyr_sql_value, starting with the column names. */
     sqlite3_str *data;   /* The texts and blobs, in the order of `values`. */
@@ -33,10 +34,8 @@ struct result {
 struct pyr_sql {
     struct sql_catalog catalog;
     struct pyr_sql_options options;
-    struct io *io;
-    bool saw_volatile; /* Set when SQLite compiles a call such as random(). */
-    size_t result_count;
-    struct result *results[RESULTS_MAX];
+    bool saw_volatile; /* SQLite has compiled a call, such as random(), that must not be cached. */
+    struct result *results; /* The latest result, followed by the cached ones. */
 };
 
 struct pyr_sql_statement {
@@ -54,15 +53,22 @@ static enum pyr_err statement_error(struct pyr_sql *sql, int status, struct pyr_
                        : status == SQLITE_TOOBIG    ? PYR_ERR_TOO_LARGE
                        : status == SQLITE_INTERRUPT ? PYR_ERR_CLOSED
                                                     : PYR_ERR_INVALID;
-    return err_set(reterr, err, "%s", sqlite3_errmsg(sql->catalog.db));
+    return err_set(reterr, err, "%s%s", sqlite3_errmsg(sql->catalog.db),
+                   status == SQLITE_AUTH ? ": this session can only run queries, and create views, "
+                                           "virtual tables and TEMP tables for its own use"
+                                         : "");
 }
 
 /* -- Results -- */
 
+static struct bytes bytes_of_str(sqlite3_str *str)
+{
+    return (struct bytes){(const uint8_t *)sqlite3_str_value(str), (size_t)sqlite3_str_length(str)};
+}
+
 static uint64_t result_bytes(const struct result *result)
 {
-    return (uint64_t)sqlite3_str_length(result->values) +
-           (uint64_t)sqlite3_str_length(result->data);
+    return bytes_of_str(result->values).count + bytes_of_str(result->data).count;
 }
 
 static void result_free(struct result *result)
@@ -108,7 +114,7 @@ static void result_add_column(struct result *result, sqlite3_stmt *query, int co
     result_add(result, value);
 }
 
-/* Point the values at their data, which no longer moves, and describe the result. */
+/* Return the public form of @result. Its buffers no longer move, so values can point into them. */
 static struct pyr_sql_result result_finish(struct result *result, bool is_cached)
 {
     struct pyr_sql_value *values = (void *)sqlite3_str_value(result->values);
@@ -133,81 +139,73 @@ static struct pyr_sql_result result_finish(struct result *result, bool is_cached
 
 /* -- The result cache -- */
 
-/* Trim the result cache: drop unusable results and those over its limit, and free one slot. */
-static void cache_trim(struct pyr_sql *sql)
-{
-    uint64_t total = 0;
-    size_t kept = 0;
-
-    for (size_t index = 0; index < sql->result_count; index++) {
-        struct result *result = sql->results[index];
-        uint64_t bytes = result_bytes(result) + (uint64_t)sqlite3_str_length(result->key);
-        if (result->versions.is_complete && result->generation == sql->catalog.generation &&
-            total + bytes <= sql->options.cache_bytes_max && kept < RESULTS_MAX - 1) {
-            total += bytes;
-            sql->results[kept++] = result;
-        } else {
-            result_free(result);
-        }
-    }
-    sql->result_count = kept;
-}
-
-/* Put @result first, moving the results before @index back by one. */
-static void cache_promote(struct pyr_sql *sql, struct result *result, size_t index)
-{
-    for (; index > 0; index--) {
-        sql->results[index] = sql->results[index - 1];
-    }
-    sql->results[0] = result;
-}
-
 static bool is_current(struct sql_versions *versions)
 {
     for (size_t index = 0; index < versions->count && versions->is_complete; index++) {
         struct sql_vtab *vtab = versions->vtabs[index];
         uint64_t sum = 0;
-        versions->is_complete = vtab->source->version(vtab, &sum) && sum == versions->sums[index];
+        versions->is_complete = sql_vtab_check(vtab, NULL) == PYR_OK &&
+                                vtab->source->version(vtab, &sum) && sum == versions->sums[index];
     }
     return versions->is_complete;
 }
 
-static struct result *cache_find(struct pyr_sql *sql, sqlite3_str *key)
+/* Remove the result for @key from the cache and return it, or NULL if there is no current one. Also
+ * free the results that are unusable or exceed the limits. */
+static struct result *cache_take(struct pyr_sql *sql, sqlite3_str *key)
 {
-    int bytes = sqlite3_str_length(key);
+    struct result *found = NULL;
+    uint64_t total = 0;
+    size_t kept = 0;
 
-    for (size_t index = 0; index < sql->result_count; index++) {
-        struct result *result = sql->results[index];
-        if (sqlite3_str_length(result->key) == bytes &&
-            memcmp(sqlite3_str_value(result->key), sqlite3_str_value(key), (size_t)bytes) == 0 &&
-            is_current(&result->versions)) {
-            cache_promote(sql, result, index);
-            return result;
+    for (struct result **link = &sql->results; *link;) {
+        struct result *result = *link;
+        struct bytes own = bytes_of_str(result->key);
+        uint64_t bytes = result_bytes(result) + own.count;
+        bool is_wanted = !found && bytes_equal(own, bytes_of_str(key));
+        bool is_usable = result->versions.is_complete &&
+                         result->generation == sql->catalog.generation &&
+                         total + bytes <= sql->options.cache_bytes_max && kept < RESULTS_MAX;
+        if (is_usable && !is_wanted) {
+            total += bytes;
+            kept++;
+            link = &result->next;
+            continue;
+        }
+        *link = result->next;
+        if (is_usable && is_current(&result->versions)) {
+            found = result;
+        } else {
+            result_free(result);
         }
     }
-    return NULL;
+    return found;
 }
 
-/* SQLite's authorizer, used to notice results that depend on more than the data. */
-static int note_volatile(void *ctx,
-                         int action,
-                         const char *table,
-                         const char *name,
-                         const char *database,
-                         const char *view)
+/* SQLite's authorizer. It notices results that depend on more than the data, and rejects access to
+ * files, pragmas that change SQLite, tables that would seem to be stored in the cluster, and
+ * fts3_tokenizer, which takes a pointer. For a function, @second is its name. */
+static int authorize(void *ctx,
+                     int action,
+                     const char *first,
+                     const char *second,
+                     const char *database,
+                     const char *view)
 {
     static const char *const patterns[] = {"random%", "%date%", "%time%", "julianday", "unixepoch"};
     struct pyr_sql *sql = ctx;
+    const char *function = action == SQLITE_FUNCTION ? second : "";
 
-    (void)table;
     (void)database;
     (void)view;
     sql->saw_volatile |= action == SQLITE_PRAGMA;
     for (size_t index = 0; index < sizeof patterns / sizeof *patterns; index++) {
-        sql->saw_volatile |=
-            action == SQLITE_FUNCTION && !sqlite3_strlike(patterns[index], name, 0);
+        sql->saw_volatile |= sqlite3_strlike(patterns[index], function, 0) == 0;
     }
-    return SQLITE_OK;
+    bool is_denied = action == SQLITE_ATTACH || action == SQLITE_CREATE_TABLE ||
+                     (action == SQLITE_PRAGMA && sqlite3_strlike("table%", first, 0) != 0) ||
+                     strcmp(function, "fts3_tokenizer") == 0;
+    return is_denied ? SQLITE_DENY : SQLITE_OK;
 }
 
 /* -- Running -- */
@@ -287,7 +285,8 @@ static void explain_row(struct result *result, const char *step, const int64_t n
     }
 }
 
-/* Add a step of SQLite's plan. One of ours reads "SCAN t VIRTUAL TABLE INDEX id:~n rows, ...". */
+/* Add a step of SQLite's plan. A scan of a virtual table has the form
+ * "SCAN users VIRTUAL TABLE INDEX <plan ID>:~<estimate> rows, <method>". */
 static void explain_step(struct pyr_sql *sql, struct result *result, int depth, const char *step)
 {
     static const char mark[] = " VIRTUAL TABLE INDEX ";
@@ -321,9 +320,9 @@ static enum pyr_err explain(struct pyr_sql_statement *statement,
     int parents[PLAN_DEPTH_MAX] = {0};
     int depth = 0;
     uint64_t rows = 0;
-    uint64_t start_ns = io_now_mono_ns(sql->io);
+    uint64_t start_ns = kernel_now_mono_ns(NULL);
     enum pyr_err err = read_rows(sql, statement->query, NULL, &rows, reterr);
-    uint64_t duration_ns = io_now_mono_ns(sql->io) - start_ns;
+    uint64_t duration_ns = kernel_now_mono_ns(NULL) - start_ns;
 
     if (err != PYR_OK) {
         return err;
@@ -360,7 +359,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     catalog->generation +=
         !sqlite3_stmt_readonly(statement->query) || sqlite3_column_count(statement->query) == 0;
     catalog->scan_count = 0;
-    catalog->clock = statement->plan ? sql->io : NULL;
+    catalog->is_timed = statement->plan != NULL;
     catalog->versions = (struct sql_versions){
         .is_complete = sql->options.cache_bytes_max > 0 && catalog->level != PYR_LEVEL_LOCAL &&
                        !statement->plan && !statement->is_volatile};
@@ -414,20 +413,19 @@ enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
     enum pyr_err err = status != SQLITE_OK                ? statement_error(sql, status, reterr)
                        : sqlite3_str_errcode(result->key) ? sql_no_memory(reterr)
                                                           : PYR_OK;
-    cache_trim(sql);
-    struct result *cached = err == PYR_OK ? cache_find(sql, result->key) : NULL;
-    if (err == PYR_OK && !cached) {
+    struct result *cached = err == PYR_OK ? cache_take(sql, result->key) : NULL;
+    if (cached) {
+        result_free(result);
+        result = cached;
+    } else if (err == PYR_OK) {
         err = run_statement(statement, result, reterr);
     }
     (void)sqlite3_reset(statement->query);
     (void)sqlite3_reset(statement->plan);
+    result->next = sql->results; /* The next call frees it unless it can be cached. */
+    sql->results = result;
     if (err == PYR_OK) {
-        *ret_result = result_finish(cached ? cached : result, cached != NULL);
-    }
-    if (err == PYR_OK && !cached) {
-        cache_promote(sql, result, sql->result_count++);
-    } else {
-        result_free(result);
+        *ret_result = result_finish(result, cached != NULL);
     }
     return err;
 }
@@ -453,16 +451,12 @@ static enum pyr_err compile(struct pyr_sql *sql,
     sqlite3_stmt *second = NULL;
     const char *tail = NULL;
 
-    /* If the last statement missed a table or an index, it may have been deleted or replaced. */
-    bool is_stale =
-        (catalog->err == PYR_ERR_NOT_FOUND || catalog->err == PYR_ERR_CLOSED) && catalog->client;
     catalog->err = PYR_OK;
     catalog->plan_count = 0;
-    int status =
-        is_stale ? SQLITE_ERROR : sqlite3_prepare_v2(catalog->db, text, -1, ret_query, &tail);
-    /* A table or a field may also be newer than the catalog. */
-    if (is_stale || (status == SQLITE_ERROR && catalog->client &&
-                     sqlite3_strglob("no such *", sqlite3_errmsg(catalog->db)) == 0)) {
+    int status = sqlite3_prepare_v2(catalog->db, text, -1, ret_query, &tail);
+    /* An unknown table or field may be newer than the catalog. */
+    if (status == SQLITE_ERROR && catalog->client &&
+        sqlite3_strglob("no such *", sqlite3_errmsg(catalog->db)) == 0) {
         enum pyr_err err = sql_catalog_refresh(catalog, reterr);
         if (err != PYR_OK) {
             return err;
@@ -491,7 +485,7 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     bool is_explain = explained && !skip_keyword(explained, "QUERY");
     const char *query = !is_explain ? text : analyzed ? analyzed : explained;
     struct pyr_sql_statement *statement = sqlite3_malloc64(sizeof *statement);
-    uint64_t start_ns = io_now_mono_ns(sql->io);
+    uint64_t start_ns = kernel_now_mono_ns(NULL);
 
     if (!statement) {
         return sql_no_memory(reterr);
@@ -500,7 +494,7 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     sql->saw_volatile = false;
     enum pyr_err err = compile(sql, query, &statement->query, reterr);
     statement->is_volatile = sql->saw_volatile;
-    statement->planning_ns = io_now_mono_ns(sql->io) - start_ns;
+    statement->planning_ns = kernel_now_mono_ns(NULL) - start_ns;
     if (err == PYR_OK && is_explain) {
         char *plan = sqlite3_mprintf("EXPLAIN QUERY PLAN %s", query);
         err = plan ? compile(sql, plan, &statement->plan, reterr) : sql_no_memory(reterr);
@@ -549,12 +543,11 @@ enum pyr_err pyr_sql_open(struct pyr_client *client,
                           struct pyr_sql **ret_sql,
                           struct pyr_error *reterr)
 {
-    const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
-
     if (options &&
         (options->result_bytes_max > RESULT_BYTES_MAX || options->level > PYR_LEVEL_QUORUM)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "result_bytes_max (%llu) exceeds 512 MiB, or the level (%d) is unknown",
+                       "invalid options: result_bytes_max (%llu) must be at most 512 MiB, and "
+                       "level (%d) must be a PYR_LEVEL_* value",
                        (unsigned long long)options->result_bytes_max, (int)options->level);
     }
     struct pyr_sql *sql = sqlite3_malloc64(sizeof *sql);
@@ -569,14 +562,12 @@ enum pyr_err pyr_sql_open(struct pyr_client *client,
     enum pyr_err err = sqlite3_open(":memory:", &sql->catalog.db) == SQLITE_OK
                            ? sql_catalog_init(&sql->catalog, sql->catalog.db, reterr)
                            : sql_no_memory(reterr);
-    err = err == PYR_OK ? io_create(&io_options, &sql->io, reterr) : err;
     err = err == PYR_OK && client ? sql_catalog_refresh(&sql->catalog, reterr) : err;
     if (err != PYR_OK) {
         pyr_sql_close(sql);
         return err;
     }
-    (void)sqlite3_limit(sql->catalog.db, SQLITE_LIMIT_ATTACHED, 0); /* No access to databases. */
-    (void)sqlite3_set_authorizer(sql->catalog.db, note_volatile, sql);
+    (void)sqlite3_set_authorizer(sql->catalog.db, authorize, sql);
     sqlite3_progress_handler(sql->catalog.db, PROGRESS_INSTRUCTIONS,
                              sql->options.on_progress ? report_progress : NULL, sql);
     *ret_sql = sql;
@@ -587,11 +578,11 @@ void pyr_sql_close(struct pyr_sql *sql)
 {
     if (sql) {
         (void)sqlite3_close(sql->catalog.db);
-        while (sql->result_count > 0) {
-            result_free(sql->results[--sql->result_count]);
+        for (struct result *next; sql->results; sql->results = next) {
+            next = sql->results->next;
+            result_free(sql->results);
         }
         sql_catalog_deinit(&sql->catalog);
-        io_destroy(sql->io);
         sqlite3_free(sql);
     }
 }
@@ -601,5 +592,5 @@ enum pyr_err pyr_sql_add_table(struct pyr_sql *sql,
                                struct pyr_kv *kv,
                                struct pyr_error *reterr)
 {
-    return sql_catalog_add(&sql->catalog, name, &sql_table_source, kv, reterr);
+    return sql_catalog_add(&sql->catalog, name, kv, reterr);
 }

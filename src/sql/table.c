@@ -5,6 +5,7 @@
  */
 #include <math.h>
 
+#include "base/limits.h"
 #include "sql/vtab.h"
 
 enum { KEY, VALUE, VERSION };
@@ -27,7 +28,7 @@ struct table_scan {
 };
 
 /* Convert @value to an inclusive lower or an exclusive upper bound for @slot, in @out. Returns an
- * empty key if the value cannot bound a column that has numbers if @is_numeric, or else texts. */
+ * empty key, which is no bound, if @value is too large or does not have the column's type. */
 static struct pyr_kv_key make_bound(sqlite3_value *value,
                                     int slot,
                                     bool is_upper,
@@ -49,7 +50,8 @@ static struct pyr_kv_key make_bound(sqlite3_value *value,
                sqlite3_value_bytes(value) <= SQL_BOUND_BYTES_MAX) {
         bytes = (size_t)sqlite3_value_bytes(value);
         memcpy(out, sqlite3_value_text(value), bytes);
-        /* An upper bound ends in 1 and not in 0, because SQLite cuts a JSON string at \u0000. */
+        /* Appending a byte turns > into >=, and <= into <. An upper bound gets 0x01 instead of
+         * 0x00, because SQLite cuts a JSON string at \u0000, so that "a\u0000b" equals 'a'. */
         out[bytes] = (char)is_upper;
         bytes += is_upper ? slot != SQL_LT : slot == SQL_GT;
     }
@@ -174,7 +176,8 @@ static enum pyr_err table_start(struct sql_cursor *cursor, struct pyr_error *ret
     if (scan->is_lookup) {
         const void *text = sqlite3_value_text(key);
         const struct pyr_kv_key wanted = {text, (size_t)sqlite3_value_bytes(key)};
-        return pyr_kv_get_many(scan->reader, &wanted, 1, &scan->entry, reterr);
+        cursor->is_end = wanted.bytes > KV_KEY_BYTES_MAX; /* No such key can exist. */
+        return pyr_kv_get_many(scan->reader, &wanted, !cursor->is_end, &scan->entry, reterr);
     }
     make_bounds(cursor->vtab, &cursor->plan, &scan->bounds);
     scan->bounds.range.limit = cursor->limit;
@@ -244,39 +247,11 @@ static bool table_version(struct sql_vtab *vtab, uint64_t *ret_sum)
     return is_known;
 }
 
-static enum pyr_err table_open(struct sql_vtab *vtab, struct pyr_error *reterr)
-{
-    struct pyr_kv_info info;
-
-    if (!vtab->kv) {
-        enum pyr_err err =
-            pyr_kv_connect(vtab->catalog->client, vtab->name, NULL, &vtab->kv, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
-        vtab->owns_kv = true;
-    }
-    pyr_kv_describe(vtab->kv, &info);
-    for (size_t index = 0; index < info.index_count; index++) {
-        if (info.indexes[index].kind != PYR_KV_INDEX_BYTES) {
-            (void)sql_vtab_add_field(vtab, info.indexes[index].field, &info.indexes[index]);
-        }
-    }
-    return PYR_OK;
-}
-
-static void table_close(struct sql_vtab *vtab)
-{
-    pyr_kv_close(vtab->owns_kv ? vtab->kv : NULL);
-}
-
 const struct sql_source sql_table_source = {
     .columns = (const char *const[]){"key", "value", "version", NULL},
     .key_column = KEY,
     .primary_key = "key",
     .state_bytes = sizeof(struct table_scan),
-    .open = table_open,
-    .close = table_close,
     .plan = table_plan,
     .start = table_start,
     .next = table_next,

@@ -25,8 +25,8 @@ struct interval {
 };
 
 struct topic_scan {
-    struct interval
-        bounds[KEY]; /* Indexed by column. Partitions are removed as they are started. */
+    /* Indexed by column. bounds[PARTITION].first is the next partition to read. */
+    struct interval bounds[KEY];
     struct pyr_consumer *consumer;
     int64_t offset_last; /* The last offset to read in the current partition. */
     bool has_more;       /* The current partition has records beyond `batch`. */
@@ -65,7 +65,7 @@ static void read_bounds(struct sql_vtab *vtab, const struct sql_plan *plan, stru
     }
 }
 
-/* Get the offsets of @number that exist, and that @bounds allow if it is not NULL. */
+/* Get the range of offsets in partition @number, narrowed to @bounds unless that is NULL. */
 static enum pyr_err find_offsets(struct sql_vtab *vtab,
                                  int64_t number,
                                  const struct interval *bounds,
@@ -120,6 +120,7 @@ static void topic_plan(struct sql_vtab *vtab, sqlite3_index_info *info, struct s
     }
     plan.cost = 3 * SQL_REQUEST_COST + plan.rows;
 
+    /* The rows are ordered by partition and offset, and so by offset within one partition. */
     int column = PARTITION;
     plan.is_sorted = info->nOrderBy > 0;
     for (int index = 0; index < info->nOrderBy; index++, column++) {
@@ -216,13 +217,9 @@ static void topic_end(struct sql_cursor *cursor)
 
 static bool topic_version(struct sql_vtab *vtab, uint64_t *ret_sum)
 {
-    struct pyr_cluster *cluster = NULL;
-    /* Compaction removes records without changing any offset. */
-    bool is_known = pyr_cluster_read(vtab->catalog->client, vtab->name, &cluster, NULL) == PYR_OK &&
-                    cluster->topics[0].options.cleanup_policy < PYR_CLEANUP_COMPACT;
+    bool is_known = !vtab->is_compacted; /* Compaction removes records but changes no offset. */
     uint32_t partitions = client_topic_partitions(vtab->catalog->client->client, vtab->topic);
 
-    pyr_cluster_free(cluster);
     *ret_sum = 0;
     for (uint32_t number = 0; number < partitions && is_known; number++) {
         struct interval offsets;
@@ -232,23 +229,11 @@ static bool topic_version(struct sql_vtab *vtab, uint64_t *ret_sum)
     return is_known;
 }
 
-static enum pyr_err topic_open(struct sql_vtab *vtab, struct pyr_error *reterr)
-{
-    return api_topic_open(vtab->catalog->client, vtab->name, &vtab->topic, reterr);
-}
-
-static void topic_close(struct sql_vtab *vtab)
-{
-    client_topic_close(vtab->catalog->client->client, vtab->topic);
-}
-
 const struct sql_source sql_topic_source = {
     .columns = (const char *const[]){"partition", "offset", "timestamp", "key", "value", NULL},
     .key_column = KEY,
     .primary_key = "\"partition\", \"offset\"",
     .state_bytes = sizeof(struct topic_scan),
-    .open = topic_open,
-    .close = topic_close,
     .plan = topic_plan,
     .start = topic_start,
     .next = topic_next,

@@ -3,13 +3,16 @@
 
 #include <stdlib.h>
 
+#include "base/checksum.h"
 #include "base/strbuf.h"
-#include "io/io.h"
+#include "client/api.h"
+#include "io/system.h"
 
 enum {
     SAMPLE_ROWS = 100, /* The rows from which the fields are discovered. */
     LIMIT_MAX = 1 << 20,
-    /* SQLite passes a plan from planning to execution as an int. The low bits are its slots. */
+    /* SQLite passes a plan to execution as one int. Its low bits say which slots are used, and
+     * these are the positions of its other bits. */
     ID_BACKWARD = SQL_SLOTS,
     ID_KEYS_ONLY,
     ID_COLUMN, /* Four bits. Indexed columns come directly after the built-in ones. */
@@ -19,7 +22,6 @@ enum {
 /* The context of a registered module. */
 struct registration {
     struct sql_catalog *catalog;
-    const struct sql_source *source;
     struct pyr_kv *kv;
 };
 
@@ -38,12 +40,71 @@ static int report(struct sql_catalog *catalog, const struct pyr_error *error, ch
     return SQLITE_ERROR;
 }
 
+enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr)
+{
+    struct pyr_client *client = vtab->catalog->client;
+    struct client_topic *held = vtab->topic;
+    struct client_call call;
+
+    if (vtab->kv && !held) {
+        return PYR_OK;
+    }
+    enum pyr_err err = api_check_fork(client, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    err = api_fetch_metadata(client, vtab->name, &call, reterr);
+    err =
+        err ? err : client_topic_open_from(client->client, vtab->name, &call, &vtab->topic, reterr);
+    if (err == PYR_OK) {
+        const struct wire_settings *settings = &call.response.as.metadata_response.topics->settings;
+        struct log_id log = client_partition_log(
+            client->client, client_topic_partition(client->client, vtab->topic, 0));
+        uint32_t crc =
+            checksum_crc32c(settings->table, (struct bytes){log.value, sizeof log.value});
+        crc = checksum_crc32c(crc, settings->table_indexes);
+        vtab->definition_crc = held ? vtab->definition_crc : crc;
+        vtab->is_compacted = settings->cleanup_policy >= PYR_CLEANUP_COMPACT;
+        if (crc != vtab->definition_crc) {
+            err = err_set(reterr, PYR_ERR_CLOSED,
+                          "'%s' was recreated, or its indexes changed; run the query again",
+                          vtab->name);
+        }
+        client_topic_close(client->client, held);
+    }
+    client_call_release(client->client, &call);
+    return err;
+}
+
+/* Make SQLite open the virtual tables again, and recompile each statement before it next runs. */
+static void discard_definitions(struct sql_catalog *catalog)
+{
+    int was_set = 0;
+
+    if (sql_catalog_refresh(catalog, NULL) == PYR_OK) {
+        /* SQLite has no call that invalidates statements, but changing any option does. */
+        (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, -1, &was_set);
+        (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, !was_set, NULL);
+        (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, was_set, NULL);
+    }
+}
+
 /* -- Cursors -- */
 
 static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
 {
     struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
     size_t bytes = sizeof(struct sql_cursor) + vtab->source->state_bytes;
+    struct pyr_error error;
+
+    /* Check once per statement. A subquery opens a cursor for each outer row, but it does so before
+     * it closes the previous one. */
+    if (vtab->cursor_count == 0 && sql_vtab_check(vtab, &error) != PYR_OK) {
+        if (error.code == PYR_ERR_CLOSED) {
+            discard_definitions(vtab->catalog);
+        }
+        return report(vtab->catalog, &error, &base->zErrMsg);
+    }
     struct sql_cursor *cursor = sqlite3_malloc64(bytes);
     if (!cursor) {
         return SQLITE_NOMEM;
@@ -51,6 +112,7 @@ static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
     memset(cursor, 0, bytes);
     cursor->vtab = vtab;
     cursor->state = cursor + 1;
+    vtab->cursor_count++;
     *ret_cursor = &cursor->base;
     return SQLITE_OK;
 }
@@ -59,6 +121,7 @@ static int cursor_close(sqlite3_vtab_cursor *base)
 {
     struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
     cursor->vtab->source->end(cursor);
+    cursor->vtab->cursor_count--;
     sqlite3_free(cursor);
     return SQLITE_OK;
 }
@@ -66,8 +129,7 @@ static int cursor_close(sqlite3_vtab_cursor *base)
 static int cursor_step(struct sql_cursor *cursor, bool is_first)
 {
     struct sql_vtab *vtab = cursor->vtab;
-    struct io *clock = vtab->catalog->clock;
-    uint64_t start_ns = clock ? io_now_mono_ns(clock) : 0;
+    uint64_t start_ns = vtab->catalog->is_timed ? kernel_now_mono_ns(NULL) : 0;
     struct pyr_error error;
 
     cursor->is_end = false;
@@ -82,7 +144,7 @@ static int cursor_step(struct sql_cursor *cursor, bool is_first)
     if (cursor->scan) {
         cursor->scan->starts += is_first;
         cursor->scan->rows += !cursor->is_end;
-        cursor->scan->duration_ns += clock ? io_now_mono_ns(clock) - start_ns : 0;
+        cursor->scan->duration_ns += start_ns ? kernel_now_mono_ns(NULL) - start_ns : 0;
     }
     return SQLITE_OK;
 }
@@ -230,7 +292,9 @@ static int cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, in
     return SQLITE_OK;
 }
 
-bool sql_vtab_add_field(struct sql_vtab *vtab, const char *field, const struct pyr_kv_index *index)
+/* Add a column for the dot-separated JSON @field, with the secondary @index unless that is NULL.
+ * Returns whether the field now has a column, which it cannot if its name is taken. */
+static bool add_field(struct sql_vtab *vtab, const char *field, const struct pyr_kv_index *index)
 {
     struct sql_column *column = vtab->columns;
     for (; column < vtab->columns + vtab->column_count; column++) {
@@ -274,8 +338,7 @@ static void add_fields_of(struct sql_vtab *vtab, struct bytes value, struct visi
         const char *name = (const char *)sqlite3_column_text(names, 0);
         /* A JSON path in SQLite does not match a name that is written with escapes. */
         if (!is_member || !name || strchr(name, '.') ||
-            !memmem(value.data, value.count, name, strlen(name)) ||
-            !sql_vtab_add_field(vtab, name, NULL)) {
+            !memmem(value.data, value.count, name, strlen(name)) || !add_field(vtab, name, NULL)) {
             visibility->shows_value = true;
         }
     }
@@ -290,7 +353,10 @@ static enum pyr_err discover_fields(struct sql_vtab *vtab,
                                     struct pyr_error *reterr)
 {
     sqlite3_vtab_cursor *base = NULL;
-    if (cursor_open(&vtab->base, &base) != SQLITE_OK) {
+    vtab->cursor_count++; /* The definition has just been checked. */
+    int status = cursor_open(&vtab->base, &base);
+    vtab->cursor_count--;
+    if (status != SQLITE_OK) {
         return sql_no_memory(reterr);
     }
     struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
@@ -302,7 +368,7 @@ static enum pyr_err discover_fields(struct sql_vtab *vtab,
             add_fields_of(vtab, cursor->value, visibility);
         }
     }
-    (void)cursor_close(base);
+    (void)cursor_close(&cursor->base);
     /* An embedded table that is not ordered cannot be scanned, but has lookups by key. */
     visibility->shows_value |= err != PYR_OK || !vtab->columns[vtab->column_count - 1].path;
     return err == PYR_ERR_UNSUPPORTED ? PYR_OK : err;
@@ -343,7 +409,10 @@ static int vtab_disconnect(sqlite3_vtab *base)
     struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
 
     vtab->catalog->generation++;
-    vtab->source->close(vtab);
+    if (vtab->topic) {
+        pyr_kv_close(vtab->kv);
+        client_topic_close(vtab->catalog->client->client, vtab->topic);
+    }
     for (int index = 0; index < vtab->column_count; index++) {
         if (vtab->columns[index].path) {
             sqlite3_free(vtab->columns[index].name);
@@ -355,20 +424,58 @@ static int vtab_disconnect(sqlite3_vtab *base)
     return SQLITE_OK;
 }
 
-/* @fields are the @count arguments of CREATE VIRTUAL TABLE, which replace discovery. */
-static enum pyr_err vtab_init(struct sql_vtab *vtab,
-                              const char *const *fields,
-                              int count,
-                              struct pyr_error *reterr)
+/* Open the topic of @vtab, and its table unless @words, as in vtab_connect, name its changes. */
+static enum pyr_err open_in_cluster(struct sql_vtab *vtab,
+                                    const char *const *words,
+                                    struct pyr_error *reterr)
+{
+    struct pyr_cluster *cluster = NULL;
+    bool is_table = false;
+    enum pyr_err err = sql_vtab_check(vtab, reterr);
+
+    err = err ? err : pyr_cluster_read(vtab->catalog->client, NULL, &cluster, reterr);
+    for (size_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
+        const char *name = cluster->topics[index].name;
+        if (strcmp(name, vtab->name) == 0) {
+            is_table = cluster->topics[index].options.table.is_enabled && !strchr(words[0], ':');
+        } else if (sqlite3_stricmp(name, vtab->name) == 0 && strcmp(words[0], words[2]) == 0) {
+            err = err_set(reterr, PYR_ERR_INVALID,
+                          "there is also a topic '%s', and SQL ignores case; choose one with "
+                          "CREATE VIRTUAL TABLE alias USING [%s]",
+                          name, name);
+        }
+    }
+    pyr_cluster_free(cluster);
+    return err || !is_table
+               ? err
+               : pyr_kv_connect(vtab->catalog->client, vtab->name, NULL, &vtab->kv, reterr);
+}
+
+/* Define the columns. @fields are the @count arguments of CREATE VIRTUAL TABLE. If there are none,
+ * the fields are discovered. */
+static enum pyr_err define_columns(struct sql_vtab *vtab,
+                                   const char *const *fields,
+                                   int count,
+                                   struct pyr_error *reterr)
 {
     struct visibility visibility = {.shows_value = false};
+    struct pyr_kv_info info = {.index_count = 0};
+    enum pyr_err err = PYR_OK;
 
+    vtab->source = vtab->kv ? &sql_table_source : &sql_topic_source;
     for (const char *const *name = vtab->source->columns; *name; name++) {
         vtab->columns[vtab->column_count++].name = bytes_unconst(*name);
     }
-    enum pyr_err err = vtab->name ? vtab->source->open(vtab, reterr) : sql_no_memory(reterr);
+    if (vtab->kv) {
+        pyr_kv_describe(vtab->kv, &info);
+    }
+    for (size_t index = 0; index < info.index_count; index++) {
+        if (info.indexes[index].kind != PYR_KV_INDEX_BYTES) {
+            (void)add_field(vtab, info.indexes[index].field, &info.indexes[index]);
+        }
+    }
     for (int index = 0; index < count && err == PYR_OK; index++) {
-        if (strpbrk(fields[index], "' ") || !sql_vtab_add_field(vtab, fields[index], NULL)) {
+        if (strpbrk(fields[index], "' ") || !add_field(vtab, fields[index], NULL)) {
             err = err_set(reterr, PYR_ERR_INVALID,
                           "%s cannot be a column; list fields such as address.city, without quotes "
                           "or types, and not the names of built-in columns",
@@ -399,10 +506,12 @@ static int vtab_connect(sqlite3 *db,
     }
     memset(vtab, 0, sizeof *vtab);
     vtab->catalog = registration->catalog;
-    vtab->source = registration->source;
     vtab->kv = registration->kv;
     vtab->name = sqlite3_mprintf("%.*s", (int)strcspn(words[0], ":"), words[0]);
-    if (vtab_init(vtab, words + 3, count - 3, &error) != PYR_OK) {
+    enum pyr_err err = !vtab->name ? sql_no_memory(&error)
+                       : vtab->kv  ? PYR_OK
+                                   : open_in_cluster(vtab, words, &error);
+    if (err != PYR_OK || define_columns(vtab, words + 3, count - 3, &error) != PYR_OK) {
         (void)vtab_disconnect(&vtab->base);
         err_wrap(&error, "cannot open '%s'", words[0]);
         return report(registration->catalog, &error, ret_message);
@@ -496,7 +605,6 @@ static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
 
 enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
                              const char *name,
-                             const struct sql_source *source,
                              struct pyr_kv *kv,
                              struct pyr_error *reterr)
 {
@@ -517,7 +625,7 @@ enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
     if (!registration) {
         return sql_no_memory(reterr);
     }
-    *registration = (struct registration){catalog, source, kv};
+    *registration = (struct registration){catalog, kv};
     catalog->generation++;
     int status = sqlite3_create_module_v2(catalog->db, name, &module, registration, sqlite3_free);
     return status == SQLITE_OK ? PYR_OK : sql_no_memory(reterr);
@@ -530,12 +638,11 @@ enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *
 
     for (size_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
         const struct pyr_topic *topic = &cluster->topics[index];
-        bool is_table = topic->options.table.is_enabled;
-        char *name = sqlite3_mprintf("%s%s", topic->name, is_table ? ":changes" : "");
-        err = sql_catalog_add(catalog, name, &sql_topic_source, NULL, reterr);
-        sqlite3_free(name);
-        if (err == PYR_OK && is_table) {
-            err = sql_catalog_add(catalog, topic->name, &sql_table_source, NULL, reterr);
+        err = sql_catalog_add(catalog, topic->name, NULL, reterr);
+        if (err == PYR_OK && topic->options.table.is_enabled) {
+            char *name = sqlite3_mprintf("%s:changes", topic->name);
+            err = sql_catalog_add(catalog, name, NULL, reterr);
+            sqlite3_free(name);
         }
     }
     pyr_cluster_free(cluster);

@@ -29,13 +29,14 @@ static const sqlite3_destructor_type sql_copy = SQLITE_TRANSIENT;
 
 enum {
     SQL_COLUMNS_MAX = 128,
-    SQL_SCANS_MAX = 64,         /* Scans per statement that EXPLAIN measures. */
+    SQL_SCANS_MAX = 64,         /* EXPLAIN measures this many scans of a statement. */
     SQL_VERSIONS_MAX = 16,      /* A result that depends on more tables is not cached. */
     SQL_BOUND_BYTES_MAX = 1000, /* Less than the length at which an index truncates a text. */
     SQL_REQUEST_COST = 50,      /* The cost of a request to a node, in rows. */
 };
 
-/* A plan has one slot for each comparison on each of up to three columns, and two for the limit. */
+/* The constraints that a plan can use: five comparisons on each of up to three adjacent columns,
+ * then LIMIT and OFFSET. For example, `=` on the second column is SQL_COMPARISONS + SQL_EQ. */
 enum sql_slot {
     SQL_GT,
     SQL_GE,
@@ -74,7 +75,7 @@ struct sql_scan {
 
 /* The tables that a statement read, and their versions before it did. */
 struct sql_versions {
-    bool is_complete; /* Cleared if a version is unknown. Then no more versions are looked up. */
+    bool is_complete; /* False if the result must not be cached. */
     size_t count;
     struct sql_vtab *vtabs[SQL_VERSIONS_MAX];
     uint64_t sums[SQL_VERSIONS_MAX];
@@ -92,7 +93,7 @@ struct sql_catalog {
     /* The remaining fields describe the current statement. The extension does not use them. */
     enum pyr_err err;   /* The code of the latest error in a virtual table. */
     uint8_t plan_count; /* Makes the IDs of otherwise equal plans differ. */
-    struct io *clock;   /* If not NULL, scans are timed. */
+    bool is_timed;
     size_t scan_count;
     struct sql_scan scans[SQL_SCANS_MAX];
     struct sql_versions versions;
@@ -109,9 +110,11 @@ struct sql_vtab {
     struct sql_catalog *catalog;
     const struct sql_source *source;
     char *name;
-    struct pyr_kv *kv;
-    bool owns_kv;
-    struct client_topic *topic;
+    struct pyr_kv *kv;          /* NULL for a topic. */
+    struct client_topic *topic; /* NULL if the application supplied `kv`. */
+    uint32_t definition_crc;    /* Covers the topic's ID and its indexes. */
+    bool is_compacted;
+    int cursor_count;
     int column_count;
     struct sql_column columns[SQL_COLUMNS_MAX];
 };
@@ -138,9 +141,6 @@ struct sql_source {
     int key_column; /* The value is the next column. */
     const char *primary_key;
     size_t state_bytes;
-    /* Open the table or topic, and add the columns of its indexes. */
-    enum pyr_err (*open)(struct sql_vtab *vtab, struct pyr_error *reterr);
-    void (*close)(struct sql_vtab *vtab);
     /* Choose the cheapest plan for the constraints in @info. */
     void (*plan)(struct sql_vtab *vtab, sqlite3_index_info *info, struct sql_plan *ret_plan);
     /* Start the cursor's plan, whose values are valid only during this call. */
@@ -148,7 +148,8 @@ struct sql_source {
     /* Move to the first or next row, or set is_end. */
     enum pyr_err (*next)(struct sql_cursor *cursor, struct pyr_error *reterr);
     void (*end)(struct sql_cursor *cursor);
-    /* Get a number that grows whenever the rows change. Returns false if there is none. */
+    /* Get the sum of the partitions' versions, which grows whenever the rows change. Returns false
+     * if it is unknown. */
     bool (*version)(struct sql_vtab *vtab, uint64_t *ret_sum);
 };
 
@@ -168,16 +169,15 @@ void sql_catalog_deinit(struct sql_catalog *catalog);
  * name is @name up to the first colon. */
 MUST_CHECK enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
                                         const char *name,
-                                        const struct sql_source *source,
                                         struct pyr_kv *kv,
                                         struct pyr_error *reterr);
 
 /** Register the cluster's tables and topics. Their columns are discovered at their next use. */
 MUST_CHECK enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *reterr);
 
-/** Add a column for the dot-separated JSON @field, with the secondary @index if that is not NULL.
- * Returns whether the field now has a column, which it cannot if its name is taken. */
-bool sql_vtab_add_field(struct sql_vtab *vtab, const char *field, const struct pyr_kv_index *index);
+/** Check that @vtab's topic was not recreated and has the same indexes, and learn of new
+ * partitions. Returns PYR_ERR_CLOSED if @vtab is out of date. */
+MUST_CHECK enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr);
 
 /** Put the usable comparisons on @column into the slots of @plan. Returns whether there are any. */
 bool sql_plan_add_column(struct sql_plan *plan, sqlite3_index_info *info, int column);

@@ -208,7 +208,7 @@ class Sql(unittest.TestCase):
 
     def test_formats(self):
         """sql: table, CSV and JSON output, parameters, and statements with quotes and comments"""
-        query = "-- a comment; still\nSELECT ? AS n, ? AS t, ? r, 'a;\"é\n' \"q;\", NULL z, x'00ff' b /* ; */"
+        query = "-- a comment; still\nSELECT ? AS n, ? AS t, ? r, 'a;\"é\n' \"q;\", NULL z, x'00ff' b /*/ ; */"
         parameters = ["-p", "-7", "-p", "'12'", "-p", "0.1"]
         self.assertEqual(self.ok("sql", *parameters, lines=query),
                          'n   t   r    q;        z     b\n-7  12  0.1  a;"é\\x0a  NULL  x\'00ff\'\n')
@@ -229,8 +229,39 @@ class Sql(unittest.TestCase):
             self.assertNotEqual(done.returncode, 0)
             self.assertIn(message, done.stderr)
 
+    def test_odd_names_and_keys(self):
+        """sql: names that differ only in case are not confused, and a key that is too long is just not found"""
+        for name in "Twin", "twin":
+            self.ok("topic", "create", name)
+            self.ok("produce", name, lines=name)
+        self.assertIn("SQL ignores case", self.cluster.type("sql", "SELECT value FROM Twin").stderr)
+        for name in "Twin", "twin":
+            self.assertEqual(self.run_script(f"CREATE VIRTUAL TABLE t USING [{name}]; SELECT value FROM t"), f"value\n{name}\n")
+        self.assertEqual(self.run_script(f"SELECT count(/**/*) n FROM users WHERE key = '{'k' * 70000}'; SELECT 1"), "n\n0\n1\n1\n")
+
+    def test_prepared_statement_after_a_change(self):
+        """sql: a statement that Python has prepared fails once after its table is recreated, and then reads the new table"""
+        self.need_extension()
+        self.ok("kv", "create", "again")
+        self.ok("kv", "put", "again", "old", "1")
+        changes = [self.cluster.command(*words.split()) for words in ("topic delete again", "kv create again", "kv put again new 1")]
+        code = f"""import sqlite3, subprocess
+db = sqlite3.connect(":memory:")
+db.enable_load_extension(True)
+db.load_extension("{self.extension}")
+db.execute("SELECT pyralog_connect('{self.address}')").fetchall()
+for commands in [], {[list(map(str, command)) for command in changes]}, []:
+    for command in commands:
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+    try:
+        print(db.execute("SELECT key FROM again").fetchall())
+    except sqlite3.Error as error:
+        print(error)"""
+        output = subprocess.run(["/usr/bin/python3", "-c", code], capture_output=True, text=True, timeout=120, check=False)
+        self.assertRegex(output.stdout, r"^\[\('old',\)\]\n.*run the query again\n\[\('new',\)\]\n$", output.stderr)
+
     def test_shell(self):
-        """sql: the shell caches results until a write, finds new tables, and survives errors and Ctrl-C"""
+        """sql: the shell caches results until a write, follows changes to topics, and survives errors and Ctrl-C"""
         ours, theirs = pty.openpty()
         shell = subprocess.Popen(self.cluster.command("sql"), stdin=theirs, stdout=theirs, stderr=theirs, env={**os.environ, "TERM": "xterm"})
         for cleanup in (shell.wait, shell.kill, lambda: os.close(ours), lambda: os.close(theirs)):
@@ -252,6 +283,21 @@ class Sql(unittest.TestCase):
                 self.ok("produce", "-K=", name, lines=key + '={"n":20}\n')
                 self.assertRegex(ask(query), rf"\n{total}\s+\(1 row in [^,]*\)")
                 self.assertRegex(ask(query), rf"\n{total}\s+\(1 row in .*, cached\)")
+        self.ok("topic", "alter", "--partitions=3", "new_topic")
+        self.ok("produce", "--partition=2", "new_topic", lines='{"n":20}\n')
+        self.assertRegex(ask(query), r"\n60\s")
+        self.ok("topic", "delete", "new_topic")
+        self.assertIn("error: there is no topic", ask(query))
+        self.ok("topic", "create", "new_topic")
+        self.ok("produce", "new_topic", lines='{"n":1}\n' * 3)  # The sum of the offsets is the same as before.
+        self.assertIn("was recreated", ask(query))
+        self.assertRegex(ask(query), r"\n3\s")
+        query = "SELECT count(*) FROM new_table WHERE n = 20;\n"
+        ask(query)
+        for field in "n", "other":  # An index that keeps its name must not be used for its old field.
+            self.ok("topic", "alter", f"--indexes=i:number:{field}", "new_table")
+            self.assertIn("its indexes changed", ask(query))
+            self.assertRegex(ask(query), r"\n2\s")
         self.assertIn("table  new_table", ask(".tables\n"))
         ask("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n;\n", until="of about")
         shell.send_signal(signal.SIGINT)

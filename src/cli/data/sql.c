@@ -33,7 +33,6 @@ struct sql_options {
 
 struct shell {
     struct sql_options options;
-    struct io *io;
     struct pyr_client *client;
     struct pyr_sql *sql;
     bool is_interactive;
@@ -65,7 +64,7 @@ static struct formatted format_scalar(const struct pyr_sql_value *value, enum fo
     return out;
 }
 
-/* Return the columns that @text takes in a table, and print it if @is_printed. */
+/* Return the width of @text on the screen, and print it if @is_printed. */
 static size_t put_text(struct bytes text, bool is_printed)
 {
     size_t width = 0;
@@ -92,7 +91,7 @@ static void put_csv_text(struct bytes text)
     (void)fputs(quote, stdout);
 }
 
-/* Return the columns that @value takes in a table, and print it in @format if @is_printed. */
+/* Return the width of @value in a table, and print it in @format if @is_printed. */
 static size_t put_value(const struct pyr_sql_value *value, enum format format, bool is_printed)
 {
     struct bytes data = {(const uint8_t *)value->data, value->bytes};
@@ -173,7 +172,7 @@ static enum pyr_err put_result(const struct pyr_sql_result *result,
 static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
 {
     struct shell *shell = ctx;
-    uint64_t now_ns = io_now_mono_ns(shell->io);
+    uint64_t now_ns = io_now_mono_ns(shell->client->io);
 
     if (now_ns < shell->progress_ns) {
         return true;
@@ -214,7 +213,7 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     struct pyr_sql_value parameters[ARGS_LIST_MAX];
     struct pyr_sql_statement *statement = NULL;
     struct pyr_sql_result result;
-    uint64_t start_ns = io_now_mono_ns(shell->io);
+    uint64_t start_ns = io_now_mono_ns(shell->client->io);
 
     for (size_t index = 0; index < given->count; index++) {
         parameters[index] = parse_parameter(given->texts[index]);
@@ -227,7 +226,7 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     }
     (void)sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0});
     (void)pthread_sigmask(SIG_UNBLOCK, &shell->interrupt, NULL);
-    uint64_t duration_ns = io_now_mono_ns(shell->io) - start_ns;
+    uint64_t duration_ns = io_now_mono_ns(shell->client->io) - start_ns;
     (void)fputs(shell->shows_progress ? "\r\x1b[K" : "", stderr);
     shell->shows_progress = false;
     if (err == PYR_OK) {
@@ -257,8 +256,8 @@ static enum pyr_err list_tables(struct shell *shell, struct pyr_error *reterr)
     return err;
 }
 
-/* Return the character that will end the quotes or comment that @next is in, or 0 if it is in none.
- * @closing is the same for @previous. */
+/* Return the character that will end the open quotes or comment, or 0 if none is open, once @next
+ * has been read. @closing is the result for the character before, which was @previous. */
 static int track_quotes(int closing, int previous, int next)
 {
     if (closing) {
@@ -283,7 +282,7 @@ static bool read_statement(FILE *in, bool prompts, struct strbuf *text)
     strbuf_clear(text);
     (void)fputs(prompts ? "sql> " : "", stdout);
     (void)fflush(stdout);
-    for (int next; !text->is_truncated && (next = getc(in)) != EOF; previous = next) {
+    for (int next; !text->is_truncated && (next = getc(in)) != EOF;) {
         if (text->data[0] == '.' ? next == '\n' : next == ';' && !closing) {
             return true;
         }
@@ -292,6 +291,8 @@ static bool read_statement(FILE *in, bool prompts, struct strbuf *text)
         }
         bool was_quoted = closing;
         closing = track_quotes(closing, previous, next);
+        /* A character that opens or closes a comment cannot be part of the next delimiter too. */
+        previous = was_quoted == (closing != 0) ? next : 0;
         if (was_quoted && !closing && strchr("-/", text->data[0])) {
             strbuf_clear(text);
         }
@@ -382,7 +383,6 @@ static int sql_run(const struct args_command *command, int argc, char **argv)
     enum pyr_err err =
         pyr_client_open(shell.options.reach.addresses, &options, &shell.client, &error);
     if (err == PYR_OK) {
-        shell.io = shell.client->io;
         err = run_shell(&shell, found.operand_count > 0 ? found.operands[0] : NULL, &error);
     }
     pyr_client_close(shell.client);
@@ -404,7 +404,8 @@ static const struct args_option sql_table[] = {
      .value = "VALUE",
      .kind = ARGS_LIST,
      .field = offsetof(struct sql_options, parameters),
-     .help = "value for the next ? in the statement; may be repeated"},
+     .help = "value for the next ? in the statement; may be repeated. Digits are a number; "
+             "for text, write -p \"'007'\""},
     {.name = "level",
      .value = "LEVEL",
      .default_value = "leader",
@@ -412,7 +413,8 @@ static const struct args_option sql_table[] = {
      .field = offsetof(struct sql_options, level),
      .names = (const char *const[]){"leader", "local", "quorum"},
      .name_count = 3,
-     .help = "read consistency: leader, local or quorum"},
+     .help = "read consistency: leader (every acknowledged write), local (may be stale), or "
+             "quorum (confirmed with a quorum on each read)"},
     {.name = "cache",
      .value = "BYTES",
      .default_value = "64MiB",

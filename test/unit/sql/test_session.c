@@ -193,7 +193,7 @@ TEST(sql, caches_a_result_until_the_table_changes)
         check_cached(&fixture, "SELECT random() * 0 FROM users LIMIT 1", "0|", false);
         check_cached(&fixture, "SELECT 0.5 FROM users", "", false); /* Too large for the cache. */
     }
-    CHECK_TEXT(run(&fixture, "CREATE TABLE chosen AS SELECT 'u001' AS key"), "");
+    CHECK_TEXT(run(&fixture, "CREATE TEMP TABLE chosen AS SELECT 'u001' AS key"), "");
     check_cached(&fixture, "SELECT age FROM users JOIN chosen USING (key)", "1|", false);
     CHECK_TEXT(run(&fixture, "UPDATE chosen SET key = 'u002'"), "");
     check_cached(&fixture, "SELECT age FROM users JOIN chosen USING (key)", "2|", false);
@@ -211,7 +211,11 @@ TEST(sql, reports_errors_and_stays_usable)
         {"SELEC 1", "PYR_ERR_INVALID: near \"SELEC\": syntax error"},
         {"SELECT * FROM nobody", "PYR_ERR_INVALID: no such table: nobody"},
         {"DELETE FROM users", "PYR_ERR_INVALID: table users may not be modified"},
-        {"ATTACH 'x.db' AS x", "PYR_ERR_INVALID: too many attached databases"},
+        {"ATTACH ':memory:' AS x", "this session can only run queries"},
+        {"VACUUM INTO ':memory:'", "this session can only run queries"},
+        {"CREATE TABLE users(key)", "this session can only run queries"},
+        {"PRAGMA encoding = 'UTF-16'", "this session can only run queries"},
+        {"SELECT fts3_tokenizer('simple')", "function: fts3_tokenizer"},
         {"SELECT 1; SELECT 2", "PYR_ERR_INVALID: expected one statement"},
         {"SELECT ?", "PYR_ERR_INVALID: the statement has 1 parameter, but got 0 values"},
         {"SELECT key FROM users", "PYR_ERR_TOO_LARGE: the result exceeds the limit of 2000 bytes"},
@@ -232,6 +236,7 @@ TEST(sql, reports_errors_and_stays_usable)
     }
     CHECK_TEXT(run(&fixture, "SELECT max(age) FROM users WHERE json_valid(value)"), "999|");
     CHECK_TEXT(run(&fixture, "-- nothing"), "");
+    CHECK(strstr(run(&fixture, "SELECT name FROM pragma_table_xinfo('users')"), "|version|"));
     cancels = true;
     CHECK_TEXT(run(&fixture, "SELECT max(version), min(version) FROM users"),
                "PYR_ERR_CLOSED: interrupted");
