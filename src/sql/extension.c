@@ -44,9 +44,7 @@ static enum pyr_err extension_connect(struct extension *extension,
     pyr_client_close(catalog->client);
     catalog->client = NULL;
     enum pyr_err err = pyr_client_open(addresses, NULL, &catalog->client, reterr);
-    if (err == PYR_OK) {
-        err = sql_catalog_refresh(catalog, reterr);
-    }
+    err = err ? err : sql_catalog_refresh(catalog, reterr);
     extension->addresses = err == PYR_OK ? sqlite3_mprintf("%s", addresses) : NULL;
     return err;
 }

@@ -122,7 +122,7 @@ static struct pyr_sql_result result_finish(struct result *result, bool is_cached
     const char *data = sqlite3_str_value(result->data);
 
     if (result->column_count == 0) {
-        return (struct pyr_sql_result){.is_cached = is_cached};
+        return (struct pyr_sql_result){.column_count = 0};
     }
     for (size_t index = 0; index < count && !is_cached; index++) {
         if (values[index].type >= PYR_SQL_TEXT) {

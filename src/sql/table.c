@@ -113,7 +113,7 @@ static double estimate_rows(struct sql_vtab *vtab, const struct sql_plan *plan)
     return rows;
 }
 
-static void table_plan(struct sql_vtab *vtab, sqlite3_index_info *info, struct sql_plan *ret_plan)
+static struct sql_plan table_plan(struct sql_vtab *vtab, sqlite3_index_info *info)
 {
     struct sql_plan best = {.cost = INFINITY};
 
@@ -145,7 +145,7 @@ static void table_plan(struct sql_vtab *vtab, sqlite3_index_info *info, struct s
     }
     best.is_keys_only =
         best.cost > SQL_REQUEST_COST && !(info->colUsed & ~(1ULL << KEY | 1ULL << VERSION));
-    *ret_plan = best;
+    return best;
 }
 
 /* Return the text of the statement that is running on @db, or NULL. */

@@ -65,7 +65,7 @@ static void read_bounds(struct sql_vtab *vtab, const struct sql_plan *plan, stru
     }
 }
 
-/* Get the range of offsets in partition @number, narrowed to @bounds unless that is NULL. */
+/* Get the range of offsets in partition @number, narrowed to @bounds. */
 static enum pyr_err find_offsets(struct sql_vtab *vtab,
                                  int64_t number,
                                  const struct interval *bounds,
@@ -76,7 +76,7 @@ static enum pyr_err find_offsets(struct sql_vtab *vtab,
     struct client_partition *partition =
         client_topic_partition(client, vtab->topic, (uint32_t)number);
     bool is_local = vtab->catalog->level == PYR_LEVEL_LOCAL;
-    int64_t time_ms = bounds ? bounds[TIMESTAMP].first : 0;
+    int64_t time_ms = bounds[TIMESTAMP].first;
     int64_t first = 0;
     int64_t end = 0;
 
@@ -89,13 +89,11 @@ static enum pyr_err find_offsets(struct sql_vtab *vtab,
                                  time_ms, &first, reterr);
     }
     *ret_offsets = (struct interval){first < 0 ? end : first, end - 1};
-    if (bounds) {
-        narrow(ret_offsets, bounds[OFFSET].first, bounds[OFFSET].last);
-    }
+    narrow(ret_offsets, bounds[OFFSET].first, bounds[OFFSET].last);
     return err;
 }
 
-static void topic_plan(struct sql_vtab *vtab, sqlite3_index_info *info, struct sql_plan *ret_plan)
+static struct sql_plan topic_plan(struct sql_vtab *vtab, sqlite3_index_info *info)
 {
     struct sql_plan plan = {.method = "topic scan"};
     struct interval bounds[KEY];
@@ -129,7 +127,7 @@ static void topic_plan(struct sql_vtab *vtab, sqlite3_index_info *info, struct s
                   bounds[PARTITION].first == bounds[PARTITION].last;
         plan.is_sorted &= order->iColumn == column && column <= OFFSET && !order->desc;
     }
-    *ret_plan = plan;
+    return plan;
 }
 
 static enum pyr_err topic_start(struct sql_cursor *cursor, struct pyr_error *reterr)
@@ -218,12 +216,13 @@ static void topic_end(struct sql_cursor *cursor)
 static bool topic_version(struct sql_vtab *vtab, uint64_t *ret_sum)
 {
     bool is_known = !vtab->is_compacted; /* Compaction removes records but changes no offset. */
-    uint32_t partitions = client_topic_partitions(vtab->catalog->client->client, vtab->topic);
+    struct interval bounds[KEY];
 
+    read_bounds(vtab, &(struct sql_plan){.column = 0}, bounds);
     *ret_sum = 0;
-    for (uint32_t number = 0; number < partitions && is_known; number++) {
+    for (int64_t number = 0; number <= bounds[PARTITION].last && is_known; number++) {
         struct interval offsets;
-        is_known = find_offsets(vtab, number, NULL, &offsets, NULL) == PYR_OK;
+        is_known = find_offsets(vtab, number, bounds, &offsets, NULL) == PYR_OK;
         *ret_sum += (uint64_t)offsets.first + (uint64_t)(offsets.last + 1);
     }
     return is_known;

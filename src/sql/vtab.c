@@ -61,7 +61,7 @@ enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr)
         struct log_id log = client_partition_log(
             client->client, client_topic_partition(client->client, vtab->topic, 0));
         uint32_t crc =
-            checksum_crc32c(settings->table, (struct bytes){log.value, sizeof log.value});
+            checksum_crc32c(settings->table, (struct bytes){log.value, LOG_ID_TOPIC_BYTES});
         crc = checksum_crc32c(crc, settings->table_indexes);
         vtab->definition_crc = held ? vtab->definition_crc : crc;
         vtab->is_compacted = settings->cleanup_policy >= PYR_CLEANUP_COMPACT;
@@ -322,13 +322,7 @@ static bool add_field(struct sql_vtab *vtab, const char *field, const struct pyr
     return true;
 }
 
-/* Which columns `SELECT *` returns besides the key. */
-struct visibility {
-    bool shows_value;  /* The fields do not cover the whole value. */
-    bool hides_fields; /* Reading a field would fail, because some values are not JSON. */
-};
-
-static void add_fields_of(struct sql_vtab *vtab, struct bytes value, struct visibility *visibility)
+static void add_fields_of(struct sql_vtab *vtab, struct bytes value)
 {
     sqlite3_stmt *names = vtab->catalog->json_names;
 
@@ -339,18 +333,16 @@ static void add_fields_of(struct sql_vtab *vtab, struct bytes value, struct visi
         /* A JSON path in SQLite does not match a name that is written with escapes. */
         if (!is_member || !name || strchr(name, '.') ||
             !memmem(value.data, value.count, name, strlen(name)) || !add_field(vtab, name, NULL)) {
-            visibility->shows_value = true;
+            vtab->shows_value = true;
         }
     }
     if (sqlite3_reset(names) != SQLITE_OK) {
-        *visibility = (struct visibility){.shows_value = true, .hides_fields = true};
+        vtab->shows_value = vtab->hides_fields = true;
     }
 }
 
 /* Add a column for each top-level field in the first rows. */
-static enum pyr_err discover_fields(struct sql_vtab *vtab,
-                                    struct visibility *visibility,
-                                    struct pyr_error *reterr)
+static enum pyr_err discover_fields(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
     sqlite3_vtab_cursor *base = NULL;
     vtab->cursor_count++; /* The definition has just been checked. */
@@ -365,18 +357,16 @@ static enum pyr_err discover_fields(struct sql_vtab *vtab,
     for (int row = 0; row < SAMPLE_ROWS && err == PYR_OK && !cursor->is_end; row++) {
         err = vtab->source->next(cursor, reterr);
         if (err == PYR_OK && !cursor->is_end) {
-            add_fields_of(vtab, cursor->value, visibility);
+            add_fields_of(vtab, cursor->value);
         }
     }
     (void)cursor_close(&cursor->base);
     /* An embedded table that is not ordered cannot be scanned, but has lookups by key. */
-    visibility->shows_value |= err != PYR_OK || !vtab->columns[vtab->column_count - 1].path;
+    vtab->shows_value |= err != PYR_OK || !vtab->columns[vtab->column_count - 1].path;
     return err == PYR_ERR_UNSUPPORTED ? PYR_OK : err;
 }
 
-static enum pyr_err declare_columns(struct sql_vtab *vtab,
-                                    struct visibility visibility,
-                                    struct pyr_error *reterr)
+static enum pyr_err declare_columns(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
     sqlite3 *db = vtab->catalog->db;
     sqlite3_str *schema = sqlite3_str_new(NULL);
@@ -387,8 +377,8 @@ static enum pyr_err declare_columns(struct sql_vtab *vtab,
         const struct sql_column *column = &vtab->columns[index];
         int after_key = index - vtab->source->key_column;
         const char *type = column->path || after_key == 1 ? "BLOB" : after_key ? "INTEGER" : "TEXT";
-        bool is_hidden = column->path     ? visibility.hides_fields
-                         : after_key == 1 ? !visibility.shows_value
+        bool is_hidden = column->path     ? vtab->hides_fields
+                         : after_key == 1 ? !vtab->shows_value
                                           : after_key > 1;
         sqlite3_str_appendf(schema, "\"%w\" %s%s, ", column->name, type,
                             is_hidden ? " HIDDEN" : "");
@@ -458,7 +448,6 @@ static enum pyr_err define_columns(struct sql_vtab *vtab,
                                    int count,
                                    struct pyr_error *reterr)
 {
-    struct visibility visibility = {.shows_value = false};
     struct pyr_kv_info info = {.index_count = 0};
     enum pyr_err err = PYR_OK;
 
@@ -483,9 +472,9 @@ static enum pyr_err define_columns(struct sql_vtab *vtab,
         }
     }
     if (err == PYR_OK && count == 0) {
-        err = discover_fields(vtab, &visibility, reterr);
+        err = discover_fields(vtab, reterr);
     }
-    return err == PYR_OK ? declare_columns(vtab, visibility, reterr) : err;
+    return err == PYR_OK ? declare_columns(vtab, reterr) : err;
 }
 
 /* @words are the names of the module, the database and the table, followed by the arguments. */
@@ -565,9 +554,8 @@ bool sql_plan_add_column(struct sql_plan *plan, sqlite3_index_info *info, int co
 static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
 {
     struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
-    struct sql_plan plan;
+    struct sql_plan plan = vtab->source->plan(vtab, info);
 
-    vtab->source->plan(vtab, info, &plan);
     if ((plan.is_sorted || info->nOrderBy == 0) &&
         fill_slot(&plan, info, SQL_LIMIT, -1, SQLITE_INDEX_CONSTRAINT_LIMIT)) {
         (void)fill_slot(&plan, info, SQL_OFFSET, -1, SQLITE_INDEX_CONSTRAINT_OFFSET);

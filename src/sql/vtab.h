@@ -115,6 +115,8 @@ struct sql_vtab {
     uint32_t definition_crc;    /* Covers the topic's ID and its indexes. */
     bool is_compacted;
     int cursor_count;
+    bool shows_value;  /* `SELECT *` includes the value, because the fields do not cover it. */
+    bool hides_fields; /* `SELECT *` leaves out the fields, because some values are not JSON. */
     int column_count;
     struct sql_column columns[SQL_COLUMNS_MAX];
 };
@@ -142,7 +144,7 @@ struct sql_source {
     const char *primary_key;
     size_t state_bytes;
     /* Choose the cheapest plan for the constraints in @info. */
-    void (*plan)(struct sql_vtab *vtab, sqlite3_index_info *info, struct sql_plan *ret_plan);
+    struct sql_plan (*plan)(struct sql_vtab *vtab, sqlite3_index_info *info);
     /* Start the cursor's plan, whose values are valid only during this call. */
     enum pyr_err (*start)(struct sql_cursor *cursor, struct pyr_error *reterr);
     /* Move to the first or next row, or set is_end. */

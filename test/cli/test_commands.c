@@ -3,7 +3,7 @@
  * Runs the cluster commands against one real node. Their behavior
  * during node failures is tested in cluster/test_failover.py.
  *
- * With cluster/test_kv_cli.py, covers cli/data/kv.c and cli/data/kv_stream.c.
+ * With cluster/test_kv_cli.py, covers cli/data/kv.c.
  * With cluster/test_doctor.py, covers admin/doctor.c, cli/cluster/doctor.c and
  * cli/cluster/bundle.c.
  *

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the `pyralog kv` commands against a real node, and tables with Kafka clients.
 
-Covers cli/data/kv.c and cli/data/kv_stream.c.
+Covers cli/data/kv.c.
 """
 import json
 import re

@@ -1,77 +1,173 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/data/kv.h"
-
+/*
+ * The `pyralog kv` commands, which read and write served tables through the public API.
+ */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "admin/describe.h"
 #include "admin/format.h"
+#include "base/endian.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
+#include "cli/common/connect.h"
+#include "cli/common/interrupt.h"
+#include "cli/common/terminal.h"
 #include "cli/common/topic_print.h"
+#include "cli/data/produce_input.h"
 #include "client/api.h"
+#include "protocol/http/body.h"
 #include "protocol/http/records.h"
+#include "protocol/http/tables.h"
+#include "record/iterator.h"
+
+enum {
+    BAR_COLUMNS = 20,
+    PROGRESS_MS = 200,
+    WATCH_WAIT_MS = 100, /* A watch notices a signal within this time. */
+    /* Batches are small because a node reads a whole batch from disk to get one evicted value. */
+    IMPORT_BATCH_BYTES = 16 * 1024,
+    IMPORT_READ_BYTES = 1024 * 1024,
+};
+
+/* JSON escapes a byte with up to six characters. */
+#define IMPORT_LINE_BYTES_MAX (6 * (size_t)BATCH_BYTES_MAX)
+
+/* The options of all kv commands; each command accepts some of them. */
+struct kv_options {
+    struct connect_options reach;
+    int64_t level;
+    int64_t ttl_ns;
+    int64_t if_version; /* -1 if the option is not given. */
+    int64_t min_version;
+    int64_t amount;
+    int64_t limit;
+    const char *prefix;
+    const char *first;
+    const char *end;
+    const char *index;
+    const char *from;
+    const char *key_field;
+    bool if_absent;
+    bool is_counter;
+    bool is_backward;
+    bool is_keys_only;
+};
+
+/* A running kv command. */
+struct kv_cli {
+    struct kv_options options;
+    const char *name;            /* The table. */
+    const char *const *operands; /* The operands after the table's name. */
+    size_t operand_count;
+    struct interrupt interrupt;
+    struct pyr_client *client;
+    struct pyr_kv *kv;
+    struct pyr_kv_reader *reader;
+};
 
 typedef enum pyr_err kv_action(struct kv_cli *cli, struct pyr_error *reterr);
 
 /* -- Reading -- */
 
-static enum pyr_err describe_partitions(struct kv_cli *cli,
-                                        uint32_t count,
-                                        struct pyr_error *reterr)
+static struct pyr_kv_key key_of(const char *text)
 {
-    for (uint32_t number = 0; number < count; number++) {
-        struct pyr_kv_stat stat;
-        enum pyr_err err = pyr_kv_partition_stat(cli->kv, number, &stat, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
-        if (cli->options.reach.is_json) {
-            (void)printf(number == 0 ? ",\"partitions\":[" : ",");
-            table_put_stat(stdout, number, &stat);
-            continue;
-        }
-        if (number == 0) {
-            (void)printf("\n%9s %14s %11s %13s %14s\n", "PARTITION", "KEYS", "MEMORY",
-                         "MEMORY LIMIT", "NEXT VERSION");
-        }
-        (void)printf("%9" PRIu32 " %14s %11s %13s %14" PRId64 "\n", number,
-                     format_count(stat.keys).text, format_bytes(stat.bytes).text,
-                     format_bytes(stat.bytes_max).text, stat.version_end);
+    return (struct pyr_kv_key){text, text ? strlen(text) : 0};
+}
+
+static struct pyr_kv_range range_of(const struct kv_options *options)
+{
+    return (struct pyr_kv_range){.prefix = key_of(options->prefix),
+                                 .first = key_of(options->first),
+                                 .end = key_of(options->end),
+                                 .index = options->index,
+                                 .is_backward = options->is_backward,
+                                 .is_keys_only = options->is_keys_only};
+}
+
+static enum pyr_err print_value(const struct kv_cli *cli,
+                                const struct pyr_kv_entry *entry,
+                                struct pyr_error *reterr)
+{
+    if (!cli->options.is_counter) {
+        (void)fwrite(entry->value, 1, entry->value_bytes, stdout);
+    } else if (entry->value_bytes == sizeof(int64_t)) {
+        (void)printf("%" PRId64, (int64_t)get_be64(entry->value));
+    } else {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the value of key '%.*s' has %zu bytes, but a counter has 8",
+                       (int)entry->key_bytes, (const char *)entry->key, entry->value_bytes);
     }
-    (void)fputs(cli->options.reach.is_json ? "]}\n" : "", stdout);
+    (void)putchar('\n');
     return PYR_OK;
+}
+
+/* Print @entry as a line. It is a deletion if its value is NULL, and an event if its key is. */
+static enum pyr_err print_entry(const struct kv_cli *cli,
+                                const struct pyr_kv_entry *entry,
+                                uint32_t partition,
+                                struct pyr_error *reterr)
+{
+    if (cli->options.reach.is_json) {
+        table_put_entry(stdout, entry, partition, !cli->options.is_keys_only);
+        (void)putchar('\n');
+        return PYR_OK;
+    }
+    if (entry->key) {
+        (void)fwrite(entry->key, 1, entry->key_bytes, stdout);
+    }
+    bool has_value = entry->value && !cli->options.is_keys_only;
+    (void)putchar(has_value ? '\t' : '\n');
+    return has_value ? print_value(cli, entry, reterr) : PYR_OK;
 }
 
 static enum pyr_err describe_table(struct kv_cli *cli, struct pyr_error *reterr)
 {
+    bool is_json = cli->options.reach.is_json;
+    uint32_t count = 0;
     struct client_call call;
     enum pyr_err err = api_fetch_metadata(cli->client, cli->name, &call, reterr);
     if (err == PYR_OK) {
         const struct wire_topic *topic = call.response.as.metadata_response.topics;
-        if (cli->options.reach.is_json) {
+        count = topic->partition_count;
+        if (is_json) {
             topic_put_json(stdout, topic);
         } else {
             topic_put_text(topic);
+            (void)printf("\n%9s %14s %11s %13s %14s\n", "PARTITION", "KEYS", "MEMORY",
+                         "MEMORY LIMIT", "NEXT VERSION");
         }
-        err = describe_partitions(cli, topic->partition_count, reterr);
     }
     client_call_release(cli->client->client, &call);
+    for (uint32_t number = 0; number < count && err == PYR_OK; number++) {
+        struct pyr_kv_stat stat;
+        err = pyr_kv_partition_stat(cli->kv, number, &stat, reterr);
+        if (err == PYR_OK && is_json) {
+            (void)printf(number == 0 ? ",\"partitions\":[" : ",");
+            table_put_stat(stdout, number, &stat);
+        } else if (err == PYR_OK) {
+            (void)printf("%9" PRIu32 " %14s %11s %13s %14" PRId64 "\n", number,
+                         format_count(stat.keys).text, format_bytes(stat.bytes).text,
+                         format_bytes(stat.bytes_max).text, stat.version_end);
+        }
+    }
+    (void)fputs(err == PYR_OK && is_json ? "]}\n" : "", stdout);
     return err;
 }
 
 static enum pyr_err get_keys(struct kv_cli *cli, struct pyr_error *reterr)
 {
-    struct pyr_kv_key keys[ARGS_OPERANDS_MAX];
+    struct pyr_kv_key keys[ARGS_OPERANDS_MAX] = {0};
     struct pyr_kv_entry entries[ARGS_OPERANDS_MAX];
     const char *missing = NULL;
 
     for (size_t index = 0; index < cli->operand_count; index++) {
-        keys[index] = (struct pyr_kv_key){cli->operands[index], strlen(cli->operands[index])};
+        keys[index] = key_of(cli->operands[index]);
     }
-    const char *first = cli->operands[0];
-    const struct pyr_receipt write = {.partition = pyr_kv_partition(cli->kv, first, strlen(first)),
+    const struct pyr_receipt write = {.partition =
+                                          pyr_kv_partition(cli->kv, keys[0].data, keys[0].bytes),
                                       .offset_end = cli->options.min_version + 1};
     const struct pyr_kv_read_options read = {(enum pyr_level)cli->options.level, &write, 1, NULL};
     pyr_kv_reader_set_options(cli->reader, &read);
@@ -80,25 +176,16 @@ static enum pyr_err get_keys(struct kv_cli *cli, struct pyr_error *reterr)
         const struct pyr_kv_entry *entry = &entries[index];
         if (!entry->value) {
             missing = missing ? missing : cli->operands[index];
-        } else if (cli->options.reach.is_json) {
-            table_put_entry(stdout, entry, pyr_kv_partition(cli->kv, entry->key, entry->key_bytes),
-                            true);
-            (void)putchar('\n');
+        } else if (cli->operand_count == 1 && !cli->options.reach.is_json) {
+            err = print_value(cli, entry, reterr);
         } else {
-            (void)printf("%s%s", cli->operand_count > 1 ? cli->operands[index] : "",
-                         cli->operand_count > 1 ? "\t" : "");
-            err = kv_cli_print_value(cli, entry, reterr);
+            err = print_entry(cli, entry, pyr_kv_partition(cli->kv, entry->key, entry->key_bytes),
+                              reterr);
         }
     }
     return err == PYR_OK && missing
                ? err_set(reterr, PYR_ERR_NOT_FOUND, "key '%s' does not exist", missing)
                : err;
-}
-
-static enum pyr_err export_table(struct kv_cli *cli, struct pyr_error *reterr)
-{
-    cli->options.reach.is_json = true;
-    return kv_cli_scan(cli, reterr);
 }
 
 /* -- Writing -- */
@@ -109,7 +196,7 @@ static enum pyr_err write_changes(struct kv_cli *cli,
                                   size_t count,
                                   struct pyr_error *reterr)
 {
-    const struct kv_cli_options *options = &cli->options;
+    const struct kv_options *options = &cli->options;
     struct pyr_receipt receipt;
 
     if (options->if_version >= 0 && count > 1) {
@@ -215,6 +302,225 @@ static enum pyr_err increment_counter(struct kv_cli *cli, struct pyr_error *rete
     return err;
 }
 
+/* -- Scan and export -- */
+
+static enum pyr_err scan_table(struct kv_cli *cli, struct pyr_error *reterr)
+{
+    struct pyr_kv_range range = range_of(&cli->options);
+    struct pyr_kv_entry entry;
+    bool shows_progress =
+        terminal_can_redraw(stderr) && !isatty(STDOUT_FILENO) && cli->options.limit == 0;
+    uint64_t due_ns = io_now_mono_ns(cli->client->io) + NS_PER_S;
+    uint64_t total = 0;
+    uint64_t count = 0;
+
+    range.limit = (uint64_t)cli->options.limit;
+    enum pyr_err err =
+        shows_progress ? pyr_kv_estimate(cli->reader, &range, &total, reterr) : PYR_OK;
+    err = err ? err : pyr_kv_scan(cli->reader, &range, reterr);
+    while (err == PYR_OK && !ferror(stdout) && pyr_kv_next(cli->reader, &entry)) {
+        err =
+            print_entry(cli, &entry, pyr_kv_partition(cli->kv, entry.key, entry.key_bytes), reterr);
+        total += ++count > total;
+        if (shows_progress && io_now_mono_ns(cli->client->io) >= due_ns) {
+            due_ns = io_now_mono_ns(cli->client->io) + PROGRESS_MS * NS_PER_MS;
+            (void)fprintf(stderr, "\r%s of about %s keys [%-*s]\x1b[K", format_count(count).text,
+                          format_count(total).text, BAR_COLUMNS,
+                          format_bar((double)count, (double)total, BAR_COLUMNS).text);
+        }
+    }
+    (void)fputs(shows_progress ? "\r\x1b[K" : "", stderr);
+    return err == PYR_OK ? pyr_kv_scan_error(cli->reader, reterr) : err;
+}
+
+static enum pyr_err export_table(struct kv_cli *cli, struct pyr_error *reterr)
+{
+    cli->options.reach.is_json = true;
+    return scan_table(cli, reterr);
+}
+
+/* -- Watch -- */
+
+static enum pyr_err watch_table(struct kv_cli *cli, struct pyr_error *reterr)
+{
+    const struct pyr_kv_range range = range_of(&cli->options);
+    struct pyr_kv_info info;
+    struct pyr_kv_watch *watch = NULL;
+    struct pyr_record change;
+    int64_t left = cli->options.limit > 0 ? cli->options.limit : INT64_MAX;
+
+    pyr_kv_describe(cli->kv, &info);
+    enum pyr_err err = http_table_watch_open(cli->kv, &range, cli->options.from, &watch, reterr);
+    while (err == PYR_OK && left > 0 && fflush(stdout) == 0 &&
+           !interrupt_is_requested(&cli->interrupt)) {
+        err = pyr_kv_watch_next(watch, WATCH_WAIT_MS, &change, reterr);
+        if (err == PYR_OK) {
+            const struct pyr_kv_entry entry = {change.key, change.key_bytes, change.value,
+                                               change.value_bytes, change.offset};
+            const char *kind = !change.key ? "event" : change.value ? "put\t" : "del\t";
+            (void)fputs(cli->options.reach.is_json ? "" : kind, stdout);
+            err = print_entry(cli, &entry, pyr_kv_watch_partition(watch), reterr);
+            left--;
+        } else if (err == PYR_ERR_TIMEOUT) {
+            err = PYR_OK;
+        }
+    }
+    /* After a failed write, the position would be past a change that was not printed. */
+    if (err == PYR_OK && fflush(stdout) == 0 && !ferror(stdout)) {
+        const int64_t *versions = pyr_kv_watch_position(watch);
+        for (uint32_t index = 0; index < info.partitions; index++) {
+            (void)fprintf(stderr, "%s%" PRId64, index == 0 ? "to continue, use --from=" : ",",
+                          versions[index]);
+        }
+        (void)fputc('\n', stderr);
+    }
+    pyr_kv_watch_close(watch);
+    return err;
+}
+
+/* -- Import -- */
+
+struct import {
+    const struct kv_options *options;
+    struct pyr_producer *producer;
+    struct input input;
+    struct formatted ttl; /* The value of the TTL header; empty for none. */
+    uint64_t lines;
+    uint64_t records;
+};
+
+/* Produce the record for @line, which was parsed into @object. Stores any problem in @error. */
+static void import_object(struct import *import,
+                          struct bytes line,
+                          cJSON *object,
+                          struct pyr_error *error)
+{
+    const char *key_field = import->options->key_field;
+    const char *name = key_field ? key_field : "key";
+    struct formatted number;
+    struct bytes key = {0};
+    if (cJSON_IsNumber(cJSON_GetObjectItemCaseSensitive(object, name))) {
+        const struct parse_range exact = {1 - BODY_NATURAL.max, BODY_NATURAL.max - 1};
+        (void)snprintf(number.text, sizeof number.text, "%" PRId64,
+                       body_take_int(object, name, exact, error));
+        key = bytes_of_text(number.text);
+    } else {
+        key = body_take_bytes(object, name, error);
+    }
+    bool has_value = key_field || cJSON_GetObjectItemCaseSensitive(object, "value");
+    struct bytes value = key_field ? line : body_take_bytes(object, "value", error);
+    const struct pyr_header ttl = {RECORD_TTL_HEADER, strlen(RECORD_TTL_HEADER), import->ttl.text,
+                                   strlen(import->ttl.text)};
+    const struct pyr_record record = {.key = key.data,
+                                      .key_bytes = key.count,
+                                      .value = value.data,
+                                      .value_bytes = value.count,
+                                      .headers = &ttl,
+                                      .header_count = ttl.value_bytes > 0 && value.data};
+    if (error->code != PYR_OK) {
+        return;
+    }
+    if (!key.data || !has_value) {
+        (void)err_set(error, PYR_ERR_INVALID, "the object has no field '%s'%s",
+                      key.data ? "value" : name,
+                      key_field ? "" : "; to import whole objects, use --key-field");
+    } else if (key.count > KV_KEY_BYTES_MAX) {
+        (void)err_set(error, PYR_ERR_TOO_LARGE, "the key has %zu bytes, but the limit is %zu",
+                      key.count, KV_KEY_BYTES_MAX);
+    } else {
+        error->code =
+            pyr_producer_start(import->producer, PYR_PARTITION_ANY, &record, NULL, NULL, error);
+        import->records++;
+    }
+}
+
+static enum pyr_err import_line(struct import *import, struct bytes line, struct pyr_error *reterr)
+{
+    cJSON *object = NULL;
+
+    import->lines++;
+    line.count -= line.count > 0 && line.data[line.count - 1] == '\r';
+    reterr->code = line.count > 0 ? body_parse_text("the line", line, &object, reterr) : PYR_OK;
+    if (object) {
+        import_object(import, line, object, reterr);
+        cJSON_Delete(object);
+    }
+    if (reterr->code != PYR_OK) {
+        err_wrap(reterr, "stopped at line %" PRIu64, import->lines);
+    }
+    return reterr->code;
+}
+
+/* Import all lines. @buffer has space for the longest line and one more read. */
+static enum pyr_err import_lines(struct import *import, uint8_t *buffer, struct pyr_error *reterr)
+{
+    size_t held = 0;
+    enum pyr_err err = PYR_OK;
+    while (err == PYR_OK && !input_is_over(&import->input)) {
+        size_t file = import->input.file;
+        size_t count = 0;
+        err = input_read(&import->input, (struct bytes_mut){buffer + held, IMPORT_READ_BYTES},
+                         &count, reterr);
+        if (import->input.file != file && held > 0) { /* The last line has no newline. */
+            buffer[held + count++] = '\n';
+        }
+        uint8_t *line = buffer;
+        uint8_t *last = buffer + held + count;
+        for (uint8_t *end = memchr(buffer + held, '\n', count); end && err == PYR_OK;
+             end = memchr(line, '\n', (size_t)(last - line))) {
+            err = import_line(import, (struct bytes){line, (size_t)(end - line)}, reterr);
+            line = end + 1;
+        }
+        held = (size_t)(last - line);
+        memmove(buffer, line, held);
+        if (err == PYR_OK && held > IMPORT_LINE_BYTES_MAX) {
+            err = err_set(reterr, PYR_ERR_TOO_LARGE, "line %" PRIu64 " is longer than %s",
+                          import->lines + 1, format_bytes(IMPORT_LINE_BYTES_MAX).text);
+        }
+        input_show_progress(&import->input, import->lines);
+    }
+    if (err == PYR_OK && import->input.file < import->input.file_count) {
+        return err_set(reterr, PYR_ERR_CLOSED, "interrupted after line %" PRIu64, import->lines);
+    }
+    return err;
+}
+
+static enum pyr_err import_files(struct kv_cli *cli, struct pyr_error *reterr)
+{
+    struct import import = {.options = &cli->options};
+    struct pyr_producer_options options;
+    pyr_producer_options_init(&options);
+    options.batch_bytes = IMPORT_BATCH_BYTES;
+    if (cli->options.ttl_ns > 0) {
+        (void)snprintf(import.ttl.text, sizeof import.ttl.text, "%" PRId64,
+                       cli->options.ttl_ns / (int64_t)NS_PER_MS);
+    }
+    enum pyr_err err = input_open(cli->client->io, &cli->interrupt, cli->operands,
+                                  cli->operand_count, &import.input, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    uint8_t *buffer = malloc(IMPORT_LINE_BYTES_MAX + IMPORT_READ_BYTES);
+    err = buffer ? pyr_producer_open(cli->client, cli->name, &options, &import.producer, reterr)
+                 : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the input buffer");
+    if (buffer && err == PYR_OK) {
+        struct pyr_error lost;
+        err = import_lines(&import, buffer, reterr);
+        if (pyr_producer_flush(import.producer, &lost) != PYR_OK) {
+            err = err_set(reterr, lost.code, "some lines were not imported: %s", lost.message);
+        }
+        pyr_producer_close(import.producer);
+    }
+    free(buffer);
+    input_close(&import.input);
+    if (err == PYR_OK && cli->options.reach.is_json) {
+        (void)printf("{\"records\":%" PRIu64 "}\n", import.records);
+    } else if (err == PYR_OK) {
+        (void)printf("imported %s\n", plural(import.records, "record").text);
+    }
+    return err;
+}
+
 /* -- Running a command -- */
 
 static enum pyr_err run_on_table(struct kv_cli *cli, kv_action *action, struct pyr_error *reterr)
@@ -254,7 +560,7 @@ static int kv_run(const struct args_command *command, int argc, char **argv, kv_
     cli.operands = found.operands + 1;
     cli.operand_count = found.operand_count - 1;
 
-    bool handles_signals = action == kv_cli_watch || action == kv_cli_import;
+    bool handles_signals = action == watch_table || action == import_files;
     if (handles_signals &&
         interrupt_begin(&cli.interrupt, "pyralog: kv: stopped immediately\n", &error) != PYR_OK) {
         return args_fail(command, &error);
@@ -272,7 +578,7 @@ static const char *const levels[] =
     {[PYR_LEVEL_LEADER] = "leader", [PYR_LEVEL_LOCAL] = "local", [PYR_LEVEL_QUORUM] = "quorum"};
 
 /* clang-format off */
-#define FIELD(name) .field = offsetof(struct kv_cli_options, name)
+#define FIELD(name) .field = offsetof(struct kv_options, name)
 #define TEXT_ROW(option, placeholder, member, about)                                              \
     {.name = (option), .value = (placeholder), .kind = ARGS_TEXT, FIELD(member), .help = (about)}
 #define FLAG_ROW(option, member, about)                                                           \
@@ -293,7 +599,7 @@ static const char *const levels[] =
     TEXT_ROW("prefix", "TEXT", prefix, "only keys that start with this text"),                    \
     TEXT_ROW("first", "KEY", first, "only this key and later ones"),                              \
     TEXT_ROW("end", "KEY", end, "only keys before this one")
-#define SERVER_ROWS(json_help) CONNECT_ROWS(offsetof(struct kv_cli_options, reach), json_help)
+#define SERVER_ROWS(json_help) CONNECT_ROWS(offsetof(struct kv_options, reach), json_help)
 #define LINES(...) (const char *const[]){__VA_ARGS__, NULL}
 
 /* Define `pyralog kv @verb`, which has the options in <verb>_rows and runs @action. */
@@ -379,7 +685,7 @@ static const struct args_option scan_rows[] = {
     NUMBER_ROW("limit", limit, 1, "stop after N keys"),
     FLAG_ROW("keys-only", is_keys_only, "do not read or print the values"),
     LEVEL_ROW, COUNTER_ROW, SERVER_ROWS("print one JSON object per key, with its version")};
-KV_COMMAND(scan, kv_cli_scan, "TABLE", 1, 1,
+KV_COMMAND(scan, scan_table, "TABLE", 1, 1,
     .summary = "print keys and values in order",
     .usage = LINES("pyralog kv scan [options] TABLE"),
     .about = LINES("Prints a line with the key, a tab and the value for each key, in byte order."),
@@ -393,7 +699,7 @@ static const struct args_option watch_rows[] = {
              "partition"},
     NUMBER_ROW("limit", limit, 1, "stop after N changes"),
     LEVEL_ROW, COUNTER_ROW, SERVER_ROWS("print one JSON object per change")};
-KV_COMMAND(watch, kv_cli_watch, "TABLE", 1, 1,
+KV_COMMAND(watch, watch_table, "TABLE", 1, 1,
     .summary = "print a table's changes as they happen",
     .usage = LINES("pyralog kv watch [options] TABLE"),
     .about = LINES("Prints a line for each change, with put or del, the key and the value,",
@@ -406,7 +712,7 @@ static const struct args_option import_rows[] = {
     TEXT_ROW("key-field", "NAME", key_field,
              "store each whole line as a value, under the key in this top-level field"),
     TTL_ROW, SERVER_ROWS("print one JSON object")};
-KV_COMMAND(import, kv_cli_import, "TABLE", 1, ARGS_OPERANDS_MAX,
+KV_COMMAND(import, import_files, "TABLE", 1, ARGS_OPERANDS_MAX,
     .summary = "load keys and values from JSON lines",
     .usage = LINES("pyralog kv import [options] TABLE [FILE...]"),
     .about = LINES("Reads one JSON object per line from the files or the standard input, with the",

@@ -38,7 +38,6 @@ struct shell {
     bool is_interactive;
     sigset_t interrupt;   /* SIGINT, which an interactive shell blocks while a statement runs. */
     uint64_t progress_ns; /* When to draw the progress bar next. */
-    bool shows_progress;
 };
 
 /* -- Output -- */
@@ -179,7 +178,6 @@ static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
     }
     shell->progress_ns = now_ns + PROGRESS_MS * NS_PER_MS;
     if (terminal_can_redraw(stderr)) {
-        shell->shows_progress = true;
         (void)fprintf(stderr, "\r\x1b[K%s of about %s rows %s", format_count(rows).text,
                       format_count(rows_estimated).text,
                       format_bar((double)rows, (double)rows_estimated, 30).text);
@@ -221,17 +219,13 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     shell->progress_ns = start_ns + PROGRESS_MS * NS_PER_MS;
     (void)pthread_sigmask(SIG_BLOCK, &shell->interrupt, NULL);
     enum pyr_err err = pyr_sql_prepare(shell->sql, text, &statement, reterr);
-    if (err == PYR_OK) {
-        err = pyr_sql_execute(statement, parameters, given->count, &result, reterr);
-    }
+    err = err ? err : pyr_sql_execute(statement, parameters, given->count, &result, reterr);
     (void)sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0});
     (void)pthread_sigmask(SIG_UNBLOCK, &shell->interrupt, NULL);
     uint64_t duration_ns = io_now_mono_ns(shell->client->io) - start_ns;
-    (void)fputs(shell->shows_progress ? "\r\x1b[K" : "", stderr);
-    shell->shows_progress = false;
-    if (err == PYR_OK) {
-        err = put_result(&result, (enum format)shell->options.format, reterr);
-    }
+    (void)fputs(terminal_can_redraw(stderr) ? "\r\x1b[K" : "",
+                stderr); /* Erase the progress bar. */
+    err = err ? err : put_result(&result, (enum format)shell->options.format, reterr);
     if (err == PYR_OK && shell->is_interactive && result.column_count > 0) {
         (void)printf("(%s in %s%s)\n", plural(result.row_count, "row").text,
                      format_duration(duration_ns).text, result.is_cached ? ", cached" : "");
@@ -382,9 +376,7 @@ static int sql_run(const struct args_command *command, int argc, char **argv)
     connect_close(&session);
     enum pyr_err err =
         pyr_client_open(shell.options.reach.addresses, &options, &shell.client, &error);
-    if (err == PYR_OK) {
-        err = run_shell(&shell, found.operand_count > 0 ? found.operands[0] : NULL, &error);
-    }
+    err = err ? err : run_shell(&shell, found.operand_count > 0 ? found.operands[0] : NULL, &error);
     pyr_client_close(shell.client);
     return err == PYR_OK ? 0 : args_fail(command, &error);
 }
