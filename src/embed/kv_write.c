@@ -23,7 +23,7 @@ static enum pyr_err check_read_set(struct kv_engine *engine,
     for (size_t index = 0; index < reads->range_count && err == PYR_OK; index++) {
         const struct wire_table_seen_range *seen = &reads->ranges[index];
         const struct kv_seen_range range = {seen->first, seen->end, seen->key_count,
-                                            seen->version_end};
+                                            seen->version_end, NULL};
         err = kv_engine_check_range(engine, &range, reterr);
     }
     return err;

@@ -62,10 +62,11 @@ struct kv_engine {
 
 /* A range of keys that a transaction has read. */
 struct kv_seen_range {
-    struct bytes first;  /* Inclusive lower bound. */
-    struct bytes end;    /* Exclusive upper bound; unbounded if empty. */
-    uint64_t key_count;  /* Number of keys found, not counting the transaction's own writes. */
-    int64_t version_end; /* Every part of the range was read at this version or a later one. */
+    struct bytes first;   /* Inclusive lower bound. */
+    struct bytes end;     /* Exclusive upper bound; unbounded if empty. */
+    uint64_t key_count;   /* Number of keys found, not counting the transaction's own writes. */
+    int64_t version_end;  /* Every part of the range was read at this version or a later one. */
+    uint64_t *skips_left; /* If not NULL, counts down the dead keys that the check may visit. */
 };
 
 /* A scan in progress. Zero it before its first use. Only the engine changes the fields. */
@@ -122,7 +123,7 @@ MUST_CHECK enum pyr_err kv_engine_check_key(struct kv_engine *engine,
                                             struct pyr_error *reterr);
 
 /** Like kv_engine_check_key, for a range of an ordered table. Visits at most one live key more than
- * @seen->key_count, so a host can bound the work by limiting that count. */
+ * @seen->key_count, so a host can bound the work by limiting that count and @seen->skips_left. */
 MUST_CHECK enum pyr_err kv_engine_check_range(struct kv_engine *engine,
                                               const struct kv_seen_range *seen,
                                               struct pyr_error *reterr);
@@ -227,7 +228,8 @@ void kv_bounds_apply_prefix(struct bytes *first,
                             uint8_t *out);
 
 /** Return the next published entry of the table, or NULL at the end. The entry is valid until the
- * next call. Any thread may call this. */
+ * next call. The result is also NULL once the scan has used up its slot's skips_left, but the scan
+ * then stays active and has a position. Any thread may call this. */
 const struct kv_entry *kv_scan_next(struct kv_scan *scan);
 
 /** Return the position of the entry that kv_scan_next just returned, for use as `after`. It is

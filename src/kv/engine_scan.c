@@ -107,6 +107,7 @@ static enum pyr_err pin_index(struct kv_scan *scan, struct pyr_error *reterr)
     if (!scan->index_slot) {
         return err_set(reterr, PYR_ERR_BUSY, "the index has reached its maximum number of readers");
     }
+    scan->index_slot->skips_left = scan->slot->skips_left;
     scan->has_pinned = scan->slot->limit == KV_NOT_PINNED;
     if (scan->has_pinned) {
         (void)kv_table_pin(scan->engine->table, scan->slot);
@@ -208,13 +209,17 @@ const struct kv_entry *kv_scan_next(struct kv_scan *scan)
                 ? kv_table_step(table_of(scan), slot_of(scan), &scan->cursor, scan->is_backward)
                 : seek_first(scan);
         scan->has_started = true;
-        scan->is_active =
-            entry && (scan->is_backward ? kv_compare(kv_entry_key(entry), scan->first) >= 0
-                                        : is_below_end(scan, kv_entry_key(entry)));
+        const struct kv_entry *at = scan->cursor.entry;
+        scan->is_active = at && (scan->is_backward ? kv_compare(kv_entry_key(at), scan->first) >= 0
+                                                   : is_below_end(scan, kv_entry_key(at)));
         found = scan->is_active ? entry : NULL;
         if (found && scan->index) { /* The lookup finds nothing if the value has expired. */
             found = kv_table_get(scan->engine->table, scan->slot, kv_secondary_primary_key(entry));
         }
+        if (!found && slot_of(scan)->skips_left == 0) {
+            break;
+        }
+        slot_of(scan)->skips_left -= !found;
     }
     return found;
 }

@@ -209,6 +209,11 @@ enum pyr_err kv_engine_check_range(struct kv_engine *engine,
         if (kv_entry_version(cursor.entry) >= seen->version_end) {
             return fail_conflict(kv_entry_key(cursor.entry), live, reterr);
         }
+        if (!live && seen->skips_left && (*seen->skips_left)-- == 0) {
+            return err_set(reterr, PYR_ERR_CONDITION,
+                           "the ranges that the transaction read have too many expired keys that "
+                           "have yet to be deleted; retry");
+        }
         count += live != NULL;
         kv_order_step(&engine->table->order, &cursor, false);
     }

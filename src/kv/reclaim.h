@@ -53,6 +53,7 @@ struct kv_reader_slot {
     /* Reclamation epoch of the reader's last lookup, or KV_EPOCH_UNUSED or KV_EPOCH_IDLE. */
     _Alignas(KV_CACHE_LINE) _Atomic uint64_t epoch;
     int64_t limit; /* A snapshot reader sees only writes below this log offset; see kv/table.h. */
+    uint64_t skips_left; /* How many more invisible keys scans may skip; see kv_table_seek. */
     /* Cache lookups by outcome. They are not reset when a new reader reuses this struct. */
     _Atomic uint64_t lookups[USAGE_OUTCOME_EXPIRED + 1];
 };

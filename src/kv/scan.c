@@ -11,6 +11,7 @@
  * Only writes below log offset @limit count. A key is skipped if it has no such write, or if the
  * latest one is a tombstone or has expired. */
 static const struct kv_entry *skip_to_visible(const struct kv_table *table,
+                                              struct kv_reader_slot *slot,
                                               int64_t limit,
                                               struct kv_cursor *cursor,
                                               bool is_backward)
@@ -18,7 +19,11 @@ static const struct kv_entry *skip_to_visible(const struct kv_table *table,
     const struct kv_entry *visible = NULL;
     while (cursor->entry && !visible) {
         visible = kv_table_visible_version(table, cursor->entry, limit);
+        if (!visible && slot->skips_left == 0) {
+            break;
+        }
         if (!visible) {
+            slot->skips_left--;
             kv_order_step(&table->order, cursor, is_backward);
         }
     }
@@ -36,7 +41,7 @@ const struct kv_entry *kv_table_seek(const struct kv_table *table,
     int64_t limit = kv_table_limit(table, slot);
     kv_order_seek(&table->order, key, mode, ret_cursor);
     const struct kv_entry *entry =
-        skip_to_visible(table, limit, ret_cursor, mode == KV_SEEK_BEFORE);
+        skip_to_visible(table, slot, limit, ret_cursor, mode == KV_SEEK_BEFORE);
     kv_epochs_read_end(slot, epoch);
     return entry;
 }
@@ -49,7 +54,7 @@ const struct kv_entry *kv_table_last(const struct kv_table *table,
     uint64_t epoch = kv_epochs_read_begin(&table->epochs, slot);
     int64_t limit = kv_table_limit(table, slot);
     kv_order_last(&table->order, ret_cursor);
-    const struct kv_entry *entry = skip_to_visible(table, limit, ret_cursor, true);
+    const struct kv_entry *entry = skip_to_visible(table, slot, limit, ret_cursor, true);
     kv_epochs_read_end(slot, epoch);
     return entry;
 }
@@ -63,7 +68,7 @@ const struct kv_entry *kv_table_step(const struct kv_table *table,
     uint64_t epoch = kv_epochs_read_begin(&table->epochs, slot);
     int64_t limit = kv_table_limit(table, slot);
     kv_order_step(&table->order, cursor, is_backward);
-    const struct kv_entry *entry = skip_to_visible(table, limit, cursor, is_backward);
+    const struct kv_entry *entry = skip_to_visible(table, slot, limit, cursor, is_backward);
     kv_epochs_read_end(slot, epoch);
     return entry;
 }

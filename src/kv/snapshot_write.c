@@ -165,10 +165,12 @@ static enum pyr_err fill_in_key_order(struct kv_snapshot_writer *writer, struct 
     kv_order_seek(order, (struct bytes){writer->last_key, writer->last_key_bytes},
                   writer->has_started ? KV_SEEK_AFTER : KV_SEEK_AT_OR_AFTER, &cursor);
     writer->has_started = true;
-    for (; cursor.entry; kv_order_step(order, &cursor, false)) {
+    /* A block also ends after many keys that add nothing to it, which bounds the time. */
+    for (size_t visited = 1; cursor.entry; visited++, kv_order_step(order, &cursor, false)) {
         const struct kv_entry *entry = version_to_write(writer, cursor.entry);
         enum pyr_err err = entry ? entry_put(writer, entry, reterr) : PYR_OK;
-        if (err != PYR_OK || writer->block_used >= writer->block_bytes) {
+        if (err != PYR_OK || writer->block_used >= writer->block_bytes ||
+            visited >= writer->block_bytes / KV_SNAPSHOT_ENTRY_BYTES) {
             writer->last_key_bytes = cursor.entry->key_bytes;
             memcpy(writer->last_key, cursor.entry->data, writer->last_key_bytes);
             return err;

@@ -618,6 +618,7 @@ struct kv_reader_slot *kv_table_add_reader(struct kv_table *table)
     struct kv_reader_slot *slot = kv_epochs_register(&table->epochs);
     if (slot) {
         slot->limit = KV_NOT_PINNED;
+        slot->skips_left = UINT64_MAX;
     }
     return slot;
 }

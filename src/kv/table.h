@@ -238,6 +238,9 @@ void kv_table_read_end(struct kv_reader_slot *slot, uint64_t epoch);
  *
  * @slot is the calling reader's state. The entry and the cursor are valid until the next call that
  * uses @slot. That call may be kv_table_step, to continue from the cursor.
+ *
+ * Each invisible key that is skipped decrements @slot->skips_left, which is unlimited unless the
+ * caller lowers it. At 0, the result is NULL, but the cursor stays on the invisible key.
  */
 const struct kv_entry *kv_table_seek(const struct kv_table *table,
                                      struct kv_reader_slot *slot,

@@ -18,6 +18,7 @@ enum {
     PAGE_BYTES_MAX = 1 << 20, /* A result ends with the entry that reaches this size. */
     /* Smaller results do not count against the fetch memory. The limit on requests bounds them. */
     CHARGED_BYTES_MIN = 4 << 10,
+    PAGE_SKIPS_MAX = 4096, /* A page ends after this many expired, deleted or uncommitted keys. */
 };
 
 ASSERT_STATIC(WIRE_TABLE_ROWS_MAX * sizeof(struct wire_table_entry) <= BROKER_ROWS_BYTES,
@@ -81,7 +82,10 @@ static void read_page(struct table_host *table, struct table_read_op *read, stru
         result->resume = args->index.count > 0 ? row->position : row->key;
         entry = kv_scan_next(scan);
     }
-    result->has_more = entry != NULL;
+    result->has_more = scan->is_active;
+    if (!entry && scan->is_active) {
+        result->resume = region_copy(region, kv_scan_position(scan));
+    }
     struct bytes page = {(const uint8_t *)rows, result->row_count * sizeof *rows};
     result->rows = (const void *)region_copy(region, page).data;
 }
@@ -107,6 +111,7 @@ static enum pyr_err read_range(struct table_host *table,
                                        .index = args->index.count > 0 ? index : NULL};
 
     string_copy(args->index, index, sizeof index);
+    table->slot->skips_left = PAGE_SKIPS_MAX;
     enum pyr_err err = kv_scan_begin(&scan, &table->engine, table->slot, &range, reterr);
     if (err == PYR_OK && args->is_estimate) {
         read->result.entries.estimate = kv_scan_estimate(&scan);

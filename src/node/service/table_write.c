@@ -33,6 +33,7 @@ static enum pyr_err check_read_set(struct kv_engine *engine,
                                    struct pyr_error *reterr)
 {
     uint64_t keys_left = SEEN_KEYS_MAX;
+    uint64_t skips_left = SEEN_KEYS_MAX;
     enum pyr_err err = PYR_OK;
 
     for (uint32_t index = 0; err == PYR_OK && index < args->seen_key_count; index++) {
@@ -42,7 +43,7 @@ static enum pyr_err check_read_set(struct kv_engine *engine,
     for (uint32_t index = 0; err == PYR_OK && index < args->seen_range_count; index++) {
         const struct wire_table_seen_range *seen = &args->seen_ranges[index];
         const struct kv_seen_range range = {seen->first, seen->end, seen->key_count,
-                                            seen->version_end};
+                                            seen->version_end, &skips_left};
         if (seen->key_count > keys_left) {
             return err_set(reterr, PYR_ERR_TOO_LARGE,
                            "a transaction on a served table may scan at most %d keys",

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "base/time_units.h"
+#include "kv/snapshot_format.h"
 #include "lib/case.h"
 #include "node/service/table_host.h"
 #include "sim/cluster/client.h"
@@ -22,7 +23,18 @@ struct world {
     struct wire_table_write next; /* The producer fields of the next write. */
     uint8_t request;
     char text[TEXT_BYTES];
+    int snapshots_ignored; /* Counts of messages in the nodes' logs. */
+    int snapshots_failed;
 };
+
+static void on_log(void *ctx, int32_t number, const char *event, const char *text)
+{
+    struct world *world = ctx;
+    (void)number;
+    (void)text;
+    world->snapshots_ignored += strcmp(event, "table_snapshot_ignored") == 0;
+    world->snapshots_failed += strcmp(event, "table_snapshot_failed") == 0;
+}
 
 static void run_ms(struct world *world, uint64_t ms)
 {
@@ -59,7 +71,17 @@ static void world_begin(struct world *world, struct wire_settings settings)
     settings.table = settings.table ? settings.table : WIRE_TABLE_ON;
     settings.cleanup_policy = PYR_CLEANUP_COMPACT;
     settings.replication_factor = NODES;
-    *world = (struct world){.cluster = cluster_sim_bootstrap(NODES, 27), .settings = settings};
+    const struct cluster_sim_options options = {.nodes = NODES,
+                                                .seed = 27,
+                                                .link_ns = NS_PER_S / 5000,
+                                                .shards = {1, 2, 3},
+                                                .on_log = on_log,
+                                                .ctx = world};
+    *world = (struct world){.cluster = cluster_sim_create(&options), .settings = settings};
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_start(world->cluster, number);
+    }
+    run_ms(world, 10000);
     create(world, ASK_TOPIC, settings);
     settle(world, 0);
     world->next = (struct wire_table_write){.log = world->log,
@@ -490,6 +512,67 @@ TEST(table_host, leader_deletes_expired_keys)
     cluster_sim_destroy(world.cluster);
 }
 
+/* Return the keys that a scan with @args finds on node @number, and count its pages. */
+static const char *scan_pages(struct world *world,
+                              int32_t number,
+                              struct wire_table_scan args,
+                              int *pages)
+{
+    static char found[TEXT_BYTES];
+    uint8_t after[TEXT_BYTES];
+    struct strbuf text = strbuf_of(found, sizeof found);
+    args.is_keys_only = true;
+    for (*pages = 1;; (*pages)++) {
+        struct wire_table_entries page = scan(world, number, args);
+        strbuf_put(&text, text_of(world, page));
+        if (!page.has_more) {
+            return found;
+        }
+        CHECK(*pages < 10 && page.resume.count > 0);
+        args.after =
+            (struct bytes){memcpy(after, page.resume.data, page.resume.count), page.resume.count};
+        args.has_after = true;
+    }
+}
+
+TEST(table_host, scan_resumes_among_expired_keys)
+{
+    static struct wire_table_change changes[RUN_KEYS];
+    static char keys[RUN_KEYS][8];
+    struct world world;
+    world_begin(&world, (struct wire_settings){.table_indexes = ask_text("v:bytes:0:1")});
+    put(&world, "a", "1");
+    put(&world, "z", "3");
+    for (int run = 0; run < 10; run++) {
+        for (int index = 0; index < RUN_KEYS; index++) {
+            (void)snprintf(keys[index], sizeof keys[index], "k%d%03d", run, index);
+            changes[index] = put_of(keys[index], "2");
+            changes[index].ttl_ms = run == 4 && index == 97 ? 0 : 3600000;
+        }
+        struct wire_message request = {.kind = WIRE_TABLE_WRITE, .as.table_write = world.next};
+        request.as.table_write.changes = changes;
+        request.as.table_write.change_count = RUN_KEYS;
+        world.next.sequence =
+            ask(&world, world.leader, request).as.table_write_response.sequence_next;
+    }
+    /* The keys expire only on a follower, so nothing deletes them. */
+    int32_t follower = (world.leader + 1) % NODES;
+    cluster_sim_step_clock(world.cluster, follower, 7200000);
+    int pages = 0;
+    for (int kind = 0; kind < 4; kind++) {
+        const struct wire_table_scan args = {.index = ask_text(kind < 2 ? "" : "v"),
+                                             .is_backward = kind % 2};
+        CHECK_TEXT(scan_pages(&world, follower, args, &pages),
+                   args.is_backward ? "z=@1k4097=@4099a=@0" : "a=@0k4097=@4099z=@1");
+        CHECK_INT(pages, 3);
+    }
+    CHECK_TEXT(
+        scan_pages(&world, follower, (struct wire_table_scan){.end = ask_text("k1")}, &pages),
+        "a=@0");
+    CHECK_INT(pages, 1);
+    cluster_sim_destroy(world.cluster);
+}
+
 TEST(table_host, versions_survive_compaction_and_restart)
 {
     char expected[TEXT_BYTES];
@@ -562,32 +645,42 @@ static int fill(struct world *world, int count)
 TEST(table_host, full_table_refuses_only_new_keys_from_producers)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB});
-    const struct batch_identity idempotent = {.producer_id = world.next.producer, .epoch = -1};
-    CHECK_INT(produce_run(&world, 0, ask_text("1"), &idempotent), PYR_OK);
-    int count = fill(&world, RUN_KEYS);
+    world_begin(&world, (struct wire_settings){.table_memory_bytes = 3 * MIB});
+    int count = fill(&world, 0);
     CHECK(count > 10 * RUN_KEYS);
 
-    /* Overwrites do not use up the headroom, and new keys do not either. */
-    for (int first = 0; first < count; first += RUN_KEYS) {
-        CHECK_INT(produce_run(&world, first, ask_text("2"), &BATCH_IDENTITY_NONE), PYR_OK);
+    /* Overwrites wait for slow followers instead of failing. They do not use up the headroom, and
+     * new keys do not either. */
+    cluster_sim_slow(world.cluster, (world.leader + 1) % NODES, 20 * NS_PER_MS);
+    cluster_sim_slow(world.cluster, (world.leader + 2) % NODES, 20 * NS_PER_MS);
+    for (int round = 0; round < 2; round++) {
+        for (int first = 0; first < count; first += RUN_KEYS) {
+            CHECK_INT(produce_run(&world, first, ask_text("2"), &BATCH_IDENTITY_NONE), PYR_OK);
+        }
+        count = fill(&world, count);
     }
-    count = fill(&world, count);
-    CHECK(kv_table_key_bytes(hosted_on(&world, world.leader)->table->engine.table) <= 2 * MIB);
-    run_ms(&world, 2000);
-    restart_all(&world);
-    for (int32_t number = 0; number < NODES; number++) {
-        struct wire_table_stat_response stat = stat_of(&world, number);
-        CHECK(stat.keys == (uint64_t)count && stat.snapshot_version > 0);
-    }
+    CHECK_INT(stat_of(&world, world.leader).keys, count);
+    CHECK(kv_table_key_bytes(hosted_on(&world, world.leader)->table->engine.table) <= 3 * MIB);
 
     /* Deletions make space. A repeated batch succeeds even if its keys would no longer fit. */
+    const struct batch_identity idempotent = {.producer_id = world.next.producer, .epoch = -1};
+    CHECK_INT(produce_run(&world, 0, ask_text("3"), &idempotent), PYR_OK);
     CHECK_INT(produce_run(&world, 0, (struct bytes){0}, &BATCH_IDENTITY_NONE), PYR_OK);
     CHECK_INT(produce_run(&world, RUN_KEYS, (struct bytes){0}, &BATCH_IDENTITY_NONE), PYR_OK);
     int end = fill(&world, count);
     CHECK(end > count);
-    CHECK_INT(produce_run(&world, 0, ask_text("1"), &idempotent), PYR_OK);
-    CHECK_INT(stat_of(&world, world.leader).keys, end - 2 * RUN_KEYS);
+    world.settings.table_memory_bytes = 2800 * KIB;
+    alter(&world);
+    CHECK_INT(produce_run(&world, 0, ask_text("3"), &BATCH_IDENTITY_NONE), PYR_ERR_TOO_LARGE);
+    CHECK_INT(produce_run(&world, 0, ask_text("3"), &idempotent), PYR_OK);
+
+    /* The snapshot of a table that is slightly above its limit can still be loaded. */
+    restart_all(&world);
+    for (int32_t number = 0; number < NODES; number++) {
+        struct wire_table_stat_response stat = stat_of(&world, number);
+        CHECK(stat.keys == (uint64_t)end - (2 * (uint64_t)RUN_KEYS) && stat.snapshot_version > 0);
+    }
+    CHECK_INT(world.snapshots_ignored, 0);
     cluster_sim_destroy(world.cluster);
 }
 
@@ -707,5 +800,170 @@ TEST(table_host, restarts_from_a_snapshot)
     }
     put_big(&world, BIG_KEYS + 100, BIG_KEYS + 105);
     get_big(&world, BIG_KEYS + 104);
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, conditions_and_transactions_need_no_evicted_value)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB,
+                                               .table_indexes = ask_text("v:bytes:0:8")});
+    CHECK_INT(apply(&world, add_of("counter", 5)).sum, 5);
+    put_big(&world, 0, BIG_KEYS);
+    const struct kv_table *keys = hosted_on(&world, world.leader)->table->engine.table;
+    int number = 0;
+    while (!kv_table_newest(keys, ask_text(big_key(number)))->is_on_disk) {
+        CHECK(++number < BIG_KEYS);
+    }
+    const char *key = big_key(number);
+    int64_t version = number + 1;
+    CHECK_INT(apply(&world, add_of("counter", 2)).sum, 7);
+    CHECK_INT(apply(&world, add_of(key, 1)).error,
+              PYR_ERR_INVALID); /* Its summary is no counter. */
+    struct wire_table_change change = put_of(key, "new value");
+    change.condition = PYR_KV_IF_ABSENT;
+    CHECK_INT(apply(&world, change).error, PYR_ERR_CONDITION);
+    change.condition = PYR_KV_IF_VERSION;
+    change.version = version + 1;
+    CHECK_INT(apply(&world, change).error, PYR_ERR_CONDITION);
+    CHECK(kv_table_newest(keys, ask_text(key))->is_on_disk);
+
+    /* A transaction that read the key and all others commits once, and then conflicts. */
+    change.version = version;
+    world.next.seen_keys = &(struct wire_table_seen_key){ask_text(key), version};
+    world.next.seen_key_count = 1;
+    world.next.seen_ranges =
+        &(struct wire_table_seen_range){.key_count = BIG_KEYS + 1, .version_end = BIG_KEYS + 2};
+    world.next.seen_range_count = 1;
+    CHECK_INT(apply(&world, change).error, PYR_OK);
+    CHECK_INT(apply(&world, put_of("other", "")).error, PYR_ERR_CONDITION);
+    CHECK_TEXT(get(&world, world.leader, WIRE_LEVEL_LEADER, key), "=new value@1502");
+
+    /* The index has lost the entry of the evicted value. */
+    const struct wire_table_scan args = {.index = ask_text("v"), .is_keys_only = true};
+    CHECK_INT(scan(&world, world.leader, args).row_count, BIG_KEYS + 1);
+    cluster_sim_destroy(world.cluster);
+}
+
+/* -- Snapshots -- */
+
+/* Stop node @number cleanly. */
+static void stop(struct world *world, int32_t number)
+{
+    cluster_sim_stop(world->cluster, number);
+    for (int round = 0; cluster_sim_is_up(world->cluster, number); round++) {
+        CHECK(round < 100);
+        run_ms(world, 100);
+    }
+}
+
+static void start(struct world *world, int32_t number)
+{
+    cluster_sim_start(world->cluster, number);
+    run_ms(world, 3000);
+    settle(world, number);
+}
+
+TEST(table_host, restart_after_a_clean_stop_applies_only_a_short_tail)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB});
+    put_big(&world, 0, 2 * BIG_KEYS);
+    run_ms(&world, 2000);
+    int32_t number = world.leader;
+    int64_t saved = stat_of(&world, number).snapshot_version;
+    int64_t tail = ((int64_t)2 * BIG_KEYS) - saved;
+    CHECK(tail * BIG_BYTES <= 2 * MIB);
+    stop(&world, number);
+    start(&world, number);
+    CHECK_INT(stat_of(&world, number).snapshot_version, saved);
+    CHECK_INT(hosted_on(&world, number)->table->unsaved_bytes / BIG_BYTES / 100, tail / 100);
+    expect_big(&world, number, 2 * BIG_KEYS);
+    cluster_sim_destroy(world.cluster);
+}
+
+/* Store the path of the snapshot on node @number in @ret_path, and return its header. */
+static struct kv_snapshot_header snapshot_of(struct world *world, int32_t number, char *ret_path)
+{
+    const struct hosted_partition *hosted = hosted_on(world, number);
+    struct kv_snapshot_reader reader;
+    char dir[PATH_BYTES_MAX];
+    dir_path(hosted->broker->node->dir, hosted->partition->name, dir);
+    CHECK(segment_path_join(ret_path, dir, SEGMENT_TABLE_FILE_NAME));
+    CHECK_INT(kv_snapshot_reader_open(&reader, hosted->broker->io, ret_path, NULL), PYR_OK);
+    kv_snapshot_reader_close(&reader);
+    return reader.header;
+}
+
+enum damage {
+    DAMAGE_NONE,
+    DAMAGE_HEADER,
+    DAMAGE_LAST_BLOCK,
+    DAMAGE_TRUNCATED,
+    DAMAGE_OTHER_TOPIC,
+    DAMAGE_OTHER_EPOCH,
+    DAMAGE_AHEAD,
+    DAMAGE_COUNT
+};
+
+TEST(table_host, ignores_a_snapshot_that_is_damaged_or_does_not_match)
+{
+    char path[PATH_BYTES_MAX];
+    uint8_t encoded[KV_SNAPSHOT_HEADER_BYTES];
+    struct world world;
+    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB});
+    put_big(&world, 0, BIG_KEYS);
+    run_ms(&world, 2000);
+    int32_t number = (world.leader + 1) % NODES;
+    for (int damage = DAMAGE_NONE; damage < DAMAGE_COUNT; damage++) {
+        struct kv_snapshot_header header = snapshot_of(&world, number, path);
+        stop(&world, number);
+        struct sim_disk *disk = cluster_sim_disk(world.cluster, number);
+        header.position.log.value[0] ^= damage == DAMAGE_OTHER_TOPIC;
+        header.position.epoch += damage == DAMAGE_OTHER_EPOCH;
+        header.position.offset_end += damage == DAMAGE_AHEAD ? 2 * BIG_KEYS : 0;
+        kv_snapshot_header_encode(encoded, &header);
+        CHECK(sim_disk_poke(disk, path, 0, (struct bytes){encoded, sizeof encoded}));
+        CHECK(damage != DAMAGE_HEADER || sim_disk_flip(disk, path, 32, 0));
+        CHECK(damage != DAMAGE_LAST_BLOCK || sim_disk_flip(disk, path, header.bytes - 1, 0));
+        CHECK(damage != DAMAGE_TRUNCATED || sim_disk_truncate(disk, path, header.bytes / 2));
+        start(&world, number);
+        CHECK_INT(world.snapshots_ignored, damage);
+        expect_big(&world, number, BIG_KEYS);
+    }
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(table_host, failed_save_keeps_the_previous_snapshot)
+{
+    static const enum sim_kind kinds[] = {SIM_OPEN, SIM_WRITE, SIM_SYNC, SIM_RENAME};
+
+    char path[PATH_BYTES_MAX];
+    struct world world;
+    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB});
+    put_big(&world, 0, BIG_KEYS);
+    run_ms(&world, 2000);
+    int32_t number = world.leader;
+    int64_t saved = snapshot_of(&world, number, path).position.offset;
+    int end = BIG_KEYS;
+    for (size_t index = 0; index < sizeof kinds / sizeof *kinds; index++, end += 500) {
+        const struct sim_fault fault = {.kind = kinds[index],
+                                        .name = "/table.new",
+                                        .times = UINT64_MAX};
+        cluster_sim_disk_fault(world.cluster, number, &fault);
+        world.snapshots_failed = 0;
+        put_big(&world, end, end + 500);
+        run_ms(&world, 2000);
+        CHECK(world.snapshots_failed >= 1 && world.snapshots_failed <= 2);
+        CHECK_INT(snapshot_of(&world, number, path).position.offset, saved);
+    }
+    expect_big(&world, number, end);
+
+    /* The node restarts from the old snapshot, and then saves a new one. */
+    stop(&world, number);
+    start(&world, number);
+    CHECK_INT(world.snapshots_ignored, 0);
+    CHECK(stat_of(&world, number).snapshot_version > saved);
+    expect_big(&world, number, end);
     cluster_sim_destroy(world.cluster);
 }

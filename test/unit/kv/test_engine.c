@@ -181,7 +181,7 @@ TEST(kv_engine, accepts_a_read_range_only_if_it_is_unchanged)
     for (int round = 0; round < 2000; round++) {
         uint8_t first = (uint8_t)prng_below(&prng, KEYS);
         uint8_t end = (uint8_t)(first + 1 + prng_below(&prng, KEYS - first));
-        struct kv_seen_range seen = {{&first, 1}, {&end, end < KEYS}, 0, fixture.version_end};
+        struct kv_seen_range seen = {{&first, 1}, {&end, end < KEYS}, 0, fixture.version_end, NULL};
         const struct model before = model;
         for (int count = 0; count < 3; count++) {
             change_key(&fixture, &model, &prng);
@@ -203,6 +203,24 @@ TEST(kv_engine, accepts_a_read_range_only_if_it_is_unchanged)
 }
 
 /* -- Single cases -- */
+
+TEST(kv_engine, visits_a_limited_number_of_dead_keys_in_a_read_range)
+{
+    struct fixture fixture = {0};
+    open_engine(&fixture);
+    for (uint8_t key = 0; key < (uint8_t)KEYS; key++) {
+        apply(&fixture, (struct bytes){&key, 1}, bytes_of_text("1"));
+        apply(&fixture, (struct bytes){&key, 1}, (struct bytes){NULL, 0});
+    }
+    uint64_t skips_left = (2 * KEYS) - 1;
+    const struct kv_seen_range seen = {.version_end = fixture.version_end,
+                                       .skips_left = &skips_left};
+    CHECK_INT(kv_engine_begin(&fixture.engine, 0, 1, NULL), PYR_OK);
+    CHECK_INT(kv_engine_check_range(&fixture.engine, &seen, NULL), PYR_OK);
+    CHECK_INT(kv_engine_check_range(&fixture.engine, &seen, NULL), PYR_ERR_CONDITION);
+    kv_engine_rollback(&fixture.engine);
+    close_engine(&fixture);
+}
 
 TEST(kv_engine, reports_the_uncommitted_change_that_an_outcome_depends_on)
 {
