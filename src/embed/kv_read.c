@@ -6,6 +6,7 @@
  * a lookup does not let a scan's results be freed, or vice versa.
  */
 #include "embed/kv.h"
+#include "kv/internal.h"
 
 /* -- Readers -- */
 
@@ -157,17 +158,17 @@ static __attribute__((noinline)) enum pyr_err get_from_disk(struct pyr_kv_reader
     return err;
 }
 
-enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
-                        const void *key,
-                        size_t key_bytes,
-                        struct pyr_kv_entry *ret_entry,
-                        struct pyr_error *reterr)
+static __attribute__((noinline)) enum pyr_err get_slow(struct pyr_kv_reader *reader,
+                                                       const void *key,
+                                                       size_t key_bytes,
+                                                       struct pyr_kv_entry *ret_entry,
+                                                       struct pyr_error *reterr)
 {
     if (reader->served) {
         return get_served(reader, (struct pyr_kv_key){key, key_bytes}, ret_entry, reterr);
     }
     const struct kv_entry *entry =
-        kv_table_get(reader->table, reader->slot, (struct bytes){key, key_bytes});
+        kv_table_get_slow(reader->table, reader->slot, (struct bytes){key, key_bytes});
     if (entry && ret_entry) {
         if (entry->is_on_disk) {
             return get_from_disk(reader, entry, ret_entry, reterr);
@@ -175,6 +176,30 @@ enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
         kv_entry_export(entry, ret_entry);
     }
     return entry ? PYR_OK : err_set(reterr, PYR_ERR_NOT_FOUND, "the key does not exist");
+}
+
+enum pyr_err pyr_kv_get(struct pyr_kv_reader *reader,
+                        const void *key,
+                        size_t key_bytes,
+                        struct pyr_kv_entry *ret_entry,
+                        struct pyr_error *reterr)
+{
+    int64_t version = 0;
+    const struct kv_entry *entry = reader->table && ret_entry
+                                       ? kv_table_get_fast(reader->table, reader->slot,
+                                                           (struct bytes){key, key_bytes}, &version)
+                                       : NULL;
+    if (!entry) {
+        return get_slow(reader, key, key_bytes, ret_entry, reterr);
+    }
+    /* Unlike kv_entry_export, this takes the key's length from the caller. Fewer instructions then
+     * wait for the entry to arrive from memory, and the CPU reaches the next lookup sooner. */
+    *ret_entry = (struct pyr_kv_entry){.key = entry->data,
+                                       .key_bytes = key_bytes,
+                                       .value = entry->data + key_bytes,
+                                       .value_bytes = entry->value_bytes,
+                                       .version = version};
+    return PYR_OK;
 }
 
 enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,

@@ -123,12 +123,12 @@ static inline struct kv_bucket *kv_subtable_of(const struct kv_index *index, uin
  * protected by epoch-based reclamation (kv/reclaim.h). */
 struct kv_entry *kv_index_search(const struct kv_index *index, uint64_t hash, struct bytes key);
 
-/** Fast lookup for a @key of 8 to 16 bytes. It checks only the first entry in the hash bucket that
- * matches 7 bits of @hash, which is usually the right one. If this returns NULL, the key may still
- * exist, and the caller must fall back to kv_index_search. */
-static inline struct kv_entry *kv_index_find_fast(const struct kv_index *index,
-                                                  uint64_t hash,
-                                                  struct bytes key)
+/** Return the first entry in the home bucket of @hash whose tag matches, or NULL, and prefetch its
+ * value. That is usually the entry of @key. If it is not, only kv_index_search can tell whether the
+ * key exists. */
+static inline struct kv_entry *kv_index_first_candidate(const struct kv_index *index,
+                                                        uint64_t hash,
+                                                        struct bytes key)
 {
     const struct kv_bucket *bucket = &kv_subtable_of(index, hash)[hash % KV_BUCKETS];
     uint64_t matches =
@@ -136,20 +136,23 @@ static inline struct kv_entry *kv_index_find_fast(const struct kv_index *index,
     if (matches == 0) {
         return NULL;
     }
-    uint64_t slot =
-        atomic_load_explicit(&bucket->slots[kv_first_match(matches)], memory_order_acquire);
-    struct kv_entry *entry = kv_slot_entry(slot);
+    const _Atomic uint64_t *slot = bucket->slots + kv_first_match(matches);
+    struct kv_entry *entry = kv_slot_entry(atomic_load_explicit(slot, memory_order_acquire));
+    if (!entry) {
+        __builtin_unreachable(); /* A tag is set after its slot. This spares the caller a test. */
+    }
     kv_prefetch_value(entry, key);
-    return (slot ^ hash) >> KV_HASH_SHIFT == 0 && kv_entry_has_short_key(entry, key) ? entry : NULL;
+    return entry;
 }
 
-/** Return the same as kv_index_search, trying the fast path first. */
+/** Return the same as kv_index_search, trying the first candidate without a function call. */
 static inline struct kv_entry *kv_index_find(const struct kv_index *index,
                                              uint64_t hash,
                                              struct bytes key)
 {
-    struct kv_entry *entry = kv_is_short(key) ? kv_index_find_fast(index, hash, key) : NULL;
-    return entry ? entry : kv_index_search(index, hash, key);
+    struct kv_entry *entry = kv_is_short(key) ? kv_index_first_candidate(index, hash, key) : NULL;
+    bool is_found = entry && entry->key_bytes == key.count && kv_entry_short_key_equals(entry, key);
+    return is_found ? entry : kv_index_search(index, hash, key);
 }
 
 /** Prefetch the home bucket of @hash. */
@@ -163,15 +166,7 @@ static inline void kv_index_prefetch_entry(const struct kv_index *index,
                                            uint64_t hash,
                                            struct bytes key)
 {
-    const struct kv_bucket *bucket = &kv_subtable_of(index, hash)[hash % KV_BUCKETS];
-    uint64_t tags = atomic_load_explicit(&bucket->tags, memory_order_acquire);
-    uint64_t matches = kv_tags_match(tags, hash);
-    if (matches != 0) {
-        uint64_t slot =
-            atomic_load_explicit(&bucket->slots[kv_first_match(matches)], memory_order_relaxed);
-        __builtin_prefetch(kv_slot_entry(slot));
-        kv_prefetch_value(kv_slot_entry(slot), key);
-    }
+    __builtin_prefetch(kv_index_first_candidate(index, hash, key));
 }
 
 #endif /* KV_BUCKET_H */

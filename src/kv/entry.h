@@ -34,12 +34,20 @@
 struct kv_entry {
     _Atomic int64_t version; /* Offset of the record that wrote this entry. */
     uint32_t value_bytes;
-    uint32_t key_bytes  : 24;
-    uint32_t is_deleted : 1; /* The entry is a tombstone. */
-    uint32_t has_older  : 1; /* Has a link to the key's previous version. */
-    uint32_t has_expiry : 1; /* Has an expiry time. */
-    uint32_t has_uses   : 1; /* Has an access counter for eviction (see kv/cache.c). */
-    uint32_t is_on_disk : 1; /* Holds a summary in place of the value; see kv/values.h. */
+
+    union {
+        uint32_t bits; /* All of the following bit fields. */
+
+        struct {
+            uint32_t key_bytes  : 24;
+            uint32_t is_deleted : 1; /* The entry is a tombstone. */
+            uint32_t has_older  : 1; /* Has a link to the key's previous version. */
+            uint32_t has_expiry : 1; /* Has an expiry time. */
+            uint32_t has_uses   : 1; /* Has an access counter for eviction (see kv/cache.c). */
+            uint32_t is_on_disk : 1; /* Holds a summary in place of the value; see kv/values.h. */
+        };
+    };
+
     uint8_t data[];
 };
 
@@ -134,13 +142,26 @@ static inline bool kv_is_short(struct bytes key)
     return key.count - sizeof(uint64_t) <= sizeof(uint64_t);
 }
 
-/** Return whether @entry has the key @key, which must be 8 to 16 bytes long. */
-static inline bool kv_entry_has_short_key(const struct kv_entry *entry, struct bytes key)
+/** Return whether the key of @entry, which is as long as the short @key, equals it. */
+static inline bool kv_entry_short_key_equals(const struct kv_entry *entry, struct bytes key)
 {
     size_t last = key.count - sizeof(uint64_t);
-    return entry->key_bytes == key.count &&
-           ((kv_load64(entry->data) ^ kv_load64(key.data)) |
-            (kv_load64(entry->data + last) ^ kv_load64(key.data + last))) == 0;
+    return kv_load64(entry->data) == kv_load64(key.data) &&
+           kv_load64(entry->data + last) == kv_load64(key.data + last);
+}
+
+/** Return whether @entry has a key of @key_bytes, holds a value, and has no expiry time to
+ * check and no access counter to update. One comparison tests all of this. */
+static inline bool kv_entry_is_plain(const struct kv_entry *entry, size_t key_bytes)
+{
+    /* The order of bit fields depends on the CPU. The compiler reduces these to two constants. */
+    static const struct kv_entry mask = {.key_bytes = KV_KEY_BYTES_MASK,
+                                         .is_deleted = 1,
+                                         .has_expiry = 1,
+                                         .has_uses = 1,
+                                         .is_on_disk = 1};
+    static const struct kv_entry one = {.key_bytes = 1};
+    return (entry->bits & mask.bits) == key_bytes * one.bits;
 }
 
 /** Return whether @entry has the key @key. */

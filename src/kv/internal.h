@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The definition of struct kv_table, shared by the files that implement it.
+ * The definition of struct kv_table, shared by the files that implement it. Other modules use
+ * only the two halves of kv_table_get, to inline the first.
  */
 #ifndef KV_INTERNAL_H
 #define KV_INTERNAL_H
 
+#include "kv/hash.h"
 #include "kv/hash_index.h"
 #include "kv/table.h"
 #include "kv/values.h"
@@ -84,6 +86,36 @@ static inline int64_t kv_table_limit(const struct kv_table *table,
     int64_t visible_end = atomic_load_explicit(&table->visible_end, memory_order_acquire);
     return slot->limit < visible_end ? slot->limit : visible_end;
 }
+
+/** Do the common case of kv_table_get without a function call, so that the CPU can overlap
+ * consecutive lookups (see kv/bucket.h): @key is short and is found at the first try, its entry is
+ * plain and visible, and the reader has already published the current epoch. Return the entry and
+ * store its version in @ret_version. In any other case, return NULL. */
+static inline __attribute__((always_inline)) const struct kv_entry *kv_table_get_fast(
+    const struct kv_table *table,
+    const struct kv_reader_slot *slot,
+    struct bytes key,
+    int64_t *ret_version)
+{
+    if (!kv_is_short(key) || !kv_epochs_is_current(&table->epochs, slot)) {
+        return NULL;
+    }
+    int64_t limit = kv_table_limit(table, slot);
+    const struct kv_entry *entry =
+        kv_index_first_candidate(&table->index, kv_hash_short(table->seed, key), key);
+    if (!entry) {
+        return NULL;
+    }
+    *ret_version = kv_entry_version(entry);
+    bool is_found = kv_entry_is_plain(entry, key.count) && kv_entry_short_key_equals(entry, key) &&
+                    *ret_version < limit;
+    return is_found ? entry : NULL;
+}
+
+/** Like kv_table_get, for a lookup that kv_table_get_fast could not do. */
+const struct kv_entry *kv_table_get_slow(const struct kv_table *table,
+                                         struct kv_reader_slot *slot,
+                                         struct bytes key);
 
 /** @entry heads the list of a key's versions, or is NULL. Return the newest version whose log
  * offset is below @limit, or NULL if that version is missing, a tombstone or expired. The caller

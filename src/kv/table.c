@@ -519,18 +519,9 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
     return kv_table_is_live(table, entry) ? entry : NULL;
 }
 
-/* Return whether a lookup can return @entry as it is: its version is below @limit, it is not a
- * tombstone, and it has no expiry time to check and no access counter to update. */
-static inline bool is_plain(const struct kv_entry *entry, int64_t limit)
-{
-    return kv_entry_version(entry) < limit && !entry->is_deleted && !entry->has_expiry &&
-           !entry->has_uses;
-}
-
-/* The slow path of kv_table_get, which handles all cases. */
-static __attribute__((noinline)) const struct kv_entry *get_slow(const struct kv_table *table,
-                                                                 struct kv_reader_slot *slot,
-                                                                 struct bytes key)
+__attribute__((noinline)) const struct kv_entry *kv_table_get_slow(const struct kv_table *table,
+                                                                   struct kv_reader_slot *slot,
+                                                                   struct bytes key)
 {
     uint64_t hash = kv_hash(table->seed, key);
     uint64_t epoch = kv_epochs_read_begin(&table->epochs, slot);
@@ -544,23 +535,13 @@ static __attribute__((noinline)) const struct kv_entry *get_slow(const struct kv
     return entry;
 }
 
-/* The common lookup makes no function calls, so that the CPU can overlap consecutive lookups (see
- * kv/bucket.h). Any other lookup goes to get_slow(). In the common lookup, the key is short and is
- * found at the first try, its entry is visible and needs no tombstone, expiry or eviction handling,
- * and the reader has already published the current epoch for epoch-based memory reclamation. */
 const struct kv_entry *kv_table_get(const struct kv_table *table,
                                     struct kv_reader_slot *slot,
                                     struct bytes key)
 {
-    if (kv_is_short(key) && kv_epochs_is_current(&table->epochs, slot)) {
-        int64_t limit = kv_table_limit(table, slot);
-        uint64_t hash = kv_hash_short(table->seed, key);
-        const struct kv_entry *entry = kv_index_find_fast(&table->index, hash, key);
-        if (entry && is_plain(entry, limit)) {
-            return entry;
-        }
-    }
-    return get_slow(table, slot, key);
+    int64_t version = 0;
+    const struct kv_entry *entry = kv_table_get_fast(table, slot, key, &version);
+    return entry ? entry : kv_table_get_slow(table, slot, key);
 }
 
 /* Makes three passes over @keys: to prefetch their buckets, to prefetch their entries, and to do
@@ -585,7 +566,8 @@ size_t kv_table_get_group(const struct kv_table *table,
     size_t found = 0;
     for (size_t index = 0; index < count; index++) {
         const struct kv_entry *entry = kv_index_find(&table->index, hashes[index], keys[index]);
-        bool is_done = entry && is_plain(entry, limit);
+        bool is_done =
+            entry && kv_entry_is_plain(entry, keys[index].count) && kv_entry_version(entry) < limit;
         ret_entries[index] = is_done ? entry : kv_table_visible_version(table, entry, limit);
         found += ret_entries[index] != NULL;
         if (table->pages.pool) {
