@@ -3,7 +3,7 @@
  * Quorum reads: linearizable reads on any replica, without the leader and without clocks.
  * R and W are the read and write quorum sizes; any R voters overlap any W. A read has these states:
  *
- *     ASKING   send GET_LOG_END to all voters until R of each configuration have responded,
+ *     ASKING   send GET_LOG_END to voters until R of each configuration have responded,
  *              including this replica if it is a voter
  *     WAITING  the target is the highest (epoch, end offset) reported; wait until the local
  *              commit position reaches it

@@ -478,6 +478,42 @@ TEST(replica, reads_by_quorum_at_a_follower)
     trio_deinit();
 }
 
+/* Run a quorum read at @replica, and return the number of responses that it received. */
+static int read_by_quorum(struct replica *replica)
+{
+    struct replica_read read;
+    int responses = 0;
+    assert_int_equal(replica_read_start(replica, &read, NULL), PYR_OK);
+    for (int turn = 0; replica_read_step(replica, &read) != QUORUM_READ_DONE; turn++) {
+        CHECK(turn < 10000);
+        trio_tick();
+    }
+    trio_await_sync();
+    for (int32_t number = 0; number < REPLICAS; number++) {
+        responses += number != replica->consensus.number &&
+                     !quorum_read_needs_response(&read.inner, &replica->consensus, number);
+    }
+    replica_read_end(replica, &read);
+    return responses;
+}
+
+TEST(replica, quorum_read_asks_only_the_voters_that_it_needs)
+{
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    struct replica *replica = trio.nodes[leader].replica;
+    trio_await_sync();
+    CHECK_INT(read_by_quorum(replica), 2);
+    CHECK_INT(read_by_quorum(replica), 1);
+
+    for (int cut = 1; cut < REPLICAS; cut++) { /* One of these is the voter that it prefers. */
+        trio.nodes[(leader + cut) % REPLICAS].is_isolated = true;
+        CHECK_INT(read_by_quorum(replica), 1);
+        trio.nodes[(leader + cut) % REPLICAS].is_isolated = false;
+    }
+    trio_deinit();
+}
+
 /* A lagging follower can learn the high watermark before its log has space for the records. A read
  * must wait until the log has them. */
 TEST(replica, no_stale_read_while_cache_is_full)

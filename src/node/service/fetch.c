@@ -121,6 +121,9 @@ static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
         check->read = read;
     }
     if (replica_read_step(hosted->replica, read) != QUORUM_READ_DONE) {
+        if (read->retry_ns > hosted->broker->now_ns) {
+            hosted_wake_at(hosted, read->retry_ns);
+        }
         return PYR_ERR_BUSY;
     }
     read_check_end(hosted, check);

@@ -101,6 +101,7 @@ struct replica {
     uint64_t timed_ns;     /* When the commit latency measurement started. */
     struct replica_read *quorum_reads; /* Quorum reads in progress. */
     uint64_t quorum_read_count;        /* Quorum read requests issued so far. */
+    uint32_t quorum_read_skipped;      /* Bit set of the voters that the last read did not need. */
     struct partition_state state;      /* State derived by applying the log. */
     struct snapshot_write *saving;     /* A running or finished snapshot write. */
     int64_t snapshot_offset;           /* Log offset of the last saved state snapshot. */

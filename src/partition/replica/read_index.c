@@ -2,14 +2,23 @@
 /*
  * Linearizable reads on a replica.
  *
- * A quorum read asks all voters for their log ends, retrying those that do not respond, and then
- * waits until this replica has committed up to the highest log end that a read quorum reported
- * (replication/quorum_read.h). Each response is passed to every read in progress. A read restarts
- * if the membership changes. The consensus state machine can learn of a commit before the local
- * log's commit offset advances (effects.c), so a read waits for that offset too.
+ * A quorum read asks voters for their log ends, and then waits until this replica has committed up
+ * to the highest log end that a read quorum reported (replication/quorum_read.h). Each response is
+ * passed to every read in progress. A read restarts if the membership changes. The consensus state
+ * machine can learn of a commit before the local log's commit offset advances (effects.c), so a
+ * read waits for that offset too.
+ *
+ * To save messages, a read first skips the voters that the previous read did not need. It asks all
+ * of them if the others are late, and so does every ASK_ALL_PERIOD-th read, to find the fastest.
  */
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
+
+enum { ASK_ALL_PERIOD = 32 };
+
+#define ASK_ALL_AFTER_NS UINT64_C(5000000)
+
+ASSERT_STATIC(QUORUM_MEMBERS_MAX <= 32, "a set of voters fits in 32 bits");
 
 /* Return whether every commit that the consensus state machine knows of has been applied to the
  * local log's commit offset. */
@@ -40,17 +49,29 @@ bool replica_barrier_holds(struct replica *replica, uint64_t since_ns)
            consensus_read_barrier_passed(&replica->consensus, since_ns);
 }
 
-/* Send the request to every voter that has not responded. */
-static void read_send_requests(struct replica *replica, struct replica_read *read)
+/* Return the voters that have not responded to @read, as a bit set. */
+static uint32_t read_pending_voters(const struct replica *replica, const struct replica_read *read)
+{
+    uint32_t voters = 0;
+    for (int32_t number = 0; number < replica->consensus.set.member_count; number++) {
+        voters |= (uint32_t)quorum_read_needs_response(&read->inner, &replica->consensus, number)
+                  << number;
+    }
+    return voters;
+}
+
+/* Send the request to every voter that has not responded and is not in the bit set @skipped. */
+static void read_send_requests(struct replica *replica, struct replica_read *read, uint32_t skipped)
 {
     const struct consensus *consensus = &replica->consensus;
     ASSERT(replica->failure.code == PYR_OK);
 
     struct consensus_message request = quorum_read_request(&read->inner, consensus);
-    read->asked_ns = io_now_mono_ns(replica->partition->shard->io);
+    uint32_t voters = read_pending_voters(replica, read) & ~skipped;
+    read->retry_ns = io_now_mono_ns(replica->partition->shard->io) +
+                     (skipped != 0 ? ASK_ALL_AFTER_NS : consensus->timeout_ns / 4);
     for (int32_t number = 0; number < consensus->set.member_count; number++) {
-        if (number != consensus->number &&
-            quorum_read_needs_response(&read->inner, consensus, number)) {
+        if ((voters >> number & 1) != 0) {
             replica_send(replica, number, &request, (struct bytes){0});
         }
     }
@@ -86,7 +107,8 @@ enum pyr_err replica_read_start(struct replica *replica,
     *read = (struct replica_read){.next = replica->quorum_reads};
     replica->quorum_reads = read;
     quorum_read_start(&read->inner, &replica->consensus, ++replica->quorum_read_count);
-    read_send_requests(replica, read);
+    bool asks_all = replica->quorum_read_count % ASK_ALL_PERIOD == 0;
+    read_send_requests(replica, read, asks_all ? 0 : replica->quorum_read_skipped);
     return PYR_OK;
 }
 
@@ -101,13 +123,13 @@ enum quorum_read_state replica_read_step(struct replica *replica, struct replica
     }
     enum quorum_read_state state = quorum_read_state(&read->inner, &replica->consensus);
     uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
-    bool is_late = now_ns > read->asked_ns + replica->consensus.timeout_ns / 4;
+    bool is_late = now_ns >= read->retry_ns;
     if (state == QUORUM_READ_AGAIN) {
         quorum_read_start(&read->inner, &replica->consensus, ++replica->quorum_read_count);
-        read_send_requests(replica, read);
+        read_send_requests(replica, read, 0);
         state = QUORUM_READ_ASKING;
     } else if (state == QUORUM_READ_ASKING && is_late) {
-        read_send_requests(replica, read);
+        read_send_requests(replica, read, 0);
     }
     return state == QUORUM_READ_DONE && !log_is_caught_up(replica) ? QUORUM_READ_WAITING : state;
 }
@@ -125,6 +147,11 @@ void replica_read_end(struct replica *replica, struct replica_read *read)
     *link = read->next;
 }
 
+static bool read_is_asking(const struct replica *replica, const struct replica_read *read)
+{
+    return quorum_read_state(&read->inner, &replica->consensus) == QUORUM_READ_ASKING;
+}
+
 void replica_read_on_response(struct replica *replica, const struct peer_msg *msg)
 {
     ASSERT(replica->failure.code == PYR_OK);
@@ -134,7 +161,12 @@ void replica_read_on_response(struct replica *replica, const struct peer_msg *ms
         return;
     }
     for (struct replica_read *read = replica->quorum_reads; read; read = read->next) {
+        bool was_asking =
+            read->inner.number == msg->message.as.log_end.number && read_is_asking(replica, read);
         quorum_read_on_response(&read->inner, &replica->consensus, &msg->envelope.from,
                                 &msg->message);
+        if (was_asking && !read_is_asking(replica, read)) {
+            replica->quorum_read_skipped = read_pending_voters(replica, read);
+        }
     }
 }

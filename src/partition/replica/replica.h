@@ -497,7 +497,7 @@ bool replica_barrier_holds(struct replica *replica, uint64_t since_ns);
 struct replica_read {
     struct quorum_read inner;
     struct replica_read *next; /* In the replica's list of reads. */
-    uint64_t asked_ns;
+    uint64_t retry_ns;         /* If it still lacks responses, step the read again at this time. */
 };
 
 /** Start the quorum read @read. The caller must finish with replica_read_end(). Errors:
