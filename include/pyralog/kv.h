@@ -224,13 +224,23 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open(struct pyr_store *store,
  * returned, or the result of pyr_kv_pin. Values that have expired by now are not visible.
  *
  * Errors: those of pyr_kv_open; PYR_ERR_OUT_OF_RANGE if @version does not exist yet, or if the
- * records needed to rebuild it were compacted or deleted.
+ * records needed to rebuild it were compacted or deleted; PYR_ERR_INVALID if @kv has several
+ * partitions; PYR_ERR_BUSY if the leader of a served table changed during the call.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
                                                       int64_t version,
                                                       const struct pyr_kv_options *options,
                                                       struct pyr_kv **ret_view,
                                                       struct pyr_error *reterr);
+
+/** Like pyr_kv_open_as_of, for a view of the keys in one @partition. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_partition_open_as_of(
+    struct pyr_kv *kv,
+    uint32_t partition,
+    int64_t version,
+    const struct pyr_kv_options *options,
+    struct pyr_kv **ret_view,
+    struct pyr_error *reterr);
 
 /**
  * Connect to the table @name that the cluster of @client serves. Create the table first, with
@@ -245,8 +255,9 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
  *   - Calls wait for the network, and can fail with the errors described in client.h. A write is
  *     applied at most once, however often the library resends it. After PYR_ERR_TIMEOUT, its
  *     outcome is unknown.
- *   - pyr_kv_open_as_of, pyr_kv_snapshot and pyr_kv_events_done return PYR_ERR_UNSUPPORTED,
- *     pyr_kv_log returns NULL, and pyr_kv_pin has no effect and returns -1.
+ *   - Nodes keep no old values. Where a pinned reader or a transaction would need one, the read
+ *     fails with PYR_ERR_CONDITION.
+ *   - pyr_kv_snapshot returns PYR_ERR_UNSUPPORTED, and pyr_kv_log returns NULL.
  *
  * Errors: PYR_ERR_NOT_FOUND if there is no such topic; PYR_ERR_INVALID if it is not a table.
  */
@@ -446,9 +457,15 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_versions(struct pyr_kv_reader *reader
  * valid for as long as the entry from the last pyr_kv_next. */
 PYR_API struct pyr_kv_key pyr_kv_scan_position(const struct pyr_kv_reader *reader);
 
-/** Pin @reader to the current state of the table until pyr_kv_unpin, and return the version below
+/**
+ * Pin @reader to the current state of the table until pyr_kv_unpin, and return the version below
  * which it sees all changes. Nothing is copied, but overwritten values stay in memory while the
- * reader is pinned. Ends any index scan on @reader. */
+ * reader is pinned. Ends any index scan on @reader.
+ *
+ * On a served table, the result is the version of partition 0; pyr_kv_versions returns all of them.
+ * A read fails with PYR_ERR_CONDITION if its result may have changed since the pin. If the pin
+ * itself fails, the reads return its error.
+ */
 PYR_API int64_t pyr_kv_pin(struct pyr_kv_reader *reader);
 
 /** Unpin @reader, so that it sees new writes again. Ends any index scan on @reader. */
@@ -505,8 +522,9 @@ struct pyr_kv_watch;
  * pyr_kv_watch_close before closing the table.
  *
  * Errors: PYR_ERR_OUT_OF_RANGE if some changes since @version are no longer in the log (read the
- * table again); PYR_ERR_INVALID if @range sets is_backward, `after` or `index`. On a served table,
- * the first of these errors comes from pyr_kv_watch_next.
+ * table again); PYR_ERR_INVALID if @range sets is_backward, `after` or `index`. The first of these
+ * errors may come from pyr_kv_watch_next instead. Unlike version 0, PYR_READ_FIRST is for a caller
+ * that knows no keys yet, and accepts that old deletions have been compacted away.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
                                                       const struct pyr_kv_range *range,
@@ -560,11 +578,18 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch
  * the log, so a watcher that starts at an earlier version can miss them. Thread-safe.
  *
  * The version is not persisted: call this periodically, and again after every restart. Returns
- * PYR_ERR_OUT_OF_RANGE if @version does not exist yet.
+ * PYR_ERR_OUT_OF_RANGE if @version does not exist yet, and PYR_ERR_INVALID if @kv has several
+ * partitions.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_events_done(struct pyr_kv *kv,
                                                        int64_t version,
                                                        struct pyr_error *reterr);
+
+/** Like pyr_kv_events_done, for one @partition. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_partition_events_done(struct pyr_kv *kv,
+                                                                 uint32_t partition,
+                                                                 int64_t version,
+                                                                 struct pyr_error *reterr);
 
 /*
  * -- Transactions --
@@ -592,14 +617,14 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_events_done(struct pyr_kv *kv,
  *     pyr_kv_close(kv);
  *     pyr_store_close(store);
  *
- * On a served table there is no snapshot. Each read returns current data, and the commit checks
- * that all reads are still true, so even a read-only transaction can conflict. Do not act on what a
- * transaction read until it has committed. It can scan only a range whose keys all have the same
- * {tag}, unless the table has one partition.
+ * On a served table, the first read takes the snapshot. A later read of a key that has changed
+ * since then fails the transaction with a conflict, even if it is read-only. A transaction can scan
+ * only a range whose keys all have the same {tag}, unless the table has one partition.
  *
  * pyr_kv_transact runs a callback in a transaction and retries it on conflict; see examples/kv.c.
  * An error during a transaction, such as running out of memory, is reported by the commit, which
- * then writes nothing.
+ * then writes nothing. Reads of the table return false after an error, so check pyr_kv_txn_error
+ * before you act outside the transaction on a missing key.
  */
 
 struct pyr_kv_txn;
@@ -645,6 +670,10 @@ PYR_API void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *
 /** Advance the scan and return whether there is another key. @ret_entry is as for pyr_kv_txn_get.
  * If @txn writes a key that the scan has not reached yet, the scan will see that write. */
 PYR_API bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_entry);
+
+/** Return the error with which @txn has failed and its commit will fail, or PYR_OK. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_txn_error(const struct pyr_kv_txn *txn,
+                                                     struct pyr_error *reterr);
 
 /** Set @key to @value when @txn commits. Both are copied. */
 PYR_API void pyr_kv_txn_put(struct pyr_kv_txn *txn,

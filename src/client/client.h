@@ -145,6 +145,12 @@ struct client_partition *client_topic_partition(struct client *client,
 /** Return the log ID that identifies @partition in requests. */
 struct log_id client_partition_log(struct client *client, const struct client_partition *partition);
 
+/** Store the nodes of the replicas of @partition that are not known to be down in @ret_nodes, which
+ * has WIRE_REPLICAS_MAX elements. Return their number. */
+uint32_t client_partition_replicas(struct client *client,
+                                   const struct client_partition *partition,
+                                   struct node_id *ret_nodes);
+
 /** Return the hash that decides which shard (server thread) owns partition @number of @topic. Must
  * match dir_shard_key in src/partition. */
 uint32_t client_shard(const char *topic, uint32_t number);
@@ -168,7 +174,9 @@ struct client_call {
     struct client_stream *stream;
     /* Chooses among the connections to a node: the index is this value modulo their count. */
     uint32_t lane;
-    bool is_idempotent;   /* Idempotent: safe to execute twice. */
+    bool is_idempotent; /* Idempotent: safe to execute twice. */
+    /* With CLIENT_LEADER: any replica can serve the call, so only retries need the leader. */
+    bool prefers_replica;
     bool is_one_way;      /* No response is expected; completes once sent. */
     uint64_t deadline_ns; /* Monotonic time. */
 

@@ -58,6 +58,8 @@ struct client_partition {
     int32_t epoch;        /* The highest leader epoch that metadata has reported. */
     int32_t replicas[WIRE_REPLICAS_MAX];
     uint32_t replica_count;
+    uint32_t preferred;    /* Random; selects the replica for calls with prefers_replica. */
+    uint64_t preferred_ns; /* Until this time, such calls go to the leader. */
 };
 
 struct partition_slot {

@@ -176,8 +176,8 @@ static bool can_retry(struct client *client, struct client_call *call, const str
          * echoes the leader's resume_position to declare that it is no duplicate. */
         return stream->first != call || (status->resume_position > 0 && !call->is_outcome_unknown &&
                                          set_resume_position(call, status->resume_position));
-    default:
-        return false;
+    default: /* A follower may lack something that the leader has, such as a new index. */
+        return call->prefers_replica && call->tries == 0;
     }
 }
 

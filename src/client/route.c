@@ -4,7 +4,8 @@
  *
  * A partition call goes to the leader if it is known and accepts connections. Otherwise it tries
  * the replicas round-robin, until one is the leader or names it. Controller calls work the same
- * way, across all nodes.
+ * way, across all nodes. A call that any replica can serve first tries a replica that the client
+ * has chosen at random for the partition.
  *
  * A frozen or unreachable leader keeps its connections open, so it looks like a slow leader or a
  * long poll. The client tells them apart in three steps, and resends nothing before the third:
@@ -21,6 +22,9 @@
 /* While the leader is late in answering a ping, the client asks other replicas who leads. The
  * interval between these requests is 1/SILENCE_PARTS of the time since the ping was sent. */
 enum { SILENCE_PARTS = 8 };
+
+/* After its preferred replica has failed a call, a partition uses the leader for this long. */
+#define REPLICA_AVOID_NS UINT64_C(1000000000)
 
 /* Return the next replica of the partition of @call, preferring one that is not down. */
 static int32_t replica_next(struct client *client, struct client_call *call, uint64_t now_ns)
@@ -57,6 +61,45 @@ static struct client_link *leader_link(struct client *client,
     return links_find(client, replica_next(client, call, now_ns), call->lane);
 }
 
+/* Return the link to the preferred replica for @call, or NULL if the call must go to the leader. */
+static struct client_link *preferred_link(struct client *client,
+                                          const struct client_call *call,
+                                          uint64_t now_ns)
+{
+    struct client_partition *partition = call->partition;
+    if (call->tries > 1 || partition->preferred_ns > now_ns || partition->replica_count == 0) {
+        return NULL;
+    }
+    if (partition->preferred == 0) {
+        partition->preferred = 1 + (uint32_t)prng_below(&client->prng, INT32_MAX);
+    }
+    int32_t node = partition->replicas[partition->preferred % partition->replica_count];
+    struct client_link *link = links_find(client, node, call->lane);
+    if (link && !link_is_down(link, now_ns) && call->tries == 0) {
+        return link;
+    }
+    partition->preferred = 0;
+    partition->preferred_ns = now_ns + REPLICA_AVOID_NS;
+    return NULL;
+}
+
+uint32_t client_partition_replicas(struct client *client,
+                                   const struct client_partition *partition,
+                                   struct node_id *ret_nodes)
+{
+    uint32_t count = 0;
+
+    client_lock(client);
+    for (uint32_t index = 0; index < partition->replica_count; index++) {
+        const struct client_link *link = links_find(client, partition->replicas[index], 0);
+        if (link && !link_is_down(link, io_now_mono_ns(client->io))) {
+            ret_nodes[count++].value = partition->replicas[index];
+        }
+    }
+    client_unlock(client);
+    return count;
+}
+
 struct client_link *call_link(struct client *client, struct client_call *call, uint64_t now_ns)
 {
     struct client_link *link = NULL;
@@ -80,7 +123,8 @@ struct client_link *call_link(struct client *client, struct client_call *call, u
         }
         return link;
     case CLIENT_LEADER:
-        return leader_link(client, call, now_ns);
+        link = call->prefers_replica ? preferred_link(client, call, now_ns) : NULL;
+        return link ? link : leader_link(client, call, now_ns);
     }
     return NULL;
 }

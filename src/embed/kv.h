@@ -40,12 +40,12 @@ struct kv_loaded;
 
 struct pyr_kv {
     struct served_table *served; /* NULL for an embedded table. */
-    struct pyr_log *log;
-    struct kv_table *table; /* Same as engine.table. */
+    const struct pyr_kv *base;   /* For a read-only historical view, its table; otherwise NULL. */
+    struct pyr_log *log;         /* NULL for a served table and its views. */
+    struct kv_table *table;      /* Same as engine.table. */
     bool is_cache;
     bool is_larger_than_memory;
     uint64_t memory_max; /* Memory limit of the table. */
-    bool is_historical;  /* This is a read-only view of a table at a past version. */
     int64_t opened_at;   /* Log end offset when the table was opened. */
     bool waits_for_disk; /* Readers see a write only after it is on disk. */
     int64_t offset_end;  /* End offset of the last write. Guarded by the lock. */
@@ -88,6 +88,7 @@ struct pyr_kv_reader {
 /** Return the allocator and clock of @kv. */
 static inline struct io *kv_io(const struct pyr_kv *kv)
 {
+    kv = kv->base ? kv->base : kv;
     return kv->served ? kv->served->client->io : kv->log->store->io;
 }
 
@@ -100,9 +101,20 @@ static inline uint32_t kv_partition_count(const struct pyr_kv *kv)
 /** Return PYR_OK, or PYR_ERR_FORKED in a child of the process that opened @kv. */
 static inline enum pyr_err kv_check_fork(const struct pyr_kv *kv, struct pyr_error *reterr)
 {
+    kv = kv->base ? kv->base : kv;
     return kv->served ? api_check_fork(kv->served->client, reterr)
                       : store_check_fork(kv->log->store, reterr);
 }
+
+/** Like kv_check_fork, but also return PYR_ERR_INVALID if @kv has no @partition. */
+MUST_CHECK enum pyr_err kv_check_partition(const struct pyr_kv *kv,
+                                           uint32_t partition,
+                                           struct pyr_error *reterr);
+
+/** Return PYR_ERR_INVALID, and recommend the function @instead, if @kv has several partitions. */
+MUST_CHECK enum pyr_err kv_check_one_partition(const struct pyr_kv *kv,
+                                               const char *instead,
+                                               struct pyr_error *reterr);
 
 /** Acquire the table lock. */
 #define kv_lock(kv) io_mutex_lock(&(kv)->lock)

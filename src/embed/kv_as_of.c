@@ -6,18 +6,31 @@
  * after the version. The rebuild therefore succeeds only if the replayed offsets have no gaps, or
  * if compaction has not gone past the version. Compaction's progress before the table was opened is
  * unknown, so it is assumed to have reached the offset at which the log ended at that time.
+ *
+ * A view of a served table is an embedded table without a log. The client fetches the records from
+ * the leader, and then asks the same leader how far it has compacted.
  */
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "client/consumer/fetcher.h"
 #include "embed/kv.h"
 #include "kv/replay.h"
 
 /* Progress of the replay. */
 struct replay {
+    uint32_t partition;
     int64_t version;    /* Replay stops at this version. */
     int64_t offset_end; /* End offset of the records replayed so far. */
     bool is_gapless;    /* The records replayed so far have consecutive offsets. */
+};
+
+/* The state of the log that is replayed. */
+struct source_log {
+    int64_t start;
+    int64_t visible_end;
+    int64_t compacted_end; /* Compaction has not gone beyond this version. */
+    int32_t epoch;
 };
 
 static void check_for_gaps(struct replay *replay, struct bytes batches)
@@ -36,62 +49,104 @@ static void check_for_gaps(struct replay *replay, struct bytes batches)
     }
 }
 
-static enum pyr_err replay_log(struct pyr_kv *kv, struct replay *replay, struct pyr_error *reterr)
+static enum pyr_err replay_batches(struct pyr_kv *view,
+                                   struct replay *replay,
+                                   struct bytes batches,
+                                   struct pyr_error *reterr)
+{
+    check_for_gaps(replay, batches);
+    return kv_engine_replay(&view->engine, batches, replay->version, &replay->offset_end, reterr);
+}
+
+static enum pyr_err replay_log(struct pyr_kv *view, struct replay *replay, struct pyr_error *reterr)
 {
     struct pyr_reader *reader = NULL;
-    enum pyr_err err = pyr_reader_open(kv->log, replay->offset_end, &reader, reterr);
+    enum pyr_err err = pyr_reader_open(view->log, 0, &reader, reterr);
     while (err == PYR_OK && replay->offset_end < replay->version) {
         const void *data = NULL;
         size_t bytes = 0;
         err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
-        if (err == PYR_OK) {
-            struct bytes batches = {data, bytes};
-            check_for_gaps(replay, batches);
-            err = kv_engine_replay(&kv->engine, batches, replay->version, &replay->offset_end,
-                                   reterr);
-        }
+        err = err ? err : replay_batches(view, replay, (struct bytes){data, bytes}, reterr);
     }
     pyr_reader_close(reader);
     /* A read timeout means that the reader reached the end of the log. */
     return err == PYR_ERR_TIMEOUT ? PYR_OK : err;
 }
 
-/* Fail if compaction may have removed a record that the requested version needs. */
-static enum pyr_err check_not_compacted(const struct pyr_kv *kv,
-                                        const struct replay *replay,
-                                        struct pyr_error *reterr)
+static enum pyr_err replay_served(struct pyr_kv *view,
+                                  struct replay *replay,
+                                  struct pyr_error *reterr)
 {
-    store_lock(kv->log->store);
-    int64_t thinned_to = kv->log->partition->thinned_to;
-    store_unlock(kv->log->store);
-    int64_t opened_at = kv->opened_at;
-    if (replay->is_gapless || (replay->version >= thinned_to && replay->version >= opened_at)) {
-        return PYR_OK;
+    const struct served_table *table = view->base->served;
+    const struct client_reader_options options = {.partition =
+                                                      table->partitions[replay->partition].route,
+                                                  .offset_end = replay->version};
+    struct client_reader *reader = NULL;
+    enum pyr_err err = client_reader_open(table->client->client, &options, &reader, reterr);
+    while (err == PYR_OK && client_reader_offset(reader) < replay->version) {
+        struct bytes batches = {0};
+        /* Each fetch ends with the client's timeout. */
+        err = client_reader_batches(reader, UINT32_MAX, &batches, reterr);
+        err = err ? err : replay_batches(view, replay, batches, reterr);
     }
-    return err_set(
-        reterr, PYR_ERR_OUT_OF_RANGE,
-        "the log has been compacted, so the table can no longer be rebuilt as of version %" PRId64,
-        replay->version);
+    client_reader_close(reader);
+    return err;
 }
 
-/* Check that the log still starts at offset 0, and that the requested version of the key-value
- * table (a log offset) lies within the log. */
-static enum pyr_err check_version_range(struct pyr_kv *kv,
-                                        struct replay *replay,
-                                        struct pyr_error *reterr)
+static enum pyr_err describe_log(const struct pyr_kv *kv,
+                                 uint32_t partition,
+                                 struct source_log *ret_state,
+                                 struct pyr_error *reterr)
 {
-    store_lock(kv->log->store);
-    replay->offset_end = kv->log->partition->offset_start;
-    store_unlock(kv->log->store);
-    int64_t visible_end = kv_table_visible_end(kv->table);
-    if (replay->offset_end == 0 && replay->version >= 0 && replay->version <= visible_end) {
-        return PYR_OK;
+    if (kv->served) {
+        struct wire_table_stat_response stat = {0};
+        enum pyr_err err = served_stat(kv->served, partition, PYR_LEVEL_LEADER, &stat, reterr);
+        *ret_state = (struct source_log){0, stat.version_end, stat.compacted_end, stat.epoch};
+        return err;
     }
-    return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                   "cannot open the table as of version %" PRId64
-                   ": all records below that offset are needed, but the log has offsets %" PRId64
-                   " to %" PRId64,
-                   replay->version, replay->offset_end, visible_end);
+    store_lock(kv->log->store);
+    int64_t thinned_to = kv->log->partition->thinned_to;
+    *ret_state = (struct source_log){.start = kv->log->partition->offset_start,
+                                     .visible_end = kv_table_visible_end(kv->table),
+                                     .compacted_end =
+                                         thinned_to > kv->opened_at ? thinned_to : kv->opened_at};
+    store_unlock(kv->log->store);
+    return PYR_OK;
+}
+
+/* Fill the empty @view. Fail if the log lacks a record that the requested version needs. */
+static enum pyr_err view_fill(struct pyr_kv *view, struct replay *replay, struct pyr_error *reterr)
+{
+    struct source_log before;
+    struct source_log after;
+    enum pyr_err err = describe_log(view->base, replay->partition, &before, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (before.start != 0 || replay->version < 0 || replay->version > before.visible_end) {
+        return err_set(
+            reterr, PYR_ERR_OUT_OF_RANGE,
+            "cannot open the table as of version %" PRId64
+            ": all records below that offset are needed, but the log has offsets %" PRId64
+            " to %" PRId64,
+            replay->version, before.start, before.visible_end);
+    }
+    err = view->log ? replay_log(view, replay, reterr) : replay_served(view, replay, reterr);
+    err = err ? err : describe_log(view->base, replay->partition, &after, reterr);
+    if (err != PYR_OK || (replay->is_gapless && replay->offset_end >= replay->version)) {
+        return err;
+    }
+    if (after.epoch != before.epoch) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the table's leader changed while a historical view was read; retry");
+    }
+    if (replay->version < after.compacted_end) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "the log has been compacted, so the table can no longer be rebuilt as of "
+                       "version %" PRId64,
+                       replay->version);
+    }
+    return PYR_OK;
 }
 
 enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
@@ -100,12 +155,26 @@ enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
                                struct pyr_kv **ret_view,
                                struct pyr_error *reterr)
 {
-    if (kv->served) {
-        return err_set(
-            reterr, PYR_ERR_UNSUPPORTED,
-            "a served table has no historical views; read its topic with a consumer instead");
+    enum pyr_err err = kv_check_one_partition(kv, "pyr_kv_partition_open_as_of", reterr);
+    return err ? err : pyr_kv_partition_open_as_of(kv, 0, version, options, ret_view, reterr);
+}
+
+enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
+                                         uint32_t partition,
+                                         int64_t version,
+                                         const struct pyr_kv_options *options,
+                                         struct pyr_kv **ret_view,
+                                         struct pyr_error *reterr)
+{
+    enum pyr_err err = kv_check_partition(kv, partition, reterr);
+    if (err == PYR_OK && kv->base) {
+        err = err_set(reterr, PYR_ERR_UNSUPPORTED,
+                      "cannot open a historical view of another view; pass the table itself");
     }
-    struct io *io = kv->log->store->io;
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct io *io = kv_io(kv);
     struct pyr_kv_options defaults;
     pyr_kv_options_init(&defaults);
     const struct pyr_kv_options *effective = options ? options : &defaults;
@@ -113,36 +182,25 @@ enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
                                                    .seed = io_random_seed(io),
                                                    .bytes_max = effective->memory_max_size,
                                                    .is_ordered = effective->is_ordered};
-    struct replay replay = {.version = version, .is_gapless = true};
-    enum pyr_err err = store_check_fork(kv->log->store, reterr);
-    if (err == PYR_OK) {
-        err = check_version_range(kv, &replay, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    struct replay replay = {.partition = partition, .version = version, .is_gapless = true};
     struct pyr_kv *view = io_alloc(io, sizeof *view, _Alignof(struct pyr_kv));
     if (!view) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a table");
     }
+    view->base = kv;
     view->log = kv->log;
-    view->is_historical = true;
     io_mutex_init(&view->lock, io, USAGE_SITE_TABLE);
     (void)pthread_mutex_init(&view->snapshot_lock, NULL);
     err = kv_engine_init(&view->engine, &table_options, effective->indexes, effective->index_count,
                          reterr);
     view->table = view->engine.table;
-    if (err == PYR_OK) {
-        err = replay_log(view, &replay, reterr);
-    }
-    if (err == PYR_OK) {
-        err = check_not_compacted(kv, &replay, reterr);
-    }
+    err = err ? err : view_fill(view, &replay, reterr);
     if (err != PYR_OK) {
         pyr_kv_close(view);
         return err;
     }
-    view->offset_end = replay.offset_end;
+    kv_engine_publish(&view->engine, version);
+    view->offset_end = version;
     *ret_view = view;
     return PYR_OK;
 }

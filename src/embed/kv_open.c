@@ -204,11 +204,11 @@ void pyr_kv_close(struct pyr_kv *kv)
         io_free(io, kv);
         return;
     }
-    if (!kv->is_historical) {
+    if (!kv->base) {
         kv_snapshot_on_close(kv);
     }
     kv_engine_deinit(&kv->engine);
-    if (!kv->is_historical) {
+    if (!kv->base) {
         pyr_log_close(kv->log);
     }
     io_mutex_deinit(&kv->lock);
@@ -238,10 +238,9 @@ uint32_t pyr_kv_partition(const struct pyr_kv *kv, const void *key, size_t key_b
     return kv->served ? served_partition(kv->served, (struct bytes){key, key_bytes}) : 0;
 }
 
-enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
-                                   uint32_t partition,
-                                   struct pyr_kv_stat *ret_stat,
-                                   struct pyr_error *reterr)
+enum pyr_err kv_check_partition(const struct pyr_kv *kv,
+                                uint32_t partition,
+                                struct pyr_error *reterr)
 {
     uint32_t count = kv_partition_count(kv);
     if (partition >= count) {
@@ -250,11 +249,51 @@ enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
                        " does not exist: the table has partitions 0 to %" PRIu32,
                        partition, count - 1);
     }
-    if (kv->served) {
-        return served_stat(kv->served, partition, ret_stat, reterr);
+    return kv_check_fork(kv, reterr);
+}
+
+enum pyr_err kv_check_one_partition(const struct pyr_kv *kv,
+                                    const char *instead,
+                                    struct pyr_error *reterr)
+{
+    return kv_partition_count(kv) == 1
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_INVALID,
+                         "each of the table's %" PRIu32 " partitions has its own versions; call %s",
+                         kv_partition_count(kv), instead);
+}
+
+enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
+                                   uint32_t partition,
+                                   struct pyr_kv_stat *ret_stat,
+                                   struct pyr_error *reterr)
+{
+    enum pyr_err err = kv_check_partition(kv, partition, reterr);
+    if (err != PYR_OK) {
+        return err;
     }
-    pyr_kv_stat(kv, ret_stat);
-    return PYR_OK;
+    if (!kv->served) {
+        pyr_kv_stat(kv, ret_stat);
+        return PYR_OK;
+    }
+    struct wire_table_stat_response stat;
+    err = served_stat(kv->served, partition, kv->served->level, &stat, reterr);
+    if (err == PYR_OK) {
+        *ret_stat = (struct pyr_kv_stat){.keys = stat.keys,
+                                         .bytes = stat.bytes,
+                                         .bytes_max = stat.bytes_max,
+                                         .bytes_target = stat.bytes_max,
+                                         .version_end = stat.version_end,
+                                         .snapshot_version = stat.snapshot_version,
+                                         .hits = stat.hits,
+                                         .misses = stat.misses,
+                                         .changes_accepted = stat.changes_accepted,
+                                         .changes_rejected = stat.changes_rejected,
+                                         .values_on_disk = stat.values_on_disk,
+                                         .values_evicted = stat.values_evicted,
+                                         .values_admitted = stat.values_admitted};
+    }
+    return err;
 }
 
 void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat)

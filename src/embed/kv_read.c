@@ -243,7 +243,7 @@ static void end_index_scan(struct pyr_kv_reader *reader)
 int64_t pyr_kv_pin(struct pyr_kv_reader *reader)
 {
     if (reader->served) {
-        return -1;
+        return served_pin(reader->served);
     }
     end_index_scan(reader);
     kv_lock(reader->kv);
@@ -257,6 +257,7 @@ int64_t pyr_kv_pin(struct pyr_kv_reader *reader)
 void pyr_kv_unpin(struct pyr_kv_reader *reader)
 {
     if (reader->served) {
+        served_set_pinned(reader->served, false);
         return;
     }
     end_index_scan(reader);

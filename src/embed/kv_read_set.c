@@ -99,18 +99,21 @@ void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
     struct pyr_kv_range unlimited = range ? *range : (struct pyr_kv_range){.limit = 0};
     struct kv_span *span = span_add(txn, &unlimited);
     struct pyr_error error = {0};
+    int32_t partition = served ? served_range_partition(served, &unlimited) : 0;
     unlimited.limit = 0; /* The transaction's own deletes may hide some of the table's entries. */
     txn->has_lookahead = false;
     txn->is_table_exhausted = false;
     if (unlimited.index) {
         (void)err_set(&error, PYR_ERR_UNSUPPORTED, "a transaction cannot scan a secondary index");
-    } else if (served && served_range_partition(served, &unlimited) < 0) {
+    } else if (served && partition < 0) {
         (void)err_set(&error, PYR_ERR_INVALID,
                       "a transaction must stay within one partition, but its scan covers "
                       "partitions 0 to %" PRIu32 "; scan a prefix that contains a {tag}",
                       served->partition_count - 1);
-    } else if (span && pyr_kv_scan(txn->reader, &unlimited, &error) == PYR_OK) {
-        span->seen.version_end = served ? served_scan_version(txn->reader->served) : txn->version;
+    } else if (span && kv_txn_may_read(txn, partition) &&
+               pyr_kv_scan(txn->reader, &unlimited, &error) == PYR_OK) {
+        span->seen.version_end =
+            served ? served_pinned_version(txn->reader->served, (uint32_t)partition) : txn->version;
     }
     if (error.code != PYR_OK) {
         kv_txn_fail(txn, &error);

@@ -214,8 +214,8 @@ enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "cannot snapshot a served table: its nodes write snapshots automatically");
     }
-    enum pyr_err err = store_check_fork(kv->log->store, reterr);
-    if (err == PYR_OK && kv->is_historical) {
+    enum pyr_err err = kv_check_fork(kv, reterr);
+    if (err == PYR_OK && kv->base) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot snapshot a historical view of a table");
     }
     if (err != PYR_OK) {

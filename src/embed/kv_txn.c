@@ -15,6 +15,24 @@ void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error)
     }
 }
 
+enum pyr_err pyr_kv_txn_error(const struct pyr_kv_txn *txn, struct pyr_error *reterr)
+{
+    const struct pyr_error *error = &txn->failed;
+    return error->code == PYR_OK ? PYR_OK : err_set(reterr, error->code, "%s", error->message);
+}
+
+bool kv_txn_may_read(struct pyr_kv_txn *txn, int32_t partition)
+{
+    txn->partition = txn->partition < 0 ? partition : txn->partition;
+    if (txn->partition != partition && txn->failed.code == PYR_OK) {
+        (void)err_set(&txn->failed, PYR_ERR_INVALID,
+                      "a transaction must stay within one partition, but it reads keys in "
+                      "partitions %" PRId32 " and %" PRId32 "; give the keys the same {tag}",
+                      txn->partition, partition);
+    }
+    return txn->failed.code == PYR_OK;
+}
+
 /* Charge @bytes to the memory limit of @txn. If that exceeds the limit, fail @txn and return
  * false. */
 static bool charge(struct pyr_kv_txn *txn, uint64_t bytes)
@@ -102,7 +120,12 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
     txn->kv = kv;
     txn->reader = reader;
     txn->copies_entries = kv->served || kv->is_larger_than_memory;
-    txn->version = pyr_kv_pin(reader);
+    txn->partition = -1;
+    if (kv->served) {
+        served_set_pinned(reader->served, true);
+    } else {
+        txn->version = pyr_kv_pin(reader);
+    }
     /* With a known seed, chosen keys could turn the skip lists into linear lists. */
     uint64_t seed = io_random_seed(io);
     kv_map_init(&txn->lookups, io, seed, UINT64_MAX); /* charge() enforces the limit. */
@@ -154,7 +177,7 @@ static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_write *wr
     }
 }
 
-/* End @txn. Validate its reads and, if @has_effect, apply its writes. */
+/* End @txn. If @has_effect, validate its reads and apply its writes. */
 static enum pyr_err txn_end(struct pyr_kv_txn *txn,
                             bool has_effect,
                             struct pyr_receipt *ret_receipt,
@@ -168,19 +191,16 @@ static enum pyr_err txn_end(struct pyr_kv_txn *txn,
     struct kv_write_call call = {
         .reads = &reads,
         .count = has_effect ? (size_t)(txn->writes.count + txn->event_count) : 0};
-    bool is_needed = call.count > 0 || txn->version < 0; /* Reads of a snapshot are consistent. */
     struct pyr_kv_write *writes =
         call.count > 0 ? kv_txn_alloc(txn, call.count * sizeof *writes) : NULL;
     if (writes) {
         collect_writes(txn, writes);
         call.writes = writes;
-    }
-    if (is_needed) {
         kv_txn_read_set(txn, &reads);
     }
     if (txn->failed.code != PYR_OK) {
-        err = err_set(reterr, txn->failed.code, "%s", txn->failed.message);
-    } else if (is_needed) {
+        err = pyr_kv_txn_error(txn, reterr);
+    } else if (writes) { /* Reads of a snapshot need no validation. */
         err = kv_write_checked(txn->kv, &call, ret_receipt, reterr);
     } else if (ret_receipt) {
         *ret_receipt = (struct pyr_receipt){0};
@@ -208,7 +228,7 @@ enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
         if (!txn) {
             return err;
         }
-        /* Even the decision to abort must rest on consistent reads. */
+        /* The body may have aborted because a read had a conflict, so retry then too. */
         err = txn_end(txn, body(txn, arg), NULL, reterr);
     }
     return err;
@@ -224,6 +244,9 @@ static bool look_up(struct pyr_kv_txn *txn,
                     struct pyr_kv_entry *entry)
 {
     struct pyr_error error;
+    if (!kv_txn_may_read(txn, (int32_t)pyr_kv_partition(txn->kv, key.data, key.count))) {
+        return false;
+    }
     enum pyr_err err = pyr_kv_get(txn->reader, key.data, key.count, entry, &error);
     struct bytes value = {entry->value, txn->copies_entries ? entry->value_bytes : 0};
     err = err == PYR_ERR_NOT_FOUND ? PYR_OK : err;

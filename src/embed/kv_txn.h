@@ -7,8 +7,9 @@
  * commit passes this read set and the writes to the engine, which appends the writes only if the
  * read set is still true (KV-18).
  *
- * On an embedded table, a transaction pins a snapshot when it begins, so its reads are consistent
- * with each other. On a served table they are not until a commit has validated them.
+ * The reader of a transaction is pinned, so its reads are consistent with each other. An embedded
+ * table is pinned when the transaction begins. A served table is pinned by the first read, and a
+ * later read of changed data fails the transaction (TBL-4).
  *
  * A transaction is used by one thread. Its read and write sets are limited to KV_TXN_BYTES_MAX.
  */
@@ -44,7 +45,8 @@ struct kv_txn_write {
 struct pyr_kv_txn {
     struct pyr_kv *kv;
     struct pyr_kv_reader *reader; /* Holds the table snapshot that the transaction reads. */
-    int64_t version;              /* The version of that snapshot; -1 for a served table. */
+    int64_t version;              /* The version of that snapshot, in an embedded table. */
+    int32_t partition; /* The partition that the transaction reads; -1 before its first read. */
     /* The reader's entries are valid only until its next read, so the transaction copies them. */
     bool copies_entries;
     /* The keys looked up, each with the version found or -1. A value is stored only if
@@ -78,6 +80,9 @@ void kv_txn_read_set(struct pyr_kv_txn *txn, struct kv_read_set *ret_reads);
 
 /** Record @error in @txn, unless an earlier error is already recorded. */
 void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error);
+
+/** Return whether @txn may read from @partition. If not, @txn has failed. */
+bool kv_txn_may_read(struct pyr_kv_txn *txn, int32_t partition);
 
 /** Return the buffered write that the map entry @view points to. */
 struct kv_txn_write *kv_txn_write_of(const struct kv_view *view);

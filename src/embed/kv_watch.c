@@ -53,6 +53,10 @@ static enum pyr_err watch_open(struct pyr_kv *kv,
                        "a watch does not support the range fields 'is_backward', 'after' and "
                        "'index'");
     }
+    if (!kv->served && !kv->log) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "cannot watch a historical view of a served table; watch the table itself");
+    }
     size_t count = kv_partition_count(kv);
     size_t bytes = wanted->prefix.bytes + wanted->first.bytes + wanted->end.bytes;
     struct pyr_kv_watch *watch =
@@ -79,6 +83,9 @@ static enum pyr_err watch_open(struct pyr_kv *kv,
     }
     if (watch->log && versions[0] == PYR_READ_END) {
         watch->positions[0] = pyr_reader_position(watch->log).offset;
+    }
+    if (watch->log && versions[0] != PYR_READ_FIRST) {
+        log_reader_require_tombstones(watch->log);
     }
     *ret_watch = watch;
     return PYR_OK;
@@ -132,17 +139,24 @@ void pyr_kv_watch_close(struct pyr_kv_watch *watch)
 
 enum pyr_err pyr_kv_events_done(struct pyr_kv *kv, int64_t version, struct pyr_error *reterr)
 {
-    if (kv->served) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "cannot release the events of a served table; write outbox messages as "
-                       "keys, and delete them once they are processed");
-    }
-    enum pyr_err err = store_check_fork(kv->log->store, reterr);
-    if (err == PYR_OK && kv->is_historical) {
+    enum pyr_err err = kv_check_one_partition(kv, "pyr_kv_partition_events_done", reterr);
+    return err == PYR_OK ? pyr_kv_partition_events_done(kv, 0, version, reterr) : err;
+}
+
+enum pyr_err pyr_kv_partition_events_done(struct pyr_kv *kv,
+                                          uint32_t partition,
+                                          int64_t version,
+                                          struct pyr_error *reterr)
+{
+    enum pyr_err err = kv_check_partition(kv, partition, reterr);
+    if (err == PYR_OK && kv->base) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
     }
     if (err != PYR_OK) {
         return err;
+    }
+    if (kv->served) {
+        return served_events_done(kv->served, partition, version, reterr);
     }
     store_lock(kv->log->store);
     int64_t committed = kv->log->partition->offset_committed;

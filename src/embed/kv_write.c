@@ -223,8 +223,8 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
     if (kv->served) {
         return served_write(kv->served, call, ret_receipt, reterr);
     }
-    enum pyr_err err = store_check_fork(kv->log->store, reterr);
-    if (err == PYR_OK && kv->is_historical) {
+    enum pyr_err err = kv_check_fork(kv, reterr);
+    if (err == PYR_OK && kv->base) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
     }
     if (err == PYR_OK && kv->is_cache) {

@@ -100,6 +100,9 @@ bool log_is_blocked_on_disk_full(const struct pyr_log *log);
  * store lock. */
 void log_flush_for_readers(struct pyr_log *log);
 
+/** Make the new @reader fail instead of missing a purged tombstone, even at the log start. */
+void log_reader_require_tombstones(struct pyr_reader *reader);
+
 /* The event that prompts a check for which batches to seal (close to new records and send to the
  * WAL). */
 enum seal_trigger {

@@ -430,6 +430,11 @@ enum pyr_err pyr_reader_open(struct pyr_log *log,
     return PYR_OK;
 }
 
+void log_reader_require_tombstones(struct pyr_reader *reader)
+{
+    reader->cleaned_to = 0;
+}
+
 void pyr_reader_close(struct pyr_reader *reader)
 {
     if (!reader || store_check_fork(reader->log->store, NULL) != PYR_OK) {

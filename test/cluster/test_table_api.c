@@ -3,7 +3,8 @@
  * Runs the same scenarios on an embedded table and on a table that an in-process cluster serves,
  * and then tests what only served tables have: partitions, retries and failover.
  *
- * Covers client/table/served.c, client/table/read.c, client/table/write.c and client/table/watch.c.
+ * Covers client/table/served.c, client/table/read.c, client/table/write.c, client/table/watch.c and
+ * node/service/table_pins.c.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,8 +15,9 @@
 #include "base/endian.h"
 #include "base/limits.h"
 #include "client/internal.h"
-#include "client/table/served.h"
+#include "embed/kv.h"
 #include "lib/case.h"
+#include "partition/shard/internal.h"
 #include "server/dev_cluster.h"
 
 enum { NODES = 3, PARTITIONS = 3 };
@@ -293,6 +295,227 @@ static void check_watches(struct fixture *fixture)
     pyr_kv_watch_close(watch);
 }
 
+static bool is_served(const struct fixture *fixture)
+{
+    return fixture->kv->served != NULL;
+}
+
+/* Check a pinned read of @key, which had @value and has changed since (TBL-4). */
+static void expect_old(struct fixture *fixture, const char *key, const char *value)
+{
+    if (is_served(fixture)) {
+        CHECK_INT(pyr_kv_get(fixture->reader, key, strlen(key), NULL, &fixture->error),
+                  PYR_ERR_CONDITION);
+        CHECK(strstr(fixture->error.message, key));
+    } else {
+        expect(fixture, key, value);
+    }
+}
+
+/* Check that a pinned scan returns @keys, given by their last characters. On a served table, it
+ * must return those before a '!' and then have a conflict. */
+static void expect_pinned_scan(struct fixture *fixture, struct pyr_kv_range range, const char *keys)
+{
+    struct pyr_kv_entry entry;
+    enum pyr_err err = pyr_kv_scan(fixture->reader, &range, NULL);
+    for (; *keys && (*keys != '!' || !is_served(fixture)); keys++) {
+        if (*keys != '!') {
+            CHECK(pyr_kv_next(fixture->reader, &entry));
+            CHECK_INT(((const char *)entry.key)[entry.key_bytes - 1], *keys);
+        }
+    }
+    CHECK(!pyr_kv_next(fixture->reader, NULL));
+    CHECK_INT(err ? err : pyr_kv_scan_error(fixture->reader, NULL),
+              *keys ? PYR_ERR_CONDITION : PYR_OK);
+}
+
+static void check_pins(struct fixture *fixture)
+{
+    static const char *const keys[] = {"{p}1a", "{p}1b", "{p}1c", "{p}2a",
+                                       "{p}2b", "{p}3a", "{p}4a"};
+    struct pyr_receipt receipt = {0};
+    int64_t versions[PARTITIONS];
+    for (size_t index = 0; index < sizeof keys / sizeof keys[0]; index++) {
+        receipt = put(fixture, keys[index], "{\"rank\":-1}");
+    }
+    int64_t pinned = pyr_kv_pin(fixture->reader);
+    put(fixture, "{p}1b", "new");
+    put(fixture, "{p}2b", NULL);
+    put(fixture, "{p}5a", "new");
+    struct pyr_kv_write brief = write_of("{p}4a", "new");
+    brief.ttl_ms = 1;
+    OK(pyr_kv_write(fixture->kv, &brief, 1, NULL, &fixture->error));
+    (void)usleep(2000); /* The result is the same whether or not the key has expired. */
+    expect_old(fixture, "{p}4a", "{\"rank\":-1}");
+    OK(pyr_kv_versions(fixture->reader, versions, &fixture->error));
+    CHECK_INT(versions[0], pinned);
+    CHECK_INT(versions[receipt.partition], receipt.offset_end);
+    expect(fixture, "{p}1a", "{\"rank\":-1}");
+    expect(fixture, "{p}never", NULL);
+    expect_old(fixture, "{p}1b", "{\"rank\":-1}");
+    expect_old(fixture, "{p}2b", "{\"rank\":-1}");
+    expect_old(fixture, "{p}5a", NULL);
+    expect_pinned_scan(fixture, (struct pyr_kv_range){.prefix = key_of("{p}1")}, "a!bc");
+    expect_pinned_scan(
+        fixture, (struct pyr_kv_range){.prefix = key_of("{p}1"), .is_backward = true}, "c!ba");
+    expect_pinned_scan(fixture, (struct pyr_kv_range){.prefix = key_of("{p}2")}, "!ab");
+    expect_pinned_scan(fixture, (struct pyr_kv_range){.prefix = key_of("{p}3")}, "a");
+    expect_pinned_scan(fixture,
+                       (struct pyr_kv_range){.first = key_of("{p}3"), .end = key_of("{p}4")}, "a");
+    expect_pinned_scan(fixture, (struct pyr_kv_range){.index = "rank", .end = key_of("0")},
+                       "!abcabaa");
+
+    /* More deletions than a node remembers must not hide the first one. */
+    static struct pyr_kv_write churn[ROWS];
+    for (size_t index = 0; index < ROWS; index++) {
+        churn[index] = write_of("{p}6", index % 2 ? NULL : "");
+    }
+    OK(pyr_kv_write(fixture->kv, churn, ROWS, NULL, &fixture->error));
+    expect_old(fixture, "{p}2b", "{\"rank\":-1}");
+    pyr_kv_unpin(fixture->reader);
+    expect(fixture, "{p}1b", "new");
+    expect(fixture, "{p}2b", NULL);
+}
+
+/* Read two keys that always have the same value. On the first attempt, change both in between. */
+static bool read_pair(struct pyr_kv_txn *txn, void *arg)
+{
+    struct fixture *fixture = arg;
+    const struct pyr_kv_write writes[] = {write_of("{s}a", "2"), write_of("{s}b", "2")};
+    struct pyr_kv_entry first;
+    struct pyr_kv_entry second;
+    CHECK(pyr_kv_txn_get(txn, "{s}a", 4, &first));
+    if (fixture->increments++ == 0) {
+        OK(pyr_kv_write(fixture->kv, writes, 2, NULL, &fixture->error));
+    }
+    if (pyr_kv_txn_get(txn, "{s}b", 4, &second)) {
+        CHECK_BYTES(first.value, second.value, 1);
+    } else {
+        CHECK_INT(pyr_kv_txn_error(txn, NULL), PYR_ERR_CONDITION);
+    }
+    pyr_kv_txn_put(txn, "{s}aborted", 10, "", 0);
+    return false;
+}
+
+static void check_transaction_snapshots(struct fixture *fixture)
+{
+    put(fixture, "{s}a", "1");
+    put(fixture, "{s}b", "1");
+    OK(pyr_kv_transact(fixture->kv, read_pair, fixture, &fixture->error));
+    CHECK_INT(atomic_exchange(&fixture->increments, 0), is_served(fixture) ? 2 : 1);
+    expect(fixture, "{s}aborted", NULL);
+
+    struct pyr_kv_txn *txn = NULL;
+    OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
+    CHECK(pyr_kv_txn_get(txn, "{s}a", 4, NULL));
+    put(fixture, "{s}a", NULL);
+    CHECK(pyr_kv_txn_get(txn, "{s}b", 4, NULL));
+    OK(pyr_kv_txn_commit(txn, NULL, &fixture->error));
+}
+
+/* Check that @key had @value in the view as of @version. */
+static void expect_as_of(struct fixture *fixture,
+                         int64_t version,
+                         const char *key,
+                         const char *value)
+{
+    struct fixture view = {0};
+    uint32_t partition = pyr_kv_partition(fixture->kv, key, strlen(key));
+    OK(pyr_kv_partition_open_as_of(fixture->kv, partition, version, NULL, &view.kv,
+                                   &fixture->error));
+    OK(pyr_kv_reader_open(view.kv, &view.reader, &fixture->error));
+    expect(&view, key, value);
+    CHECK_INT(pyr_kv_put(view.kv, "", 0, "", 0, NULL), PYR_ERR_UNSUPPORTED);
+    pyr_kv_reader_close(view.reader);
+    pyr_kv_close(view.kv);
+}
+
+static void check_views(struct fixture *fixture)
+{
+    struct pyr_kv *view = NULL;
+    struct pyr_receipt first = put(fixture, "view", "1");
+    struct pyr_receipt second = put(fixture, "view", "2");
+    put(fixture, "view", NULL);
+    expect_as_of(fixture, first.offset, "view", NULL);
+    expect_as_of(fixture, first.offset_end, "view", "1");
+    expect_as_of(fixture, second.offset_end, "view", "2");
+    CHECK_INT(pyr_kv_partition_open_as_of(fixture->kv, 0, INT32_MAX, NULL, &view, NULL),
+              PYR_ERR_OUT_OF_RANGE);
+}
+
+/* Watch from @version until the change at @last. Store the number of events in @ret_events. */
+static enum pyr_err watch_until(struct fixture *fixture,
+                                int64_t version,
+                                int64_t last,
+                                int *ret_events)
+{
+    struct pyr_kv_watch *watch = NULL;
+    struct pyr_record change = {.offset = -1};
+    enum pyr_err err = pyr_kv_watch_open(fixture->kv, NULL, version, &watch, NULL);
+    *ret_events = 0;
+    while (err == PYR_OK && change.offset < last) {
+        err = pyr_kv_watch_next(watch, WAIT_MS, &change, NULL);
+        *ret_events += err == PYR_OK && !change.key;
+    }
+    pyr_kv_watch_close(watch);
+    return err;
+}
+
+/* One step of waiting for compaction, which follows a checkpoint. A node takes one when its WAL
+ * fills up. An embedded table purges tombstones only after a snapshot. */
+static void churn_log(struct fixture *fixture, int step)
+{
+    static const char filler[128 * KIB];
+    CHECK(step < WAIT_MS / 20);
+    OK(pyr_kv_put(fixture->kv, "filler", 6, filler, sizeof filler, &fixture->error));
+    if (!is_served(fixture)) {
+        const struct pyr_log *log = fixture->kv->log;
+        OK(pyr_kv_snapshot(fixture->kv, &fixture->error));
+        store_lock(log->store);
+        shard_checkpoint_request(log->partition->shard);
+        shard_kick(log->partition->shard);
+        store_unlock(log->store);
+    }
+    (void)usleep(20000);
+}
+
+/* Run on an empty table of one partition with small segments. */
+static void check_compaction(struct fixture *fixture)
+{
+    const struct pyr_kv_write event = {.value = "e", .value_bytes = 1, .is_event = true};
+    struct pyr_receipt done;
+    struct pyr_kv *view = NULL;
+    int events = 0;
+    int64_t before = put(fixture, "gone", "1").offset_end;
+    put(fixture, "gone", NULL);
+    CHECK_INT(pyr_kv_delete(fixture->kv, "gone", 4, NULL), PYR_ERR_NOT_FOUND);
+    OK(pyr_kv_write(fixture->kv, &event, 1, NULL, &fixture->error));
+    churn_log(fixture, 0); /* A node may keep released events in the segment of the version. */
+    churn_log(fixture, 0);
+    OK(pyr_kv_write(fixture->kv, &event, 1, &done, &fixture->error));
+    int64_t last = put(fixture, "kept", "1").offset;
+    OK(watch_until(fixture, 0, last, &events));
+    int step = 0;
+    while (watch_until(fixture, 0, last, &events) == PYR_OK) {
+        churn_log(fixture, step++);
+    }
+    CHECK_INT(watch_until(fixture, 0, last, &events), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(watch_until(fixture, before, last, &events), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(pyr_kv_open_as_of(fixture->kv, before, NULL, &view, NULL), PYR_ERR_OUT_OF_RANGE);
+    expect_as_of(fixture, put(fixture, "late", "1").offset_end, "kept", "1");
+
+    /* A watch from PYR_READ_FIRST fails only if a purge overtakes it. */
+    CHECK_INT(pyr_kv_events_done(fixture->kv, INT32_MAX, NULL), PYR_ERR_OUT_OF_RANGE);
+    for (int expected = 2; expected > 0; expected--) {
+        while (watch_until(fixture, PYR_READ_FIRST, last, &events) != PYR_OK || events > expected) {
+            OK(pyr_kv_events_done(fixture->kv, expected == 1 ? done.offset : 0, &fixture->error));
+            churn_log(fixture, step++);
+        }
+        CHECK_INT(events, expected);
+        OK(pyr_kv_events_done(fixture->kv, done.offset, &fixture->error));
+    }
+}
+
 static void check_scenarios(struct fixture *fixture)
 {
     OK(pyr_kv_reader_open(fixture->kv, &fixture->reader, &fixture->error));
@@ -300,6 +523,9 @@ static void check_scenarios(struct fixture *fixture)
     check_reads(fixture);
     check_transactions(fixture);
     check_watches(fixture);
+    check_pins(fixture);
+    check_transaction_snapshots(fixture);
+    check_views(fixture);
     struct pyr_kv_stat stat;
     OK(pyr_kv_partition_stat(fixture->kv, 0, &stat, &fixture->error));
     CHECK(stat.keys > ROWS / (2 * PARTITIONS));
@@ -322,6 +548,10 @@ TEST(table_api, works_on_an_embedded_table)
     OK(pyr_kv_open(store, "users", &options, &fixture->kv, &fixture->error));
     check_scenarios(fixture);
     pyr_kv_reader_close(fixture->reader);
+    pyr_kv_close(fixture->kv);
+    options.segment_max_size = SEGMENT_BYTES_MIN;
+    OK(pyr_kv_open(store, "small", &options, &fixture->kv, &fixture->error));
+    check_compaction(fixture);
     pyr_kv_close(fixture->kv);
     pyr_store_close(store);
 }
@@ -351,7 +581,8 @@ static void check_partition_errors(struct fixture *fixture)
     CHECK_INT(pyr_kv_connect(fixture->client, "plain", NULL, &other, NULL), PYR_ERR_NOT_FOUND);
     OK(pyr_topic_create(fixture->client, "plain", NULL, &fixture->error));
     CHECK_INT(pyr_kv_connect(fixture->client, "plain", NULL, &other, NULL), PYR_ERR_INVALID);
-    CHECK_INT(pyr_kv_open_as_of(fixture->kv, 0, NULL, &other, NULL), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(pyr_kv_open_as_of(fixture->kv, 0, NULL, &other, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_kv_events_done(fixture->kv, 0, NULL), PYR_ERR_INVALID);
     CHECK_INT(pyr_kv_snapshot(fixture->kv, NULL), PYR_ERR_UNSUPPORTED);
 
     const int64_t future[PARTITIONS] = {0, INT32_MAX, 0};
@@ -364,51 +595,89 @@ static void check_partition_errors(struct fixture *fixture)
     pyr_kv_watch_close(watch);
 }
 
-/* Read a key, overwrite it from outside on the first attempt, and abort. */
-static bool read_and_abort(struct pyr_kv_txn *txn, void *arg)
+/* Make the client send its next local read of @partition to a follower, and return its route. */
+static struct client_partition *prefer_follower(struct fixture *fixture, uint32_t partition)
 {
-    struct fixture *fixture = arg;
-    CHECK(pyr_kv_txn_get(txn, "{t}a", 4, NULL));
-    pyr_kv_txn_put(txn, "{t}aborted", 10, "", 0);
-    if (fixture->increments++ == 0) {
-        put(fixture, "{t}a", "3");
-    }
-    return false;
-}
-
-static void check_abort_validates_reads(struct fixture *fixture)
-{
-    OK(pyr_kv_transact(fixture->kv, read_and_abort, fixture, &fixture->error));
-    CHECK_INT(atomic_exchange(&fixture->increments, 0), 2);
-    expect(fixture, "{t}aborted", NULL);
-}
-
-/* Send the next request for the partition of @key to a follower. */
-static void route_to_follower(struct fixture *fixture, struct served_table *table, const char *key)
-{
-    struct client_partition *route =
-        table->partitions[served_partition(table, bytes_of_text(key))].route;
+    struct client_partition *route = fixture->kv->served->partitions[partition].route;
     client_lock(fixture->client->client);
-    route->leader = (route->leader % 3) + 1;
+    route->preferred = route->replicas[1] == route->leader ? 2 : 1;
+    route->preferred_ns = 0;
     client_unlock(fixture->client->client);
+    return route;
+}
+
+static uint64_t leader_lookups(struct fixture *fixture, uint32_t partition)
+{
+    struct pyr_kv_stat stat;
+    OK(pyr_kv_partition_stat(fixture->kv, partition, &stat, &fixture->error));
+    return stat.hits + stat.misses;
+}
+
+static void *read_future_write(void *arg)
+{
+    expect(arg, "local", "2");
+    return NULL;
 }
 
 /* A follower learns of a commit after the writer does, so these reads have to wait (CLI-5). */
-static void check_local_reads_see_own_writes(struct fixture *fixture)
+static void check_local_reads(struct fixture *fixture)
 {
-    struct served_table *table = NULL;
-    OK(served_connect(fixture->client, "users", PYR_LEVEL_LOCAL, &table, &fixture->error));
+    struct pyr_receipt receipt = {0};
     struct pyr_kv_read_options options = {.level = PYR_LEVEL_LOCAL};
     pyr_kv_reader_set_options(fixture->reader, &options);
-    for (int round = 0; round < ROUNDS; round++) {
-        struct pyr_receipt receipt = put(fixture, "local", "1");
-        route_to_follower(fixture, table, "local");
+    for (int round = 0, by_follower = 0; by_follower < ROUNDS; round++) {
+        CHECK(round < 40 * ROUNDS);
+        uint64_t lookups = leader_lookups(fixture, pyr_kv_partition(fixture->kv, "local", 5));
+        receipt = put(fixture, "local", "1");
+        (void)prefer_follower(fixture, receipt.partition);
         CHECK_INT(expect(fixture, "local", "1"), receipt.offset);
+        by_follower += leader_lookups(fixture, receipt.partition) == lookups;
     }
-    options.level = PYR_LEVEL_QUORUM;
+
+    /* No follower has the next write yet, so this read moves on to the leader and waits there. */
+    struct pyr_receipt future = {.partition = receipt.partition,
+                                 .offset_end = receipt.offset_end + 1};
+    const struct client_partition *route = prefer_follower(fixture, receipt.partition);
+    pthread_t thread;
+    options.min_versions = &future;
+    options.min_version_count = 1;
     pyr_kv_reader_set_options(fixture->reader, &options);
-    expect(fixture, "local", "1");
-    served_close(table);
+    CHECK_INT(pthread_create(&thread, NULL, read_future_write, fixture), 0);
+    for (int step = 0, has_moved = 0; !has_moved; step++) {
+        CHECK(step < WAIT_MS);
+        (void)usleep(1000);
+        client_lock(fixture->client->client);
+        has_moved = route->preferred_ns > 0;
+        client_unlock(fixture->client->client);
+    }
+    put(fixture, "local", "2");
+    CHECK_INT(pthread_join(thread, NULL), 0);
+    pyr_kv_reader_set_options(fixture->reader,
+                              &(struct pyr_kv_read_options){.level = PYR_LEVEL_QUORUM});
+    expect(fixture, "local", "2");
+}
+
+static void check_served_compaction(const struct fixture *users)
+{
+    struct fixture *fixture = &(struct fixture){.client = users->client};
+    struct pyr_topic_options topic;
+    int events = 2;
+    pyr_topic_options_init(&topic);
+    topic.table.is_enabled = true;
+    topic.segment_bytes = SEGMENT_BYTES_MIN;
+    topic.compaction.tombstone_retention_ms = 1;
+    OK(pyr_topic_create(fixture->client, "small", &topic, &fixture->error));
+    OK(pyr_kv_connect(fixture->client, "small", NULL, &fixture->kv, &fixture->error));
+    check_compaction(fixture);
+
+    /* The release has also reached the followers, so a new leader drops the same event. */
+    int64_t last = put(fixture, "last", "1").offset;
+    OK(pyr_leader_move(fixture->client, "small", 0, 0, &fixture->error));
+    for (int step = 0; watch_until(fixture, PYR_READ_FIRST, last, &events) != PYR_OK || events != 1;
+         step++) {
+        churn_log(fixture, step);
+    }
+    pyr_kv_close(fixture->kv);
 }
 
 static void *increment_until_disrupted(void *arg)
@@ -567,11 +836,11 @@ TEST(table_api, works_on_a_served_table)
     OK(pyr_kv_connect(fixture->client, "users", NULL, &fixture->kv, &fixture->error));
     check_scenarios(fixture);
     check_partition_errors(fixture);
-    check_abort_validates_reads(fixture);
-    check_local_reads_see_own_writes(fixture);
+    check_local_reads(fixture);
     check_increments_count_once(fixture);
     check_forgotten_producer(fixture);
     check_oversized_write(fixture);
+    check_served_compaction(fixture);
     check_copied_options(fixture);
     check_deleted_table(fixture, options.dir);
     pyr_kv_reader_close(fixture->reader);

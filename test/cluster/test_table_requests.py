@@ -60,3 +60,16 @@ class TableRequests(unittest.TestCase):
         self.assertEqual((entries[0]["label"], entries[0]["partition"]), (label, "users-0"))
         text = self.cluster.type("slow").stdout
         self.assertIn(f"label {json.dumps(label)}", text)
+
+
+class LocalReads(unittest.TestCase):
+    def test_replica_is_down(self):
+        """Each command chooses a replica at random, so some choose the one that is down."""
+        with harness.Cluster(3, with_proxy=False) as cluster:
+            cluster.start()
+            cluster.type("kv", "create", "users").check_returncode()
+            cluster.type("kv", "put", "users", "a", "1").check_returncode()
+            cluster.kill(2)
+            for _ in range(10):
+                done = cluster.type("kv", "get", "--level=local", "--min-version=0", "users", "a")
+                self.assertEqual(done.stdout, "1\n", done.stderr)

@@ -574,6 +574,7 @@ enum pyr_err client_reader_open(struct client *client,
     }
     reader->offset = options->offset;
     reader->offset_next = options->offset;
+    reader->cleaned_to = options->needs_tombstones ? 1 : 0; /* A node ignores 0 at the log start. */
     reader->committed = -1;
     reader->start = -1;
     reader->diverged_at = -1;

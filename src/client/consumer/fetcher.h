@@ -34,6 +34,8 @@ struct client_reader_options {
     /* Leader epoch of the record before `offset`, or 0 if it is unknown. With it, the first fetch
      * detects whether the log was truncated since a group committed that offset. */
     int32_t epoch;
+    /* Even at the log start, the caller may know keys already, and must not miss their deletion. */
+    bool needs_tombstones;
     enum client_level level;
     uint32_t lane;      /* See client_call.lane. */
     uint32_t bytes_max; /* Response size limit, unless one batch is larger; 0: the default. */

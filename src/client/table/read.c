@@ -17,6 +17,8 @@ enum {
     /* A scan starts with small pages, in case the caller stops early, and doubles their size. */
     PAGE_ROWS_FIRST = 128,
     SCAN_BYTES_MAX = 4 << 20, /* The pages of all partitions together, unless entries are larger. */
+    FOLLOWER_WAIT_MS = 50,    /* How long a local read waits for a follower that is behind. */
+    RELEASE_WAIT_MS = 500,    /* How long pyr_kv_events_done waits for followers. */
 };
 
 /* The entries of one response, followed by the bytes that they point to. */
@@ -36,6 +38,8 @@ struct cursor {
     uint32_t row_next;
     uint32_t rows_max; /* Size of the scan's next page. */
     bool has_more;
+    bool is_pinned;
+    int64_t version; /* The version of the last response or, with is_pinned, of the first one. */
 };
 
 struct served_reader {
@@ -46,7 +50,8 @@ struct served_reader {
     struct page *found;              /* The pages of the last lookup. */
     struct pyr_kv_range range;
     struct cursor *current; /* The cursor that supplied the scan's last entry, or NULL. */
-    int64_t scan_version;
+    bool is_pinned;
+    struct pyr_error pin_error; /* Why pyr_kv_pin failed, if it did. */
     struct cursor cursors[];
 };
 
@@ -133,6 +138,7 @@ static struct wire_table_query query_of(const struct served_table *table,
         .label = {(const uint8_t *)label, strnlen(label, WIRE_NAME_BYTES_MAX)}};
     if (options->level == PYR_LEVEL_LOCAL) { /* The other levels imply CLI-5. */
         query.level = WIRE_LEVEL_LOCAL;
+        query.follower_wait_ms = FOLLOWER_WAIT_MS;
         query.version_min = atomic_load(&table->partitions[partition].version_seen);
     }
     for (size_t index = 0; index < options->min_version_count; index++) {
@@ -165,6 +171,9 @@ static enum pyr_err requests_run(struct served_reader *reader,
             err = err_set(reterr, PYR_ERR_CORRUPT,
                           "a node sent the wrong kind of response to a read");
         } else if (err == PYR_OK) {
+            struct cursor *cursor = &reader->cursors[partitions[index]];
+            cursor->version = cursor->is_pinned ? cursor->version : response->version_end;
+            cursor->is_pinned = reader->is_pinned;
             served_observe(reader->table, partitions[index], response->version_end);
             err = steps->accept(reader, partitions[index], response, arg, reterr);
         }
@@ -182,13 +191,20 @@ static enum pyr_err read_partitions(struct served_reader *reader,
     const struct served_table *table = reader->table;
     uint32_t partitions[CONCURRENT_MAX];
     uint32_t count = 0;
-    enum pyr_err err = PYR_OK;
+    enum pyr_err err = reader->pin_error.code;
+    if (err != PYR_OK) {
+        return err_set(reterr, err, "cannot pin the table: %s", reader->pin_error.message);
+    }
     for (uint32_t partition = 0; partition < table->partition_count && err == PYR_OK; partition++) {
         struct client_request *request = &reader->requests[count];
         struct wire_table_query *query = steps->prepare(reader, partition, &request->message, arg);
         if (query) {
             *query = query_of(table, &reader->options, partition);
+            query->is_pinned = reader->cursors[partition].is_pinned;
+            query->version_min =
+                query->is_pinned ? reader->cursors[partition].version : query->version_min;
             err = served_call_init(table, partition, &request->call, reterr);
+            request->call.prefers_replica = reader->options.level == PYR_LEVEL_LOCAL;
             partitions[count++] = partition;
         }
         if (err == PYR_OK && (count == CONCURRENT_MAX || partition + 1 == table->partition_count)) {
@@ -413,7 +429,6 @@ static enum pyr_err scan_accept(struct served_reader *reader,
     if (!page) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a page of a scan");
     }
-    reader->scan_version = cursor->page ? reader->scan_version : response->version_end;
     io_free(reader->io, cursor->page);
     cursor->page = page;
     cursor->row_next = 0;
@@ -504,8 +519,9 @@ const struct wire_table_entry *served_next(struct served_reader *reader, struct 
 void served_scan_end(struct served_reader *reader)
 {
     for (uint32_t index = 0; index < reader->table->partition_count; index++) {
-        io_free(reader->io, reader->cursors[index].page);
-        reader->cursors[index] = (struct cursor){0};
+        struct cursor *cursor = &reader->cursors[index];
+        io_free(reader->io, cursor->page);
+        *cursor = (struct cursor){.is_pinned = cursor->is_pinned, .version = cursor->version};
     }
     reader->current = NULL;
 }
@@ -516,12 +532,7 @@ struct bytes served_scan_position(const struct served_reader *reader)
     return cursor ? cursor->page->rows[cursor->row_next - 1].position : (struct bytes){0};
 }
 
-int64_t served_scan_version(const struct served_reader *reader)
-{
-    return reader->scan_version;
-}
-
-/* -- Versions and statistics -- */
+/* -- Versions, pins and statistics -- */
 
 static struct wire_table_query *version_prepare(struct served_reader *reader,
                                                 uint32_t partition,
@@ -541,9 +552,11 @@ static enum pyr_err version_accept(struct served_reader *reader,
                                    void *arg,
                                    struct pyr_error *reterr)
 {
-    (void)reader;
+    (void)response;
     (void)reterr;
-    ((int64_t *)arg)[partition] = response->version_end;
+    if (arg) {
+        ((int64_t *)arg)[partition] = reader->cursors[partition].version;
+    }
     return PYR_OK;
 }
 
@@ -555,12 +568,38 @@ enum pyr_err served_versions(struct served_reader *reader,
     return read_partitions(reader, &steps, ret_versions, reterr);
 }
 
+void served_set_pinned(struct served_reader *reader, bool is_pinned)
+{
+    reader->is_pinned = is_pinned;
+    reader->pin_error.code = PYR_OK;
+    for (uint32_t index = 0; index < reader->table->partition_count; index++) {
+        reader->cursors[index].is_pinned = false;
+    }
+}
+
+int64_t served_pin(struct served_reader *reader)
+{
+    struct pyr_error error;
+    served_set_pinned(reader, true);
+    if (served_versions(reader, NULL, &error) != PYR_OK) {
+        reader->pin_error = error;
+        return 0; /* A watch from here misses nothing. */
+    }
+    return served_pinned_version(reader, 0);
+}
+
+int64_t served_pinned_version(const struct served_reader *reader, uint32_t partition)
+{
+    return reader->cursors[partition].version;
+}
+
 enum pyr_err served_stat(struct served_table *table,
                          uint32_t partition,
-                         struct pyr_kv_stat *ret_stat,
+                         enum pyr_level level,
+                         struct wire_table_stat_response *ret_stat,
                          struct pyr_error *reterr)
 {
-    const struct pyr_kv_read_options options = {.level = table->level};
+    const struct pyr_kv_read_options options = {.level = level};
     struct wire_message message = {.kind = WIRE_TABLE_STAT,
                                    .as.table_stat.query = query_of(table, &options, partition)};
     struct client_call call;
@@ -570,21 +609,42 @@ enum pyr_err served_stat(struct served_table *table,
     }
     err = client_call_sync(table->client->client, &call, &message, NULL, reterr);
     if (err == PYR_OK) {
-        const struct wire_table_stat_response *stat = &call.response.as.table_stat_response;
-        *ret_stat = (struct pyr_kv_stat){.keys = stat->keys,
-                                         .bytes = stat->bytes,
-                                         .bytes_max = stat->bytes_max,
-                                         .bytes_target = stat->bytes_max,
-                                         .version_end = stat->version_end,
-                                         .snapshot_version = stat->snapshot_version,
-                                         .hits = stat->hits,
-                                         .misses = stat->misses,
-                                         .changes_accepted = stat->changes_accepted,
-                                         .changes_rejected = stat->changes_rejected,
-                                         .values_on_disk = stat->values_on_disk,
-                                         .values_evicted = stat->values_evicted,
-                                         .values_admitted = stat->values_admitted};
+        *ret_stat = call.response.as.table_stat_response;
     }
     client_call_release(table->client->client, &call);
+    return err;
+}
+
+enum pyr_err served_events_done(struct served_table *table,
+                                uint32_t partition,
+                                int64_t version,
+                                struct pyr_error *reterr)
+{
+    struct client *client = table->client->client;
+    const struct pyr_kv_read_options options = {.level = PYR_LEVEL_LEADER};
+    struct wire_message message = {
+        .kind = WIRE_TABLE_READ,
+        .as.table_read = {.query = query_of(table, &options, partition), .events_done = version}};
+    struct client_call call;
+    enum pyr_err err = served_call_init(table, partition, &call, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    err = client_call_sync(client, &call, &message, NULL, reterr); /* This also sets the shard. */
+    client_call_release(client, &call);
+    /* Each replica compacts its own log. One that misses this call catches up with the next. */
+    struct node_id nodes[WIRE_REPLICAS_MAX];
+    uint32_t count = err == PYR_OK ? client_partition_replicas(client, call.partition, nodes) : 0;
+    message.as.table_read.query.level = WIRE_LEVEL_LOCAL;
+    message.as.table_read.query.version_min = version;
+    for (uint32_t index = 0; index < count; index++) {
+        call = (struct client_call){.target = CLIENT_NODE,
+                                    .node = nodes[index],
+                                    .is_idempotent = true,
+                                    .deadline_ns = client_deadline_ns(client, RELEASE_WAIT_MS)};
+        enum pyr_err ignored = client_call_sync(client, &call, &message, NULL, NULL);
+        (void)ignored;
+        client_call_release(client, &call);
+    }
     return err;
 }

@@ -3,7 +3,8 @@
  * The client side of served tables. The pyr_kv_* functions in src/embed call these functions for a
  * handle that came from pyr_kv_connect, and include/pyralog/kv.h states their contracts.
  *
- * A request goes to the leader of its key's partition. A multi-get or a scan asks several
+ * A request goes to the leader of its key's partition, except that a local read first tries a
+ * replica (see route.c). A multi-get or a scan asks several
  * partitions concurrently and merges their responses. Nodes keep no state for a scan or a
  * transaction, so both continue on a new leader after a failover.
  *
@@ -149,8 +150,14 @@ void served_scan_end(struct served_reader *reader);
  * none. */
 struct bytes served_scan_position(const struct served_reader *reader);
 
-/** Return the version at which a scan of one partition read its first page. */
-int64_t served_scan_version(const struct served_reader *reader);
+/** Drop the pins of @reader. If @is_pinned, its next read of each partition pins that partition. */
+void served_set_pinned(struct served_reader *reader, bool is_pinned);
+
+/** See pyr_kv_pin. */
+int64_t served_pin(struct served_reader *reader);
+
+/** Return the version at which @reader has pinned @partition. */
+int64_t served_pinned_version(const struct served_reader *reader, uint32_t partition);
 
 /** See pyr_kv_estimate. */
 MUST_CHECK enum pyr_err served_estimate(struct served_reader *reader,
@@ -158,16 +165,23 @@ MUST_CHECK enum pyr_err served_estimate(struct served_reader *reader,
                                         uint64_t *ret_count,
                                         struct pyr_error *reterr);
 
-/** See pyr_kv_versions. */
+/** See pyr_kv_versions. @ret_versions may be NULL. */
 MUST_CHECK enum pyr_err served_versions(struct served_reader *reader,
                                         int64_t *ret_versions,
                                         struct pyr_error *reterr);
 
-/** See pyr_kv_partition_stat. @partition must exist. */
+/** Get the statistics of @partition, which must exist, at @level. Ignore their `message`. */
 MUST_CHECK enum pyr_err served_stat(struct served_table *table,
                                     uint32_t partition,
-                                    struct pyr_kv_stat *ret_stat,
+                                    enum pyr_level level,
+                                    struct wire_table_stat_response *ret_stat,
                                     struct pyr_error *reterr);
+
+/** See pyr_kv_partition_events_done. @partition must exist. */
+MUST_CHECK enum pyr_err served_events_done(struct served_table *table,
+                                           uint32_t partition,
+                                           int64_t version,
+                                           struct pyr_error *reterr);
 
 /* -- Watching -- */
 

@@ -5,7 +5,7 @@
  */
 #include <inttypes.h>
 
-#include "client/consumer/fetcher.h"
+#include "client/consumer/internal.h"
 #include "client/table/served.h"
 #include "io/io.h"
 
@@ -39,6 +39,7 @@ enum pyr_err served_watch_open(struct served_table *table,
                                      CLIENT_POSITION_END, 0, &positions[index], reterr);
         }
         if (err == PYR_OK) {
+            watch->consumer->needs_tombstones = positions[index] != PYR_READ_FIRST;
             err = pyr_consumer_assign(watch->consumer, client_topic_name(table->topic),
                                       (int32_t)index, positions[index], reterr);
         }

@@ -236,7 +236,7 @@ enum pyr_err served_write(struct served_table *table,
                     "the keys and values of a write exceed %" PRIu32 " bytes; write less at a time",
                     FRAME_FIELDS_BYTES_MAX);
     }
-    if (err == PYR_OK && (call->count > 0 || placement.has_key)) {
+    if (err == PYR_OK) {
         err = write_send(table, placement.partition, &message, &result, reterr);
     }
     io_free(io, rows);

@@ -176,6 +176,9 @@ static enum pyr_err apply_batch(struct table_host *table,
     table_use_headroom(table, true);
     kv_replay_begin(&replay, table->engine.io, batch, table->applied.raw);
     while (err == PYR_OK && kv_replay_next(&replay, &record)) {
+        int64_t ttl_ms = 0;
+        table_note_record(table, record.offset - internal_count, record.key,
+                          record_is_null(record.value) || record_ttl_ms(&record, &ttl_ms));
         err = kv_engine_apply(&table->engine, &record, record.offset - internal_count,
                               &table->failure);
     }
@@ -408,6 +411,12 @@ void table_confirm(struct table_host *table, const struct replica_response *resp
     int64_t count = (int64_t)table->engine.write.record_count;
     ASSERT(response->record_offset == table->applied.version);
 
+    for (int64_t index = 0; index < count; index++) {
+        const struct pyr_record *record = &table->engine.write.records[index];
+        table_note_record(table, response->record_offset + index,
+                          (struct bytes){record->key, record->key_bytes},
+                          !record->value || record->header_count > 0);
+    }
     table->unsaved_bytes += table->engine.write.bytes;
     kv_engine_confirm(&table->engine, response->record_offset);
     table->applied =

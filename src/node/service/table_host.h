@@ -19,6 +19,8 @@
  *          that another leader has committed
  *   TBL-3  each write to a served table uses up a producer sequence number in the log, even if it
  *          changes nothing, so at most one of its attempts is evaluated with effect
+ *   TBL-4  a pinned read of a served table returns what the table held at the pinned version, or
+ *          fails
  *
  * Threads: the shard's thread only.
  */
@@ -34,6 +36,22 @@
 struct table_position {
     int64_t raw;
     int64_t version; /* The record offset. */
+};
+
+enum { TABLE_DELETIONS_MAX = 256, TABLE_DELETION_KEY_BYTES = 55 };
+
+struct table_deletion {
+    int64_t version_end; /* The version after that of the tombstone. */
+    uint8_t key_bytes;
+    uint8_t key[TABLE_DELETION_KEY_BYTES];
+};
+
+/* A ring that has all deletions from `version_first` up to `version_end`; see table_pins.c. */
+struct table_deletions {
+    int64_t version_first;
+    int64_t version_end;
+    uint64_t count;
+    struct table_deletion items[TABLE_DELETIONS_MAX];
 };
 
 struct table_host {
@@ -67,6 +85,7 @@ struct table_host {
     int64_t retry_raw;       /* A batch that did not fit waits until this offset is published. */
     uint64_t changes_accepted;
     uint64_t changes_rejected;
+    struct table_deletions deletions;
 };
 
 /* -- table_host.c -- */
@@ -135,6 +154,21 @@ bool table_reads_poll(struct table_host *table);
 
 /** Fail the waiting reads of @hosted, if it is a table, with @error. */
 void table_reads_drop(struct hosted_partition *hosted, const struct pyr_error *error);
+
+/* -- table_pins.c -- */
+
+/** Note that the engine of @table has been given the record at @version, which has @key. A put with
+ * a TTL counts as a deletion, because its entry will vanish without another record. */
+void table_note_record(struct table_host *table,
+                       int64_t version,
+                       struct bytes key,
+                       bool is_deletion);
+
+/** If @read is pinned, check the result that it has just read, and shorten a page if that avoids a
+ * conflict. Returns PYR_ERR_CONDITION if the result may differ from that at the pinned version. */
+MUST_CHECK enum pyr_err table_check_pinned(const struct table_host *table,
+                                           struct table_read_op *read,
+                                           struct pyr_error *reterr);
 
 /* -- table_values.c -- */
 

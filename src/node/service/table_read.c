@@ -10,9 +10,11 @@
 #include <string.h>
 
 #include "base/mutant.h"
+#include "base/time_units.h"
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
 #include "node/service/table_host.h"
+#include "partition/cleanup/cleanup.h"
 
 enum {
     PAGE_BYTES_MAX = 1 << 20, /* A result ends with the entry that reaches this size. */
@@ -123,6 +125,36 @@ static enum pyr_err read_range(struct table_host *table,
     return err;
 }
 
+/* Let compaction drop the events below @version. */
+static enum pyr_err release_events(const struct table_host *table,
+                                   int64_t version,
+                                   struct pyr_error *reterr)
+{
+    struct partition *partition = table->hosted->partition;
+
+    if (version < 0 || version > table->published.version) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "cannot mark events as processed below version %" PRId64
+                       ": the table's versions end at %" PRId64,
+                       version, table->published.version);
+    }
+    int64_t raw = partition_raw_floor(partition, version);
+    partition_drop_keyless(partition, raw < table->published.raw ? raw : table->published.raw);
+    return PYR_OK;
+}
+
+/* Return a version that compaction has not passed. `readable_from` covers the compactions before a
+ * restart, and those of replicas whose segments were copied. */
+static int64_t compacted_end(const struct table_host *table)
+{
+    const struct partition *partition = table->hosted->partition;
+    int64_t raw =
+        partition->thinned_to > table->readable_from ? partition->thinned_to : table->readable_from;
+
+    return raw < table->published.raw ? partition_record_offset(partition, raw)
+                                      : table->published.version;
+}
+
 static void read_stat(const struct table_host *table, struct table_read_op *read)
 {
     struct kv_table_stat stat;
@@ -130,6 +162,8 @@ static void read_stat(const struct table_host *table, struct table_read_op *read
     kv_table_stat(table->engine.table, &stat);
     read->result.stat =
         (struct wire_table_stat_response){.version_end = table->published.version,
+                                          .compacted_end = compacted_end(table),
+                                          .epoch = hosted_leader_epoch(table->hosted),
                                           .keys = stat.keys,
                                           .bytes = stat.bytes,
                                           .bytes_max = stat.bytes_max,
@@ -214,6 +248,22 @@ static enum pyr_err read_check_ready(struct table_host *table,
     return PYR_OK;
 }
 
+static uint64_t read_deadline_ns(const struct hosted_partition *hosted,
+                                 const struct table_read_op *read)
+{
+    const struct wire_table_query *query = &read->args.query;
+    const struct op *op = &read->op;
+    struct node_id leader = hosted_leader(hosted);
+    bool is_follower = leader.value != 0 && !node_id_equal(leader, hosted->broker->node->self.node);
+    uint64_t early_ns = op->since_ns + (query->follower_wait_ms * NS_PER_MS);
+
+    if (query->follower_wait_ms == 0 && query->level == READ_LOCAL) {
+        return op->deadline_ns;
+    }
+    bool is_early = query->follower_wait_ms > 0 && is_follower && early_ns < op->deadline_ns;
+    return is_early ? early_ns : hosted_deadline_ns(hosted, op);
+}
+
 /* Complete @read, or return false if it has to wait. */
 static bool read_try(struct hosted_partition *hosted, struct table_read_op *read)
 {
@@ -227,9 +277,7 @@ static bool read_try(struct hosted_partition *hosted, struct table_read_op *read
     }
     enum pyr_err err = read_check_ready(table, read, &error);
     if (err == PYR_ERR_BUSY) {
-        bool is_local = read->args.query.level == READ_LOCAL;
-        if ((is_local ? op->deadline_ns : hosted_deadline_ns(hosted, op)) >
-            hosted->broker->now_ns) {
+        if (read_deadline_ns(hosted, read) > hosted->broker->now_ns) {
             return false;
         }
         err = err_recode(&error, PYR_ERR_TIMEOUT);
@@ -239,6 +287,9 @@ static bool read_try(struct hosted_partition *hosted, struct table_read_op *read
         trace_enter(&op->timer, TRACE_READ, hosted->broker->now_ns);
         read->result.entries.version_end = table->published.version;
     }
+    if (err == PYR_OK && op->kind == OP_TABLE_READ && read->args.read.events_done != 0) {
+        err = release_events(table, read->args.read.events_done, &error);
+    }
     if (err == PYR_OK && op->kind == OP_TABLE_READ) {
         read_keys(table, read);
     } else if (err == PYR_OK && op->kind == OP_TABLE_SCAN) {
@@ -246,6 +297,7 @@ static bool read_try(struct hosted_partition *hosted, struct table_read_op *read
     } else if (err == PYR_OK) {
         read_stat(table, read);
     }
+    err = err == PYR_OK ? table_check_pinned(table, read, &error) : err;
     read_complete(hosted, read, err == PYR_OK ? NULL : &error);
     return true;
 }

@@ -175,10 +175,10 @@ void partition_purge_below(struct partition *partition, int64_t offset)
 
 void partition_drop_keyless(struct partition *partition, int64_t offset)
 {
-    ASSERT(!partition->is_replicated);
     ASSERT(offset <= partition->offset_committed);
 
     if (offset > partition->keyless_end) {
+        partition->shard->needs_check = true;
         partition->keyless_end = offset;
     }
 }
@@ -190,10 +190,11 @@ static void compaction_start(struct partition *partition)
     int64_t limit = compaction_limit(partition);
     if (partition->is_replicated) {
         limit = replica_compaction_limit(partition->replica, limit);
-        /* Skip the compaction if, below `limit`, there are no tombstones to purge and no
-         * uncompacted segments. */
+        /* Skip the compaction if, below `limit`, there are no tombstones or keyless records to
+         * drop and no uncompacted segments. */
         bool may_purge = limit > 0 && limit >= partition->cleaned_to &&
-                         purge_is_worth_it(partition, partition->purge_durable);
+                         (purge_is_worth_it(partition, partition->purge_durable) ||
+                          keyless_is_worth_it(partition, limit));
         if (!may_purge &&
             segment_log_segment_of(partition->segments, limit) <= partition->cleaned_to) {
             return;

@@ -41,6 +41,8 @@ static void continue_at(struct partition *partition, const struct partition_rese
     partition->cached.internal_count = segment_log_end(partition->segments).internal_count;
     partition->offset_end = head->offset;
     partition->offset_committed = head->offset;
+    partition->keyless_end = 0;
+    partition->keyless_done = 0;
     partition->offset_written = head->offset;
     partition->offset_synced = head->offset;
     partition->offset_durable = 0;
