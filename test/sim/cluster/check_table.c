@@ -37,7 +37,9 @@ static void watch_begin(struct fuzz *fuzz, struct table_watch *watch)
 {
     watch->partition = (watch->partition + 1) % fuzz->options->table_partitions;
     watch->is_final = fuzz->is_draining;
-    watch->level = watch->is_final ? WIRE_LEVEL_QUORUM
+    /* The final pass stays on one replica. Replicas compact at different times, so a watch that
+     * changes replicas with every request may have to start over forever (CMP-1). */
+    watch->level = watch->is_final ? WIRE_LEVEL_LEADER
                                    : (uint8_t)prng_below(&fuzz->prng, WIRE_LEVEL_QUORUM + 1);
     watch->begin = table_clock(fuzz);
     watch->call.client = CLIENT_TABLE_WATCH;

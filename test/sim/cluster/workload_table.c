@@ -115,6 +115,7 @@ static struct wire_message create_request(const struct fuzz *fuzz)
     const struct wire_settings settings = {.cleanup_policy = PYR_CLEANUP_COMPACT,
                                            .segment_bytes = options->table_segment_bytes,
                                            .tombstone_retention_ms = options->table_tombstone_ms,
+                                           .dirty_percent = options->table_fillers > 0 ? 1 : 0,
                                            .table = WIRE_TABLE_ON,
                                            .table_memory_bytes = options->table_memory_bytes,
                                            .table_indexes = bytes_of_text(WORKLOAD_INDEXES)};
