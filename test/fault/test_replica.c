@@ -749,6 +749,11 @@ TEST(replica, polls_heartbeats_before_voting_while_cache_is_full)
 
     CHECK_INT(err, PYR_OK);
     CHECK_INT(consensus->leader_contact_ns, small->heard[leader].time_ns);
+
+    /* The follower also keeps a commit offset that it cannot apply yet. */
+    int64_t end = consensus->leader_commit + 1;
+    CHECK(replica_on_heartbeat(small->replica, &trio.nodes[leader].self, epoch, end));
+    CHECK_INT(consensus->leader_commit, end);
     trio_stop(small->number, true);
     trio_deinit();
 }

@@ -242,7 +242,7 @@ static void commit_early(struct replica *replica)
 void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int64_t committed)
 {
     struct partition *partition = replica->partition;
-    const struct consensus *consensus = &replica->consensus;
+    struct consensus *consensus = &replica->consensus;
     ASSERT(replica_has_deferred(replica));
     ASSERT(partition->offset_committed <= partition->offset_end);
 
@@ -255,6 +255,9 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
         int64_t end = partition->offset_end;
         enum pyr_err err = partition_commit_to(partition, committed < end ? committed : end, NULL);
         ASSERT(err == PYR_OK);
+        /* The offset may also cover the waiting append, and heartbeats do not repeat it. */
+        consensus->leader_commit =
+            committed > consensus->leader_commit ? committed : consensus->leader_commit;
     }
 }
 

@@ -32,8 +32,8 @@ static void timer_fire(struct io_timer *timer)
     replica_schedule(timer->ctx);
 }
 
-/* Return whether @replica needs only heartbeats: it is a follower, or a leader whose log is fully
- * replicated. */
+/* Return whether @replica needs only heartbeats: it is a follower that is up to date, or a leader
+ * whose log is fully replicated. */
 static bool is_quiescent(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -43,6 +43,7 @@ static bool is_quiescent(const struct replica *replica)
     if (consensus->role == CONSENSUS_FOLLOWER) {
         return consensus->leader != QUORUM_NO_MEMBER && !consensus->is_vote_pending &&
                !consensus_is_recovering(consensus) &&
+               consensus->committed >= consensus->leader_commit &&
                consensus->promised_epoch_durable == consensus->promised_epoch;
     }
     bool is_quiescent = consensus->role == CONSENSUS_LEADER && consensus->epoch_start_offset >= 0 &&
