@@ -2,9 +2,9 @@
 /*
  * Scans inside a transaction, and its read set.
  *
- * A scan merges two sorted sources: the table, and its own writes,
- * which take precedence. Each scanned range is added to the read set, along with how far it was
- * read, so that the commit can validate it.
+ * A scan merges the table with the transaction's uncommitted writes, which take precedence. Each
+ * scanned range is added to the read set, along with how far it was read, so that the commit can
+ * validate it.
  */
 #include <inttypes.h>
 

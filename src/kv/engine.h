@@ -128,6 +128,10 @@ MUST_CHECK enum pyr_err kv_engine_check_range(struct kv_engine *engine,
                                               const struct kv_seen_range *seen,
                                               struct pyr_error *reterr);
 
+/** Check that @change is well formed. Errors: PYR_ERR_INVALID, PYR_ERR_TOO_LARGE. */
+MUST_CHECK enum pyr_err kv_change_validate(const struct pyr_kv_write *change,
+                                           struct pyr_error *reterr);
+
 /** Validate @change, check its condition, and stage it. Errors: PYR_ERR_INVALID; PYR_ERR_TOO_LARGE;
  * PYR_ERR_CONDITION; PYR_ERR_NO_MEMORY if the table is full. */
 MUST_CHECK enum pyr_err kv_engine_stage(struct kv_engine *engine,

@@ -228,15 +228,17 @@ enum pyr_err kv_engine_check_range(struct kv_engine *engine,
     return PYR_OK;
 }
 
-static enum pyr_err validate_change(const struct pyr_kv_write *change, struct pyr_error *reterr)
+enum pyr_err kv_change_validate(const struct pyr_kv_write *change, struct pyr_error *reterr)
 {
-    bool is_invalid = (!change->key && change->key_bytes > 0) ||
-                      (!change->value && change->value_bytes > 0) || change->ttl_ms < 0 ||
-                      change->condition > PYR_KV_IF_VERSION;
-    if (is_invalid) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "invalid write: a NULL key or value has a nonzero length, ttl_ms is "
-                       "negative, or the condition is unknown");
+    if ((!change->key && change->key_bytes > 0) || (!change->value && change->value_bytes > 0)) {
+        return err_set(reterr, PYR_ERR_INVALID, "a key or value is NULL, but its length is not 0");
+    }
+    if (change->ttl_ms < 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "a write's ttl_ms must not be negative");
+    }
+    if (change->condition > PYR_KV_IF_VERSION) {
+        return err_set(reterr, PYR_ERR_INVALID, "a write has the unknown condition %d",
+                       (int)change->condition);
     }
     bool is_plain =
         !change->key && change->value && change->ttl_ms == 0 && change->condition == PYR_KV_ALWAYS;
@@ -276,7 +278,7 @@ static enum pyr_err check_condition(struct kv_engine *engine,
                                     const struct kv_entry **ret_live,
                                     struct pyr_error *reterr)
 {
-    enum pyr_err err = validate_change(change, reterr);
+    enum pyr_err err = kv_change_validate(change, reterr);
     if (err != PYR_OK || change->is_event) {
         return err;
     }

@@ -32,9 +32,10 @@ static enum pyr_err extension_connect(struct extension *extension,
                        "usage: pyralog_connect('HOST:PORT' [, 'leader' | 'local' | 'quorum'])");
     }
     if (extension->addresses && strcmp(extension->addresses, addresses) != 0) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "already connected to %s; open another database for another cluster",
-                       extension->addresses);
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "already connected to %s; open another SQLite connection to use another cluster",
+            extension->addresses);
     }
     catalog->level = (enum pyr_level)index;
     if (extension->addresses) {

@@ -107,7 +107,7 @@ class Tables(unittest.TestCase):
         self.assertEqual(self.kv("get", "{cart}:a", "{cart}:b"), "{cart}:a\t1\n{cart}:b\t2\n")
         self.assertEqual(len({row["partition"] for row in self.objects("scan")}), 1)
         self.fails("partition", "kv", "put", self.table, *"abcdefghijkl")
-        self.fails("key 'b' has no value", "kv", "put", self.table, "a", "1", "b")
+        self.fails("missing VALUE after key 'b'", "kv", "put", self.table, "a", "1", "b")
         self.assertEqual(len(self.objects("scan")), 11)
 
     def test_scan(self):

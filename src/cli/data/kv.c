@@ -252,7 +252,7 @@ static enum pyr_err write_operands(struct kv_cli *cli, size_t step, struct pyr_e
 {
     size_t count = cli->operand_count / step;
     if (count * step != cli->operand_count) {
-        return err_set(reterr, PYR_ERR_INVALID, "key '%s' has no value",
+        return err_set(reterr, PYR_ERR_INVALID, "missing VALUE after key '%s'",
                        cli->operands[count * step]);
     }
     struct pyr_kv_write *writes = calloc(ARGS_OPERANDS_MAX, sizeof *writes);
@@ -594,7 +594,7 @@ static const char *const levels[] =
 #define TTL_ROW                                                                                   \
     {.name = "ttl", .value = "TIME", .kind = ARGS_DURATION, FIELD(ttl_ns),                        \
      .range = {NS_PER_MS, INT64_MAX}, .help = "let the written keys expire after this time"}
-#define COUNTER_ROW FLAG_ROW("counter", is_counter, "print values as numbers; see pyralog kv incr")
+#define COUNTER_ROW FLAG_ROW("counter", is_counter, "decode the counters that kv incr writes")
 #define RANGE_ROWS                                                                                \
     TEXT_ROW("prefix", "TEXT", prefix, "only keys that start with this text"),                    \
     TEXT_ROW("first", "KEY", first, "only this key and later ones"),                              \

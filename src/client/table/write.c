@@ -10,6 +10,7 @@
 #include "client/producer/partition_producer.h"
 #include "client/table/served.h"
 #include "io/io.h"
+#include "kv/engine.h"
 
 /* -- Sessions -- */
 
@@ -105,7 +106,7 @@ static enum pyr_err place_read_set(struct placement *placement,
     return err;
 }
 
-/* Convert the changes of @call to @rows. The leader validates whatever the rows can express. */
+/* Convert the changes of @call to @rows. */
 static enum pyr_err encode_changes(struct placement *placement,
                                    const struct kv_write_call *call,
                                    struct wire_table_change *rows,
@@ -115,12 +116,9 @@ static enum pyr_err encode_changes(struct placement *placement,
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < call->count && err == PYR_OK; index++) {
         const struct pyr_kv_write *write = &call->writes[index];
-        if ((!write->key && write->key_bytes > 0) || (!write->value && write->value_bytes > 0) ||
-            write->condition > PYR_KV_IF_VERSION ||
-            (write->is_event && (write->key || !write->value))) {
-            return err_set(reterr, PYR_ERR_INVALID,
-                           "invalid write: a NULL key or value has a nonzero length, the condition "
-                           "is unknown, or an event has a key or no value");
+        err = kv_change_validate(write, reterr);
+        if (err != PYR_OK) {
+            return err;
         }
         if (write->value_bytes > BATCH_BYTES_MAX - bytes) {
             return err_set(reterr, PYR_ERR_TOO_LARGE,
@@ -137,8 +135,7 @@ static enum pyr_err encode_changes(struct placement *placement,
                                                  .ttl_ms = write->ttl_ms,
                                                  .condition = (uint8_t)write->condition,
                                                  .version = write->version};
-        err = served_check_key(write->key_bytes, reterr);
-        if (err == PYR_OK && !write->is_event) {
+        if (!write->is_event) {
             err = place_key(placement, rows[index].key, reterr);
         }
     }

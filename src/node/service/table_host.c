@@ -197,7 +197,7 @@ static void apply_failed(struct table_host *table)
     bool is_full = table->failure.code == PYR_ERR_NO_MEMORY;
 
     err_wrap(&table->failure, "table '%s' cannot apply its log%s", table->hosted->partition->name,
-             is_full ? " (raise its memory limit or the node's limits.table_bytes)" : "");
+             is_full ? " (raise the table's memory limit or the node's limits.table_bytes)" : "");
     rewind_to_published(table);
     applier_fail(&table->applier, &table->failure);
 }

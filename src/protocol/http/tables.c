@@ -405,7 +405,8 @@ enum pyr_err http_table_watch_open(struct pyr_kv *kv,
     pyr_kv_describe(kv, &info);
     int64_t *versions = calloc(info.partitions, sizeof *versions);
     if (!versions) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the versions");
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory for the list of partition versions");
     }
     bool is_valid = true;
     const char *at = position;
