@@ -163,6 +163,19 @@ static void publish_committed(struct table_host *table)
 
 /* -- Applying the log -- */
 
+static enum pyr_err apply_record(struct table_host *table,
+                                 const struct record_view *record,
+                                 int64_t version,
+                                 struct pyr_error *reterr)
+{
+    int64_t ttl_ms = 0;
+    bool is_deletion = record_is_null(record->value) || record_ttl_ms(record, &ttl_ms);
+
+    table_note_record(table, version, record->key,
+                      is_deletion && !MUTANT(table_pin_misses_deletion)); /* TBL-4 */
+    return kv_engine_apply(&table->engine, record, version, reterr);
+}
+
 /* Apply the records of @batch, before which the log has @internal_count internal entries. */
 static enum pyr_err apply_batch(struct table_host *table,
                                 struct bytes batch,
@@ -176,11 +189,7 @@ static enum pyr_err apply_batch(struct table_host *table,
     table_use_headroom(table, true);
     kv_replay_begin(&replay, table->engine.io, batch, table->applied.raw);
     while (err == PYR_OK && kv_replay_next(&replay, &record)) {
-        int64_t ttl_ms = 0;
-        table_note_record(table, record.offset - internal_count, record.key,
-                          record_is_null(record.value) || record_ttl_ms(&record, &ttl_ms));
-        err = kv_engine_apply(&table->engine, &record, record.offset - internal_count,
-                              &table->failure);
+        err = apply_record(table, &record, record.offset - internal_count, &table->failure);
     }
     enum pyr_err end_err = kv_replay_end(&replay, &end, err == PYR_OK ? &table->failure : NULL);
     table_use_headroom(table, false);
@@ -439,7 +448,7 @@ static enum pyr_err apply_produced(struct table_host *table,
     kv_replay_begin(&replay, table->engine.io, batch, 0);
     while (err == PYR_OK && kv_replay_next(&replay, &record)) {
         err = table_limit_change(table, record.key, !record_is_null(record.value));
-        err = err == PYR_OK ? kv_engine_apply(&table->engine, &record, version++, NULL) : err;
+        err = err == PYR_OK ? apply_record(table, &record, version++, NULL) : err;
     }
     table_use_headroom(table, false);
     enum pyr_err end_err = kv_replay_end(&replay, &version, reterr);

@@ -3,7 +3,7 @@
  * Tests of served tables on a simulated cluster, through the native protocol.
  *
  * Covers node/service/table_host.c, node/service/table_read.c, node/service/table_write.c,
- * node/service/table_values.c and node/service/table_snapshot.c.
+ * node/service/table_pins.c, node/service/table_values.c and node/service/table_snapshot.c.
  */
 #include <stdio.h>
 
@@ -382,6 +382,36 @@ TEST(table_host, conditions_see_uncommitted_records_and_reads_do_not)
     isolate(&world, deposed, false);
     run_ms(&world, 3000);
     CHECK_TEXT(contents(&world, deposed), "a=1@0 d=2@1 e=3@2 f=4@3"); /* TBL-2 */
+    cluster_sim_destroy(world.cluster);
+}
+
+/* TBL-4: the tombstone has a version that the same leader once gave to a write that was lost. */
+TEST(table_host, pinned_read_notices_a_deletion_after_failovers)
+{
+    struct world world;
+    world_begin(&world, (struct wire_settings){0});
+    int32_t first = world.leader;
+    put(&world, "a", "1");
+    struct wire_table_query pinned = query_of(&world, WIRE_LEVEL_LEADER);
+    pinned.is_pinned = true;
+    pinned.version_min = 1;
+    isolate(&world, first, true);
+    world.next.timeout_ms = 100;
+    CHECK_INT(attempt(&world, world.next, put_of("b", "lost")).error, PYR_ERR_TIMEOUT);
+    for (int failovers = 0; failovers == 0 || world.leader != first; failovers++) {
+        CHECK(failovers < 20);
+        int32_t deposed = world.leader;
+        isolate(&world, deposed, true);
+        run_ms(&world, 6000);
+        isolate(&world, deposed, false);
+        settle(&world, first);
+        CHECK_TEXT(text_of(&world, lookup(&world, world.leader, pinned, "a")), "=1@0");
+    }
+
+    produce(&world, "a", (struct bytes){0});
+    run_ms(&world, 1000);
+    CHECK_INT(lookup(&world, first, pinned, "a").error, PYR_ERR_CONDITION);
+    CHECK_TEXT(text_of(&world, lookup(&world, first, pinned, "never written")), "=@-1");
     cluster_sim_destroy(world.cluster);
 }
 
