@@ -766,7 +766,7 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
     return err == PYR_OK ? epochs->err : err;
 }
 
-/* Return whether the epoch file matches the in-memory table. */
+/* Return whether the epoch file matches the in-memory table. An empty table needs no file. */
 static bool is_epoch_file_good(struct segment_log *log)
 {
     char path[PATH_BYTES_MAX];
@@ -774,11 +774,13 @@ static bool is_epoch_file_good(struct segment_log *log)
     size_t bytes = (log->epoch_count + 1) * SEGMENT_EPOCH_ROW_BYTES_MAX;
     uint8_t *text = io_alloc(log->io, 2 * bytes, 1);
     size_t count = 0;
-    bool is_good = false;
-    if (text && segment_path_join(path, log->dir, SEGMENT_EPOCH_FILE_NAME) &&
-        io_open(log->io, path, IO_OPEN_READ, &file) == 0) {
-        int number = io_read_whole(log->io, file, (struct bytes_mut){.data = text, .count = bytes},
-                                   0, &count);
+    int number = text && segment_path_join(path, log->dir, SEGMENT_EPOCH_FILE_NAME)
+                     ? io_open(log->io, path, IO_OPEN_READ, &file)
+                     : ENOMEM;
+    bool is_good = number == ENOENT && log->epoch_count == 0;
+    if (number == 0) {
+        number = io_read_whole(log->io, file, (struct bytes_mut){.data = text, .count = bytes}, 0,
+                               &count);
         size_t want =
             segment_epochs_put((char *)text + bytes, bytes, log->epochs, log->epoch_count);
         is_good = number == 0 && want == count && memcmp(text, text + bytes, count) == 0;
@@ -818,12 +820,15 @@ static enum pyr_err recover_epochs(struct recovery *recovery)
     if (epochs.err != PYR_OK) {
         return no_memory(recovery);
     }
-    if (!is_epoch_file_good(log)) {
-        recovery->report->indexes_rebuilt += log->count > 0;
-        return segment_epochs_write(log->io, log->dir, log->epochs, log->epoch_count,
-                                    recovery->reterr);
+    if (is_epoch_file_good(log)) {
+        return PYR_OK;
     }
-    return PYR_OK;
+    recovery->report->indexes_rebuilt += log->count > 0;
+    enum pyr_err err =
+        segment_epochs_write(log->io, log->dir, log->epochs, log->epoch_count, recovery->reterr);
+    /* A full disk must not keep the log from opening; the next sync writes the file. */
+    log->epochs_dirty = err == PYR_ERR_DISK_FULL;
+    return log->epochs_dirty ? PYR_OK : err;
 }
 
 /* -- Opening -- */

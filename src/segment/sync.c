@@ -4,9 +4,9 @@
  *
  * A sync first finalizes the segments that have rolled, oldest first. For the active segment, it
  * backs up the last, partly filled block against torn writes (segment/tail.h), and syncs the .log
- * and its checksummed index (.digest). Last, it syncs the leader epoch file and the directory. The
- * log's synced offset advances only if every step succeeds. The active segment's .index and
- * .timeindex are not synced, because recovery rebuilds them.
+ * and its checksummed index (.digest). Last, it writes the leader epoch file and syncs the
+ * directory. The log's synced offset advances only if every step succeeds. The epoch file and the
+ * active segment's .index and .timeindex are not synced, because recovery rebuilds them.
  *
  * A failed fsync is permanent: the kernel may have dropped the dirty pages, and a retry would not
  * report it.
@@ -174,7 +174,7 @@ static enum pyr_err sync_epochs_and_dir(struct segment_sync *job)
             return err;
         }
     }
-    if ((!job->syncs_dir && !job->epochs) || MUTANT(no_dir_sync)) {
+    if (!job->syncs_dir || MUTANT(no_dir_sync)) {
         return PYR_OK;
     }
     int number = io_sync_dir(job->io, job->dir);

@@ -12,6 +12,7 @@ enum {
     POINTS_BYTES = SEGMENT_ENTRIES_BUFFERED * DIGEST_ENTRY_BYTES,
     INDEX_BYTES = SEGMENT_ENTRIES_BUFFERED * SEGMENT_INDEX_ENTRY_BYTES,
     TIMES_BYTES = SEGMENT_ENTRIES_BUFFERED * SEGMENT_TIME_ENTRY_BYTES,
+    NEARLY_EMPTY_SHARE = 64, /* A segment is nearly empty below 1/64 of its maximum size. */
 };
 
 /* -- Helpers -- */
@@ -78,12 +79,23 @@ static enum pyr_err write_at(struct segment_writer *writer,
 
 /* -- The .log -- */
 
+/* Return whether a segment that holds @bytes is too empty to be worth preallocating. An idle log
+ * holds little more than one control batch per election, and a node may have thousands of them. */
+static bool is_nearly_empty(const struct segment_writer *writer, int64_t bytes)
+{
+    return bytes < SEGMENT_ALLOCATE_BYTES_MIN && bytes < writer->bytes_max / NEARLY_EMPTY_SHARE;
+}
+
 /* Preallocate to reduce fragmentation. Failure is ignored, since the write will report a full disk.
  * It is not retried, because each attempt can briefly consume all remaining space. */
 static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
 {
     struct segment_info *shape = writer->info;
     if (!writer->allocates || bytes <= shape->bytes_allocated || !writer->files[SEGMENT_KIND_LOG]) {
+        return;
+    }
+    if (is_nearly_empty(writer, bytes)) {
+        shape->bytes_allocated = bytes;
         return;
     }
     int64_t step = shape->bytes_allocated;
@@ -486,6 +498,7 @@ void segment_writer_close(struct segment_writer *writer)
 static enum pyr_err write_new(struct io *io,
                               const char *path,
                               struct bytes data,
+                              bool syncs,
                               struct pyr_error *reterr)
 {
     struct io_file *file = NULL;
@@ -497,18 +510,20 @@ static enum pyr_err write_new(struct io *io,
     if (number == 0) {
         number = io_write_whole(io, file, data, 0, false);
     }
-    if (number == 0) {
+    if (number == 0 && syncs) {
         number = io_sync(io, file);
     }
     io_close(io, file);
     return number == 0 ? PYR_OK : err_set_errno(reterr, number, "write '%s'", path);
 }
 
-/* Replace the file atomically, without syncing the directory. */
+/* Replace the file by a rename, without syncing the directory. Unless @syncs is set, a power
+ * failure can leave the file with any contents. */
 static enum pyr_err replace(struct io *io,
                             const char *dir,
                             const char *name,
                             struct bytes data,
+                            bool syncs,
                             struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
@@ -519,7 +534,7 @@ static enum pyr_err replace(struct io *io,
     }
     memcpy(path_new, path, count + 1);
     memcpy(path_new + count, SEGMENT_NEW_SUFFIX, sizeof SEGMENT_NEW_SUFFIX);
-    enum pyr_err err = write_new(io, path_new, data, reterr);
+    enum pyr_err err = write_new(io, path_new, data, syncs, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -533,7 +548,7 @@ enum pyr_err segment_file_replace(struct io *io,
                                   struct bytes data,
                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = replace(io, dir, name, data, reterr);
+    enum pyr_err err = replace(io, dir, name, data, true, reterr);
     if (err != PYR_OK || MUTANT(no_dir_sync)) {
         return err;
     }
@@ -558,7 +573,7 @@ enum pyr_err segment_epochs_write(struct io *io,
     ASSERT(used > 0);
     enum pyr_err err =
         replace(io, dir, SEGMENT_EPOCH_FILE_NAME,
-                (struct bytes){.data = (const uint8_t *)text, .count = used}, reterr);
+                (struct bytes){.data = (const uint8_t *)text, .count = used}, false, reterr);
     io_free(io, text);
     return err;
 }

@@ -119,8 +119,8 @@ MUST_CHECK enum pyr_err segment_file_replace(struct io *io,
                                              struct bytes data,
                                              struct pyr_error *reterr);
 
-/** Write the @count leader epochs in @rows to the leader-epoch-checkpoint file in @dir. Does not
- * sync the directory. */
+/** Write the @count leader epochs in @rows to the leader-epoch-checkpoint file in @dir. Syncs
+ * nothing: the file exists for other tools, and recovery rebuilds it from the segments. */
 MUST_CHECK enum pyr_err segment_epochs_write(struct io *io,
                                              const char *dir,
                                              const struct segment_epoch *rows,

@@ -445,3 +445,88 @@ TEST(segment_append, does_not_retry_a_failed_preallocation)
     sim_destroy(sim);
     sim_disk_destroy(disk);
 }
+
+/* -- The cost of an idle log -- */
+
+static int64_t log_file_bytes(struct log_case *subject)
+{
+    struct io_stat stat;
+    CHECK_INT(io_stat(subject->io, log_case_path(subject, 0, SEGMENT_KIND_LOG), &stat), 0);
+    return stat.bytes;
+}
+
+TEST(segment_append, preallocates_only_for_a_busy_log)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
+    struct log_case subject;
+    log_case_init(&subject, sim_io(sim), "/log", SEGMENT_BYTES_MAX);
+    CHECK_INT(log_case_open(&subject), PYR_OK);
+
+    CHECK_INT(log_case_append(&subject, 20), PYR_OK);
+    CHECK_INT(sim_count(sim, SIM_ALLOCATE), 0);
+    CHECK_INT(log_file_bytes(&subject), segment_log_end(subject.log).bytes);
+
+    subject.value_bytes = 9000;
+    CHECK_INT(log_case_append(&subject, 12), PYR_OK);
+    CHECK_INT(sim_count(sim, SIM_ALLOCATE), 1);
+    CHECK(log_file_bytes(&subject) >= 2 * SEGMENT_ALLOCATE_BYTES_MIN);
+    log_case_close(&subject);
+    sim_destroy(sim);
+    sim_disk_destroy(disk);
+}
+
+/* An empty log has no epoch file, and a new epoch adds nothing to the two fsyncs of a segment. */
+TEST(segment_sync, does_not_sync_the_epoch_file)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
+    struct log_case subject;
+    struct io_stat stat;
+    log_case_init(&subject, sim_io(sim), "/log", 1 << 20);
+    CHECK_INT(log_case_open(&subject), PYR_OK);
+    CHECK_INT(io_stat(subject.io, "/log/" SEGMENT_EPOCH_FILE_NAME, &stat), ENOENT);
+    CHECK_INT(log_case_append(&subject, 1), PYR_OK);
+    CHECK_INT(log_case_sync(&subject), PYR_OK);
+    uint64_t before = sim_count(sim, SIM_SYNC) + sim_count(sim, SIM_SYNC_DIR);
+
+    subject.epoch = 7;
+    CHECK_INT(log_case_append(&subject, 1), PYR_OK);
+    CHECK_INT(log_case_sync(&subject), PYR_OK);
+
+    CHECK_INT(sim_count(sim, SIM_SYNC) + sim_count(sim, SIM_SYNC_DIR) - before, 2);
+    log_case_close(&subject);
+    sim_destroy(sim);
+    sim_disk_destroy(disk);
+}
+
+/* A power failure can damage the epoch file. Recovery must not need disk space to replace it. */
+TEST(segment_log, opens_without_space_for_the_epoch_file)
+{
+    static const char path[] = "/log/" SEGMENT_EPOCH_FILE_NAME;
+    struct sim_disk *disk = sim_disk_create();
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
+    struct log_case subject;
+    size_t count = 0;
+    log_case_init(&subject, sim_io(sim), "/log", 1 << 20);
+    CHECK_INT(log_case_open(&subject), PYR_OK);
+    CHECK_INT(log_case_append(&subject, 1), PYR_OK);
+    CHECK_INT(log_case_sync(&subject), PYR_OK);
+    log_case_close(&subject);
+    log_case_poke(subject.io, path, 0, (struct bytes){0});
+    sim_fault_add(
+        sim,
+        &(struct sim_fault){.kind = SIM_WRITE, .name = SEGMENT_EPOCH_FILE_NAME, .error = ENOSPC});
+
+    CHECK_INT(log_case_open(&subject), PYR_OK);
+    CHECK_INT(sim_fault_count(sim), 1);
+    CHECK_INT(log_case_sync(&subject), PYR_OK);
+
+    uint8_t *text = log_case_load(subject.io, path, &count);
+    CHECK_INT(count, strlen("0\n1\n0 0\n"));
+    CHECK_BYTES(text, "0\n1\n0 0\n", count);
+    free(text);
+    log_case_close(&subject);
+    sim_destroy(sim);
+    sim_disk_destroy(disk);
+}
