@@ -251,6 +251,7 @@ static void *node_start(void *ctx)
     const struct server_options options = {.config = &node->settings->loaded.config,
                                            .logger = node->logger,
                                            .host = node->dev_cluster->host,
+                                           .shares_process = true,
                                            .ctx = node,
                                            .failed = node_failed};
     ASSERT(!node->server);

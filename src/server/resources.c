@@ -14,7 +14,9 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/limits.h"
 #include "base/parse.h"
+#include "server/channel_limits.h"
 
 enum { SMALL_FILE_BYTES = 2048, NUMBER_BYTES = 32 };
 
@@ -194,6 +196,15 @@ uint64_t host_raise_files(void)
     limit.rlim_cur = limit.rlim_max;
     bool is_raised = setrlimit(RLIMIT_NOFILE, &limit) == 0;
     return is_raised ? limit.rlim_cur : before;
+}
+
+uint32_t host_segments_open_max(const struct host *host, uint64_t connections, uint32_t shards)
+{
+    uint64_t taken = connections + SERVER_FILES_RESERVED + (uint64_t)shards * SHARD_FILES_RESERVED;
+    uint64_t files = host->files_max > taken ? (host->files_max - taken) / 2 : 0;
+    uint64_t segments = files / shards / 2; /* An open segment takes two descriptors. */
+    segments = segments < SHARD_PARTITIONS_MAX ? segments : SHARD_PARTITIONS_MAX;
+    return segments > SHARD_SEGMENT_HANDLES_MAX ? (uint32_t)segments : SHARD_SEGMENT_HANDLES_MAX;
 }
 
 const char *host_source_name(enum host_source source)

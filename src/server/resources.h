@@ -33,6 +33,10 @@ struct host host_detect(const char *root);
 /** Raise the soft limit on open files to the hard limit, and return the resulting limit. */
 uint64_t host_raise_files(void);
 
+/** Return how many segments each of @shards may keep open. They get half of the file descriptors
+ * that remain after @connections and the node's reserve, and at least SHARD_SEGMENT_HANDLES_MAX. */
+uint32_t host_segments_open_max(const struct host *host, uint64_t connections, uint32_t shards);
+
 /** Return this process's resident memory without mapped files, or 0 if it is unknown. */
 uint64_t host_anonymous_bytes(void);
 

@@ -176,6 +176,17 @@ static enum pyr_err create_parent_dirs(struct io *io, const char *path, struct p
     return PYR_OK;
 }
 
+/* Return how many segments each shard may keep open. The file limit says nothing about what other
+ * nodes in this process use, or about the address space that mapped segments take. */
+static uint32_t segment_handles_max(const struct server *server, uint32_t shards)
+{
+    const struct config_node *node = &server->options.config->node;
+    if (server->options.shares_process || node->use_mmap) {
+        return SHARD_SEGMENT_HANDLES_MAX;
+    }
+    return host_segments_open_max(&server->options.host, (uint64_t)node->connections_max, shards);
+}
+
 /* Return the options common to all shards. */
 static struct shard_options shard_options_of(struct server *server, uint32_t shards)
 {
@@ -190,6 +201,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
         .buffer_time_ns = node->cache_enabled ? (uint64_t)node->max_buffer_time_ms * NS_PER_MS : 0,
         .wal_file_bytes = (uint64_t)config->shard.wal_file_bytes,
         .wal_files_max = (uint32_t)config->shard.wal_files_max,
+        .segment_handles_max = segment_handles_max(server, shards),
         .scrub_bytes_per_s = scrub_bytes > shards ? scrub_bytes / shards : scrub_bytes,
         .compaction_bytes_per_s = ((uint64_t)node->compaction_bytes_per_s + shards - 1) / shards,
         .scrub_interval_ns = (uint64_t)node->scrub_interval_ms * NS_PER_MS,

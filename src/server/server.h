@@ -23,6 +23,7 @@ struct server_options {
     const struct config *config; /* Validated; must outlive the server. */
     struct logger *logger;       /* Must outlive the server. */
     struct host host;            /* Resources that the node may use. */
+    bool shares_process;         /* Other nodes run in this process and use the same `host`. */
     void *ctx;                   /* Passed to `failed`. */
     /** Called from any thread after a fatal error has been logged. */
     void (*failed)(void *ctx);

@@ -94,6 +94,15 @@ TEST(host, falls_back_to_what_the_machine_has)
     CHECK(host_raise_files() >= bare.files_max);
 }
 
+TEST(host, sizes_the_segment_cache_from_the_file_limit)
+{
+    CHECK_INT(host_segments_open_max(&(struct host){.files_max = 0}, 16384, 1), 64);
+    CHECK_INT(host_segments_open_max(&(struct host){.files_max = 1024}, 16384, 1), 64);
+    CHECK_INT(host_segments_open_max(&(struct host){.files_max = 20000}, 16384, 1), 712);
+    CHECK_INT(host_segments_open_max(&(struct host){.files_max = 65536}, 16384, 4), 2976);
+    CHECK_INT(host_segments_open_max(&(struct host){.files_max = UINT64_MAX}, 1, 1), 65536);
+}
+
 TEST(host, reports_the_counters_of_the_kernel)
 {
     const char *root = case_dir();
