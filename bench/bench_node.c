@@ -4,9 +4,9 @@
  *
  * Connections to one log's leader each keep some batches in flight, and send another after each
  * response. One thread drives them all, to leave the CPU to the node. A single producer is compared
- * with one durable write plus one round trip. Batches are compared with the device's bandwidth,
- * given that each node writes them twice (WAL and segment). The first second is not counted, and
- * each response's durable replica count is checked.
+ * with one durable write plus one round trip, or two with replication. Batches are compared with
+ * the device's bandwidth, divided among the replicas. The first second is not counted, and each
+ * response's durable replica count is checked.
  *
  * bench/nodes.py starts the nodes and sets these variables:
  *
@@ -44,6 +44,7 @@ enum {
     VALUE_BYTES = 100,
     BATCH_SPACE = 160 * KIB,
     RESPONSE_SPACE = 8 * KIB,
+    SETTLE_SECONDS = 3, /* The write cache reaches the segments within this time. */
     ACKS_LEADER = 1,
     ACKS_ALL = 2,
     LEVEL_LEADER = 1,
@@ -98,6 +99,8 @@ struct run {
     struct prng prng;
     struct client clients[CLIENTS_MAX];
 };
+
+static uint64_t responses_total; /* Includes those that arrive during a warm-up. */
 
 static const char *setting(const char *name)
 {
@@ -231,6 +234,7 @@ static void handle_response(struct run *run, struct client *client, struct bytes
     }
     ASSERT(message.correlation < WINDOW_MAX);
     client->is_idle = true;
+    responses_total++;
     uint64_t now_ns = bench_now_ns();
     if (now_ns >= run->counted_from_ns) {
         histogram_record(run->latency, now_ns - client->sent_ns[message.correlation], 1);
@@ -443,8 +447,8 @@ static uint64_t write_ns(const struct bench_options *options, double percent)
     return found_ns;
 }
 
-/* Return the device's maximum records per second if each node writes every record @times times. */
-static double device_rate(const struct bench_options *options, int times)
+/* Return the device's maximum records per second if each node writes every record once. */
+static double device_rate(const struct bench_options *options)
 {
     struct device device;
     uint64_t spent_ns = 0;
@@ -455,13 +459,14 @@ static double device_rate(const struct bench_options *options, int times)
     device_close(&device, options);
     double record_bytes = (double)batch_of(1000).count / 1000;
     return bench_rate(LARGE_WRITES * DEVICE_WRITE_BYTES_MAX, spent_ns) /
-           (record_bytes * times * strtod(setting("PYRALOG_COPIES"), NULL));
+           (record_bytes * strtod(setting("PYRALOG_COPIES"), NULL));
 }
 
 static void one(const char *name, const struct bench_options *options)
 {
     struct histogram *latency = bench_histogram();
-    uint64_t best_ns = write_ns(options, 50) + ping_ns();
+    bool is_alone = strcmp(setting("PYRALOG_COPIES"), "1") == 0;
+    uint64_t best_ns = write_ns(options, 50) + (ping_ns() * (is_alone ? 1 : 2));
     struct bench_result figure = {.name = name,
                                   .unit = "records/s",
                                   .sync = setting("PYRALOG_SYNC"),
@@ -472,7 +477,7 @@ static void one(const char *name, const struct bench_options *options)
     figure.name = "1 producer, p50";
     figure.value = (double)histogram_percentile(latency, 50) / 1e3;
     figure.unit = "us";
-    figure.against = "device write + round trip";
+    figure.against = is_alone ? "device write + round trip" : "device write + two round trips";
     figure.against_value = (double)best_ns / 1e3;
     bench_print(&figure);
     free(latency);
@@ -500,7 +505,7 @@ static void many_bare(const char *name, const struct bench_options *options)
 static void batches(const char *name, const struct bench_options *options)
 {
     measure(name, options, (struct load){.clients = 1, .records = 100, .window = WINDOW},
-            device_rate(options, 2));
+            device_rate(options));
 }
 
 /* Send 100,000 records/s: eight connections, each with one batch every 8 ms. */
@@ -513,14 +518,14 @@ static void paced_batches(const char *name, const struct bench_options *options)
 static void large_batches(const char *name, const struct bench_options *options)
 {
     measure(name, options, (struct load){.clients = 1, .records = 1000, .window = WINDOW},
-            device_rate(options, 2));
+            device_rate(options));
 }
 
 /* A burst fits in the cache, so only the WAL write counts. */
 static void burst(const char *name, const struct bench_options *options)
 {
     const struct load load = {.clients = 1, .records = 1000, .window = WINDOW, .is_burst = true};
-    measure(name, options, load, device_rate(options, 1));
+    measure(name, options, load, device_rate(options));
 }
 
 /* Append records one by one, and let @load read them. */
@@ -607,6 +612,40 @@ static void server_cpu(const char *name, const struct bench_options *options)
     free(latency);
 }
 
+/* Return the bytes that the only node has sent to the device so far. */
+static double node_written_bytes(void)
+{
+    static const char field[] = "\nwrite_bytes:";
+    char path[64];
+    char text[512] = "";
+    (void)snprintf(path, sizeof path, "/proc/%s/io", setting("PYRALOG_PROCESSES"));
+    FILE *file = fopen(path, "re");
+    const char *found = file && fread(text, 1, sizeof text - 1, file) ? strstr(text, field) : NULL;
+    if (!found) {
+        bench_fail("cannot read write_bytes from %s", path);
+    }
+    (void)fclose(file);
+    return strtod(found + strlen(field), NULL);
+}
+
+/* Measure the write amplification of large batches. */
+static void device_bytes(const char *name, const struct bench_options *options)
+{
+    const struct load load = {.clients = 1, .records = 1000, .window = WINDOW};
+    struct histogram *latency = bench_histogram();
+    (void)sleep(SETTLE_SECONDS);
+    double before = node_written_bytes();
+    uint64_t first = responses_total;
+    (void)load_run(options, load, latency);
+    (void)sleep(SETTLE_SECONDS);
+    double appended = (double)((responses_total - first) * batch_of(load.records).count);
+    bench_print(&(struct bench_result){.name = name,
+                                       .value = (node_written_bytes() - before) / appended,
+                                       .unit = "bytes per byte",
+                                       .sync = setting("PYRALOG_SYNC")});
+    free(latency);
+}
+
 int main(int argument_count, char **arguments)
 {
     static const struct bench_case cases[] = {
@@ -621,6 +660,7 @@ int main(int argument_count, char **arguments)
         {"single reads, 64 connections", many_reads},
         {"half load, p99", half},
         {"server CPU per record", server_cpu},
+        {"device bytes per byte appended", device_bytes},
     };
     return bench_main(argument_count, arguments, cases, sizeof cases / sizeof cases[0]);
 }
