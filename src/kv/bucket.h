@@ -138,8 +138,10 @@ static inline struct kv_entry *kv_index_first_candidate(const struct kv_index *i
     }
     const _Atomic uint64_t *slot = bucket->slots + kv_first_match(matches);
     struct kv_entry *entry = kv_slot_entry(atomic_load_explicit(slot, memory_order_acquire));
+    /* The writer fills a slot before it sets the tag, and never clears a slot, so the entry is not
+     * NULL. Telling the compiler so removes a NULL check from the inlined caller. */
     if (!entry) {
-        __builtin_unreachable(); /* A tag is set after its slot. This spares the caller a test. */
+        __builtin_unreachable();
     }
     kv_prefetch_value(entry, key);
     return entry;

@@ -26,7 +26,7 @@
 enum {
     BAR_COLUMNS = 20,
     PROGRESS_MS = 200,
-    WATCH_WAIT_MS = 100, /* A watch notices a signal within this time. */
+    WATCH_WAIT_MS = 100, /* `kv watch` checks for Ctrl-C this often. */
     /* Batches are small because a node reads a whole batch from disk to get one evicted value. */
     IMPORT_BATCH_BYTES = 16 * 1024,
     IMPORT_READ_BYTES = 1024 * 1024,

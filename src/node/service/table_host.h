@@ -70,8 +70,10 @@ struct table_host {
     struct pyr_error failure; /* Why the last attempt to apply the log failed, if it did. */
     uint64_t turn;            /* The event loop iteration in which `turn_bytes` were applied. */
     size_t turn_bytes;
-    int64_t readable_from; /* Reads wait until this raw offset is published; INT64_MAX: unknown. */
-    uint64_t installs;     /* The replica's count of segment copies when that offset was found. */
+    /* A replica with compacted segments may lack live keys until it has applied its log up to this
+     * raw offset, so reads wait until then. INT64_MAX until it has caught up with a leader. */
+    int64_t readable_from;
+    uint64_t installs; /* The replica's count of segment copies when that offset was found. */
 
     bool is_shrinking; /* The engine is evicting values because its memory limit was lowered. */
     bool has_tried_snapshot;

@@ -255,7 +255,8 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
         int64_t end = partition->offset_end;
         enum pyr_err err = partition_commit_to(partition, committed < end ? committed : end, NULL);
         ASSERT(err == PYR_OK);
-        /* The offset may also cover the waiting append, and heartbeats do not repeat it. */
+        /* Remember the leader's commit offset. It may cover batches that are still waiting to be
+         * appended here, and the leader does not send it again while the log is idle. */
         consensus->leader_commit =
             committed > consensus->leader_commit ? committed : consensus->leader_commit;
     }

@@ -336,7 +336,7 @@ static enum pyr_err write_batch(struct http_request *request, struct pyr_error *
 static enum pyr_err increment_key(struct http_request *request, struct pyr_error *reterr)
 {
     const struct table_request *table = request->state;
-    /* The parser rounds 2^53 + 1 to 2^53, so that amount is ambiguous. */
+    /* cJSON parses numbers as doubles, which round 2^53 + 1 to 2^53. Refuse both amounts. */
     const struct parse_range range = {1 - BODY_NATURAL.max, BODY_NATURAL.max - 1};
     bool has_amount = cJSON_IsNumber(cJSON_GetObjectItemCaseSensitive(table->body, "amount"));
     int64_t amount = body_take_int(table->body, "amount", range, reterr);
