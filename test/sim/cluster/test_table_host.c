@@ -204,8 +204,9 @@ static struct wire_table_entries lookup(struct world *world,
                                         const char *key)
 {
     const struct wire_table_key keys[] = {{ask_text(key)}};
-    const struct wire_message request = {.kind = WIRE_TABLE_READ,
-                                         .as.table_read = {query, keys, 1}};
+    const struct wire_message request = {
+        .kind = WIRE_TABLE_READ,
+        .as.table_read = {.query = query, .keys = keys, .key_count = 1}};
     return ask(world, number, request).as.table_entries;
 }
 
