@@ -84,7 +84,8 @@ struct pyr_kv_options {
     /* Secondary indexes, at most 8. Built when the table is opened. */
     const struct pyr_kv_index *indexes;
     size_t index_count;
-    /* pyr_kv_connect only: the read level of transactions, of watches and of new readers. */
+    /* pyr_kv_connect only: the read level of transactions, of watches and of new readers.
+     * Transactions use PYR_LEVEL_LEADER in place of PYR_LEVEL_LOCAL. */
     enum pyr_level level;
     /* When full, keep all keys but only the most frequently read values in memory. A read of
      * another value waits for the log, and can fail. Served tables always work this way. */

@@ -122,6 +122,10 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
     txn->copies_entries = kv->served || kv->is_larger_than_memory;
     txn->partition = -1;
     if (kv->served) {
+        /* A read-only commit validates nothing, so the snapshot must not be a stale replica's. */
+        enum pyr_level level = kv->served->level;
+        level = level == PYR_LEVEL_LOCAL ? PYR_LEVEL_LEADER : level;
+        served_reader_set_options(reader->served, &(struct pyr_kv_read_options){.level = level});
         served_set_pinned(reader->served, true);
     } else {
         txn->version = pyr_kv_pin(reader);

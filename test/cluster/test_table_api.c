@@ -606,6 +606,9 @@ static struct client_partition *prefer_follower(struct fixture *fixture, uint32_
     return route;
 }
 
+#define LONG_VALUE \
+    "The value cache counts only the lookups of values that are long enough to evict."
+
 static uint64_t leader_lookups(struct fixture *fixture, uint32_t partition)
 {
     struct pyr_kv_stat stat;
@@ -628,9 +631,9 @@ static void check_local_reads(struct fixture *fixture)
     for (int round = 0, by_follower = 0; by_follower < ROUNDS; round++) {
         CHECK(round < 40 * ROUNDS);
         uint64_t lookups = leader_lookups(fixture, pyr_kv_partition(fixture->kv, "local", 5));
-        receipt = put(fixture, "local", "1");
+        receipt = put(fixture, "local", LONG_VALUE);
         (void)prefer_follower(fixture, receipt.partition);
-        CHECK_INT(expect(fixture, "local", "1"), receipt.offset);
+        CHECK_INT(expect(fixture, "local", LONG_VALUE), receipt.offset);
         by_follower += leader_lookups(fixture, receipt.partition) == lookups;
     }
 
@@ -655,6 +658,27 @@ static void check_local_reads(struct fixture *fixture)
     pyr_kv_reader_set_options(fixture->reader,
                               &(struct pyr_kv_read_options){.level = PYR_LEVEL_QUORUM});
     expect(fixture, "local", "2");
+}
+
+/* A read-only commit validates nothing, so a transaction must not start from a stale replica. */
+static void check_local_transactions(const struct fixture *users)
+{
+    struct fixture *fixture = &(struct fixture){.client = users->client};
+    struct pyr_kv_options options;
+    pyr_kv_options_init(&options);
+    options.level = PYR_LEVEL_LOCAL;
+    OK(pyr_kv_connect(fixture->client, "users", &options, &fixture->kv, &fixture->error));
+    uint32_t partition = put(fixture, "local", LONG_VALUE).partition;
+    for (int round = 0; round < ROUNDS; round++) {
+        struct pyr_kv_txn *txn = NULL;
+        uint64_t lookups = leader_lookups(fixture, partition);
+        (void)prefer_follower(fixture, partition);
+        OK(pyr_kv_txn_begin(fixture->kv, &txn, &fixture->error));
+        CHECK(pyr_kv_txn_get(txn, "local", 5, NULL));
+        OK(pyr_kv_txn_commit(txn, NULL, &fixture->error));
+        CHECK(leader_lookups(fixture, partition) != lookups);
+    }
+    pyr_kv_close(fixture->kv);
 }
 
 static void check_served_compaction(const struct fixture *users)
@@ -837,6 +861,7 @@ TEST(table_api, works_on_a_served_table)
     check_scenarios(fixture);
     check_partition_errors(fixture);
     check_local_reads(fixture);
+    check_local_transactions(fixture);
     check_increments_count_once(fixture);
     check_forgotten_producer(fixture);
     check_oversized_write(fixture);

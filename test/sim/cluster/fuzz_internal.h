@@ -218,6 +218,7 @@ enum table_stage {
     TABLE_GETS_ID,
     TABLE_MOVES_LEADER,
     TABLE_FILLS,
+    TABLE_PINS, /* Asks for the version at which a pinned read takes place. */
     TABLE_READS,
     TABLE_WRITES,
     TABLE_PRODUCES,
@@ -233,6 +234,7 @@ struct table_request {
     enum workload_task task;
     struct history_op op;
     int64_t read_version; /* The `version_end` at which a transaction has read. */
+    bool is_pinned;       /* The read must return the data at `read_version`. */
     uint32_t filler;      /* This and the next: for TABLE_FILLS. */
     char filler_key[NAME_BYTES];
 };

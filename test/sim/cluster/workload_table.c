@@ -47,7 +47,7 @@ uint32_t table_partition_of(const struct fuzz *fuzz, struct bytes key)
 /* Start a new call for the request of @client, so that responses to the last one are ignored. */
 static void client_open(struct fuzz *fuzz, struct table_client *client)
 {
-    bool is_read = client->request.stage == TABLE_READS;
+    bool is_read = client->request.stage == TABLE_READS || client->request.stage == TABLE_PINS;
     client->call.is_open = false;
     call_open(fuzz, &client->call, ATTEMPT_TIMEOUT_NS);
     client->call.node = is_read && client->level != WIRE_LEVEL_LEADER
@@ -82,6 +82,11 @@ static void draw_operation(struct fuzz *fuzz, struct table_client *client)
         client->level == WIRE_LEVEL_LOCAL) {
         request->op.kind = HISTORY_LOCAL;
         request->op.version_min = client->versions_min[request->partition];
+    }
+    request->is_pinned = false;
+    if (request->stage == TABLE_READS && client->level != WIRE_LEVEL_LOCAL &&
+        prng_chance(prng, 2, 3)) {
+        request->stage = TABLE_PINS;
     }
 }
 
@@ -261,10 +266,12 @@ static void send_request(struct fuzz *fuzz,
     struct wire_topic_name name = {bytes_of_text(TABLE_TOPIC)};
     const struct log_id log = fuzz->table.logs[request->partition];
     struct wire_message message = {.shard = fuzz->table.keys[request->partition]};
-    const struct wire_table_query query = {.log = log,
-                                           .level = level,
-                                           .version_min = request->op.version_min,
-                                           .timeout_ms = TIMEOUT_MS};
+    const struct wire_table_query query = {
+        .log = log,
+        .level = level,
+        .is_pinned = request->is_pinned,
+        .version_min = request->is_pinned ? request->read_version : request->op.version_min,
+        .timeout_ms = TIMEOUT_MS};
     switch (request->stage) {
     case TABLE_CREATES:
         message = create_request(fuzz);
@@ -282,6 +289,10 @@ static void send_request(struct fuzz *fuzz,
         message.as.leader_move = (struct wire_leader_move){
             .log = log,
             .node = {1 + (int32_t)prng_below(&fuzz->prng, (uint64_t)fuzz->options->nodes)}};
+        break;
+    case TABLE_PINS:
+        message.kind = WIRE_TABLE_READ;
+        message.as.table_read = (struct wire_table_read){.query = query};
         break;
     case TABLE_READS:
         table_read_request(request, &query, memory.keys, &message);
@@ -358,7 +369,8 @@ static void client_finish(struct fuzz *fuzz, struct table_client *client)
 static void client_record(struct fuzz *fuzz, struct table_client *client)
 {
     if (client->request.stage != TABLE_FILLS) {
-        client->request.op.end = table_clock(fuzz);
+        bool is_at_pin = client->request.stage == TABLE_READS && client->request.is_pinned;
+        client->request.op.end = is_at_pin ? client->request.op.end : table_clock(fuzz);
         table_record(fuzz, &client->request.op);
         workload_remember(&client->workload, &client->request.op);
     }
@@ -418,18 +430,41 @@ bool table_take_entries(struct table_request *request, const struct wire_table_e
     return is_valid;
 }
 
+/* Pin the read of @client at @version, and read a little later, from any replica. */
+static void on_pinned(struct fuzz *fuzz, struct table_client *client, int64_t version)
+{
+    client->request.stage = TABLE_READS;
+    client->request.is_pinned = true;
+    client->request.read_version = version;
+    client->request.op.end = table_clock(fuzz); /* The read must show the table as it is now. */
+    client->level = (uint8_t)prng_below(&client->workload.prng, WIRE_LEVEL_QUORUM + 1);
+    client_open(fuzz, client);
+    client->call.retry_ns += prng_below(&client->workload.prng, 4 * fuzz->options->table_think_ns);
+}
+
+static bool has_writes(const struct history_op *op)
+{
+    return op->steps[op->step_count - 1].action == HISTORY_WRITE;
+}
+
 static void on_entries(struct fuzz *fuzz,
                        struct table_client *client,
                        const struct wire_table_entries *entries)
 {
     struct table_request *request = &client->request;
     char line[HISTORY_LINE_BYTES];
-    if (entries->error != PYR_OK) {
+    if (request->is_pinned && (entries->error == PYR_ERR_CONDITION || entries->has_more)) {
+        fuzz_count(fuzz, FUZZ_COUNT_table_conflicts); /* A page ends before a changed key. */
+        client_finish(fuzz, client);
+    } else if (entries->error != PYR_OK) {
         client_retry(fuzz, client, entries->error, entries->message, entries->leader);
+    } else if (request->stage == TABLE_PINS) {
+        on_pinned(fuzz, client, entries->version_end);
     } else if (!table_take_entries(request, entries)) {
         fuzz_violate(fuzz, "the response to '%s' is incomplete, stale or has a wrong key",
                      history_format(&request->op, line));
-    } else if (request->task >= WORKLOAD_TXN_GET) {
+    } else if (request->task >= WORKLOAD_TXN_GET &&
+               (!request->is_pinned || has_writes(&request->op))) {
         request->stage = TABLE_WRITES;
         client_open(fuzz, client);
     } else {
@@ -447,6 +482,7 @@ static void read_back(struct fuzz *fuzz, struct table_client *client)
     request->op.begin = table_clock(fuzz);
     request->op.version_min = client->versions_min[request->partition];
     request->task = WORKLOAD_GET;
+    request->is_pinned = false;
     request->stage = TABLE_READS;
     client->level = WIRE_LEVEL_LOCAL;
     client_open(fuzz, client);
@@ -560,6 +596,7 @@ void table_on_response(struct fuzz *fuzz, uint32_t index, const struct wire_mess
     case TABLE_MOVES_LEADER:
         fuzz_count(fuzz, FUZZ_COUNT_leader_transfers);
         break;
+    case TABLE_PINS:
     case TABLE_READS:
         on_entries(fuzz, client, &message->as.table_entries);
         return;
