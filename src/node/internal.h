@@ -233,9 +233,12 @@ struct peer {
     char client_address[ADDRESS_BYTES_MAX + 1];
     char kafka_address[ADDRESS_BYTES_MAX + 1];
     char rack[CLUSTER_NAME_BYTES_MAX + 1];
-    /* Heartbeat state for each of the peer's shards; NULL if not tracked. */
+    /* Heartbeat state for each of the peer's shards that can share a log with this shard; NULL if
+     * not tracked. */
     struct heartbeat_pair *pairs;
-    bool is_silent; /* The peer's heartbeat timeout has expired. */
+    uint32_t pair_count;
+    uint32_t shard_stride; /* The distance between the indexes of those shards. */
+    bool is_silent;        /* The peer's heartbeat timeout has expired. */
 };
 
 /* The state of record validation on a shard; see service/validator.h. */

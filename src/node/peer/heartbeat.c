@@ -24,13 +24,26 @@ static bool is_steady(const struct broker_shard *broker)
 
 /* -- Per-peer-shard state -- */
 
+static uint32_t greatest_common_divisor(uint32_t left, uint32_t right)
+{
+    while (right > 0) {
+        uint32_t rest = left % right;
+        left = right;
+        right = rest;
+    }
+    return left;
+}
+
 /* Return the heartbeat state for the shard of @peer that hosts the log of @hosted. */
 static struct heartbeat_pair *pair_of(const struct hosted_partition *hosted,
                                       const struct peer *peer)
 {
     ASSERT(peer->shard_count > 0);
 
-    return &peer->pairs[hosted->key % peer->shard_count];
+    struct heartbeat_pair *pair =
+        &peer->pairs[hosted->key % peer->shard_count / peer->shard_stride];
+    ASSERT(pair->shard == hosted->key % peer->shard_count);
+    return pair;
 }
 
 /* Return the peer that hosts @member, or NULL if that peer is unknown or untracked, or if its disk
@@ -74,12 +87,13 @@ static struct replica_id member_at(const struct hosted_partition *hosted,
 
 void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
 {
-    for (uint32_t index = 0; peer->pairs && index < peer->shard_count; index++) {
+    for (uint32_t index = 0; index < peer->pair_count; index++) {
         heartbeats_out_deinit(&peer->pairs[index].out);
         heartbeats_in_deinit(&peer->pairs[index].in);
     }
     io_free(broker->io, peer->pairs);
     peer->pairs = NULL;
+    peer->pair_count = 0;
 }
 
 /* Record that a heartbeat was late. While heartbeats arrive on time, followers check their leader's
@@ -103,13 +117,17 @@ bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
     ASSERT(peer->shard_count > 0);
     ASSERT(!peer->pairs);
 
-    peer->pairs = io_alloc(broker->io, peer->shard_count * sizeof(struct heartbeat_pair),
+    peer->shard_stride = greatest_common_divisor(node->dir->shards, peer->shard_count);
+    uint32_t pair_count = peer->shard_count / peer->shard_stride;
+    peer->pairs = io_alloc(broker->io, pair_count * sizeof(struct heartbeat_pair),
                            _Alignof(struct heartbeat_pair));
     if (!peer->pairs) {
         return false;
     }
-    for (uint32_t index = 0; index < peer->shard_count; index++) {
+    peer->pair_count = pair_count;
+    for (uint32_t index = 0; index < pair_count; index++) {
         struct heartbeat_pair *pair = &peer->pairs[index];
+        pair->shard = index * peer->shard_stride + broker->index % peer->shard_stride;
         heartbeats_out_init(&pair->out, broker->io, node->boot_id);
         heartbeats_in_init(&pair->in, broker->io);
         failure_detector_init(&pair->detector, &bounds, broker->now_ns);
@@ -246,19 +264,17 @@ void heartbeat_remove_partition(struct hosted_partition *hosted)
 
 static void heartbeat_send(struct broker_shard *broker,
                            const struct peer *peer,
-                           struct heartbeat_pair *pair,
-                           uint32_t index)
+                           struct heartbeat_pair *pair)
 {
     struct wire_leadership *leds = (struct wire_leadership *)(void *)broker->rows;
     struct log_id *unleds = (struct log_id *)(void *)(broker->rows + (BROKER_ROWS_BYTES / 2));
     struct heartbeat heartbeat;
-    ASSERT(index < peer->shard_count);
 
     heartbeats_out_build(&pair->out, broker->now_ns, (struct heartbeat_led *)(void *)leds, unleds,
                          ROWS_MAX, &heartbeat);
     struct wire_message message = {
         .kind = WIRE_HEARTBEAT,
-        .shard = index,
+        .shard = pair->shard,
         .correlation = broker->index,
         .as.heartbeat = {.list_version = heartbeat.list_version,
                          .list_before = heartbeat.list_before,
@@ -277,8 +293,7 @@ static void heartbeat_send(struct broker_shard *broker,
  * response lists the logs for which this shard does not accept @node as leader. */
 static void send_response(struct broker_shard *broker,
                           struct node_id node,
-                          struct heartbeat_pair *pair,
-                          uint32_t index)
+                          struct heartbeat_pair *pair)
 {
     struct wire_heartbeat_rejection *exceptions =
         (struct wire_heartbeat_rejection *)(void *)broker->rows;
@@ -295,7 +310,7 @@ static void send_response(struct broker_shard *broker,
                                  &response);
     struct wire_message reply = {
         .kind = WIRE_HEARTBEAT_RESPONSE,
-        .shard = index,
+        .shard = pair->shard,
         .correlation = broker->index,
         .as.heartbeat_response = {.list_version = response.list_version,
                                   .turn = response.sequence,
@@ -331,12 +346,12 @@ void heartbeats_step(struct broker_shard *broker)
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         struct peer *peer = &broker->peers[number];
         peer->is_silent = false;
-        for (uint32_t index = 0; peer->pairs && index < peer->shard_count; index++) {
+        for (uint32_t index = 0; index < peer->pair_count; index++) {
             struct heartbeat_pair *pair = &peer->pairs[index];
             peer->is_silent |= failure_detector_poll(&pair->detector, broker->now_ns);
             is_late |= broker->now_ns > pair->heard_ns + tolerated_ns;
-            send_response(broker, peer->member.node, pair, index);
-            heartbeat_send(broker, peer, pair, index);
+            send_response(broker, peer->member.node, pair);
+            heartbeat_send(broker, peer, pair);
         }
     }
     if (is_late) {
@@ -381,7 +396,9 @@ static struct heartbeat_pair *sender_pair(struct broker_shard *broker,
 
     bool is_there = peer && peer->boot_id == message->sender.boot_id &&
                     message->correlation < peer->shard_count;
-    return is_there ? &peer->pairs[message->correlation] : NULL;
+    struct heartbeat_pair *pair =
+        is_there ? &peer->pairs[message->correlation / peer->shard_stride] : NULL;
+    return pair && pair->shard == message->correlation ? pair : NULL;
 }
 
 /* Run the local replica of each log that the sender of @heartbeat no longer leads. An idle replica
@@ -441,7 +458,7 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     pair->deferred_sequence = heartbeat.sequence;
     pair->deferred_sent_ns = heartbeat.sent_ns;
     if (!can_defer_response(broker, pair, &heartbeat)) {
-        send_response(broker, from.node, pair, (uint32_t)message->correlation);
+        send_response(broker, from.node, pair);
     } else if (broker->heartbeat_ns < broker->now_ns + broker->node->heartbeat_ns / 2) {
         /* Send this shard's own heartbeat early, since its thread is already awake. */
         broker->heartbeat_ns = broker->now_ns;

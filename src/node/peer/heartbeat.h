@@ -2,10 +2,15 @@
 /*
  * Heartbeats between the shards of two nodes, and peer liveness.
  *
- * Every heartbeat_ns, each shard sends one heartbeat to each shard of every peer. It covers all
- * logs that the sender leads and the receiver replicates (node/peer/heartbeat_list.h). A replica is
- * not notified of every heartbeat. Instead it polls this module for the time of the last heartbeat
- * or response (replica_options.heard_ns and confirmed_ns).
+ * Every heartbeat_ns, each shard sends one heartbeat to each peer shard with which it can share a
+ * log. A log's shard is its key modulo the node's shard count, so two shards can share a log only
+ * if their indexes are equal modulo the greatest common divisor of the two counts. Between nodes
+ * with equal counts, each shard therefore has a single partner.
+ *
+ * A heartbeat covers all logs that the sender leads and the receiver replicates
+ * (node/peer/heartbeat_list.h). A replica is not notified of every heartbeat. Instead it polls this
+ * module for the time of the last heartbeat or response (replica_options.heard_ns and
+ * confirmed_ns).
  *
  * The failure detector adapts its timeout to each peer, but a replica's election timeout is fixed.
  * To give a slow leader more time, this module tells the follower that the last heartbeat arrived
@@ -30,6 +35,7 @@
 
 /* Heartbeat state between this shard and one shard of a peer. */
 struct heartbeat_pair {
+    uint32_t shard; /* The index of the peer's shard. */
     struct heartbeats_out out;
     struct heartbeats_in in;
     struct failure_detector detector;
@@ -75,7 +81,8 @@ uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int3
  * depends on goes silent. Implements replica_options.is_watched. */
 bool heartbeats_are_steady(void *ctx);
 
-/** Return whether heartbeats from @peer are arriving within the timeout. */
+/** Return whether heartbeats are arriving within the timeout from every shard of @peer with which
+ * this shard can share a log. */
 bool peer_is_alive(const struct peer *peer);
 
 #endif /* PEER_HEARTBEAT_H */

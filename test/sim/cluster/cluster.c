@@ -42,6 +42,8 @@ static void peer_send(void *ctx,
     struct cluster_sim *cluster = from->node->cluster;
     (void)priority;
     ASSERT(to.value > 0 && to.value <= cluster->options.nodes);
+    cluster->costs.messages++;
+    cluster->costs.message_bytes += space->bytes.count;
     links_send(cluster, from->node->number, to.value - 1, space->handle, space->bytes.count);
 }
 
@@ -69,6 +71,7 @@ static bool shard_msg_post(void *ctx, uint32_t index, struct shard_msg *note)
     }
     to->notes_last = note;
     to->note_count++;
+    from->node->cluster->costs.handoffs++;
     return true;
 }
 
@@ -474,6 +477,20 @@ uint64_t cluster_sim_event_count(const struct cluster_sim *cluster)
     return cluster->event_count;
 }
 
+struct cluster_sim_costs cluster_sim_costs(const struct cluster_sim *cluster)
+{
+    struct cluster_sim_costs costs = cluster->costs;
+    for (int32_t number = 0; number < cluster->options.nodes; number++) {
+        const struct cluster_sim_node *node = &cluster->nodes[number];
+        if (node->is_up) {
+            costs.writes += sim_count(node->sim, SIM_WRITE);
+            costs.write_bytes += sim_write_bytes(node->sim);
+            costs.syncs += sim_count(node->sim, SIM_SYNC);
+        }
+    }
+    return costs;
+}
+
 /* -- Time -- */
 
 /* Find the shard of @node with the earliest event. */
@@ -527,8 +544,13 @@ static void node_end(struct cluster_sim_node *node)
     }
 }
 
-void cluster_sim_step_broker(struct cluster_sim_broker *broker)
+void cluster_sim_step_broker(struct cluster_sim_broker *broker, bool has_work)
 {
+    struct cluster_sim *cluster = broker->node->cluster;
+    if (has_work && broker->awake_ns != cluster->now_ns) {
+        broker->awake_ns = cluster->now_ns;
+        cluster->costs.wakeups++;
+    }
     broker_step(broker->broker);
     connections_read(broker);
 }
@@ -539,9 +561,12 @@ static void node_step(struct cluster_sim_node *node)
     struct cluster_sim_broker *broker = &node->brokers[node->next];
     struct pyr_error error;
     sim_set_now(node->sim, node->cluster->now_ns);
-    (void)io_loop_dispatch(broker->loop);
+    /* The shards of a node share one queue of disk events, so the scheduler may have picked this
+     * shard for another shard's event. */
+    bool has_work = broker->notes || broker_deadline_ns(broker->broker) <= node->cluster->now_ns;
+    has_work |= io_loop_dispatch(broker->loop) > 0;
     notes_deliver(broker);
-    cluster_sim_step_broker(broker);
+    cluster_sim_step_broker(broker, has_work);
     if (broker_health(broker->broker, &error) != PYR_OK) {
         /* Only the process ends, so the page cache keeps its contents. */
         const struct cluster_sim_options *options = &node->cluster->options;

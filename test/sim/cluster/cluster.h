@@ -23,7 +23,7 @@
 #include "sim/io/io.h"
 #include "wire/messages.h"
 
-enum { CLUSTER_SIM_NODES_MAX = 7, CLUSTER_SIM_SHARDS_MAX = 4 };
+enum { CLUSTER_SIM_NODES_MAX = CLUSTER_SEED_NODES_MAX, CLUSTER_SIM_SHARDS_MAX = 32 };
 
 struct cluster_sim;
 struct cluster_sim_connection;
@@ -137,6 +137,23 @@ uint64_t cluster_sim_hash(const struct cluster_sim *cluster);
 
 /** Return the number of events that have run. */
 uint64_t cluster_sim_event_count(const struct cluster_sim *cluster);
+
+/* Work that all nodes together have done. */
+struct cluster_sim_costs {
+    uint64_t messages; /* Frames sent from one node to another. */
+    uint64_t message_bytes;
+    uint64_t handoffs; /* Messages posted from one shard of a node to another. */
+    /* Instants at which a shard had work to do. Virtual time stands still while a shard runs, so
+     * each one is a wake-up from sleep. */
+    uint64_t wakeups;
+    /* Disk operations of the running nodes, since they last started. */
+    uint64_t writes;
+    uint64_t write_bytes;
+    uint64_t syncs;
+};
+
+/** Return the work done so far. */
+struct cluster_sim_costs cluster_sim_costs(const struct cluster_sim *cluster);
 
 /** Run the simulation for @ns of virtual time. */
 void cluster_sim_run(struct cluster_sim *cluster, uint64_t ns);

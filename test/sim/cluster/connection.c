@@ -192,7 +192,7 @@ void connection_deliver(struct cluster_sim_frame *frame)
         *(connection->unread ? &connection->unread_last->next : &connection->unread) = frame;
         connection->unread_last = frame;
         connection_read(connection);
-        cluster_sim_step_broker(connection->broker);
+        cluster_sim_step_broker(connection->broker, true);
         return;
     }
     if (frame->to == CLUSTER_SIM_CLIENT && !connection->is_closed) {

@@ -575,7 +575,7 @@ static void fuzz_begin(struct fuzz *fuzz)
                                           .on_log = on_log,
                                           .on_exit = on_node_exit,
                                           .ctx = fuzz};
-    memcpy(cluster.shards, options->shards, sizeof cluster.shards);
+    memcpy(cluster.shards, options->shards, sizeof options->shards);
     fuzz->cluster = cluster_sim_create(&cluster);
     fuzz->controller = NO_NODE;
     fuzz->disks =

@@ -26,7 +26,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
-enum { FUZZ_NODES_MAX = 7, FUZZ_VIOLATION_BYTES = 512 };
+enum { FUZZ_NODES_MAX = 7, FUZZ_SHARDS_MAX = 4, FUZZ_VIOLATION_BYTES = 512 };
 
 /* The injectable faults: X(name, description). Those from bit_flip on are disk damage. */
 #define FUZZ_FAULTS(X)                                                         \

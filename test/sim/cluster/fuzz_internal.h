@@ -18,7 +18,7 @@
 #define KAFKA_TOPIC "topic0"
 #define TABLE_TOPIC "table"
 
-ASSERT_STATIC((int)FUZZ_NODES_MAX == CLUSTER_SIM_NODES_MAX, "the options cover every node");
+ASSERT_STATIC((int)FUZZ_NODES_MAX <= CLUSTER_SIM_NODES_MAX, "the simulator has enough nodes");
 
 enum {
     ADMINS_MAX = 3,
@@ -286,7 +286,7 @@ struct fuzz_mover {
     struct log_id log;
     uint32_t moves;
     uint32_t node_count;
-    struct wire_replica_node nodes[CLUSTER_SIM_NODES_MAX]; /* Target replicas. */
+    struct wire_replica_node nodes[FUZZ_NODES_MAX]; /* Target replicas. */
     struct node_id leaving; /* Node to decommission; 0: reassign the partition. */
     bool is_back;           /* Cancel the decommissioning instead. */
 };
@@ -299,8 +299,8 @@ struct fuzz_disks {
     int32_t partner;     /* The node that has the victim's disk at the moment, or NO_NODE. */
     uint64_t replace_ns; /* When the operator replaces the victim's disk; 0: not planned. */
     bool has_lost_one;   /* A disk was lost since the cluster last converged. */
-    bool is_damaged[CLUSTER_SIM_NODES_MAX];          /* The node's disk has been damaged. */
-    struct sim_disk *backups[CLUSTER_SIM_NODES_MAX]; /* Earlier images, or NULL. */
+    bool is_damaged[FUZZ_NODES_MAX];          /* The node's disk has been damaged. */
+    struct sim_disk *backups[FUZZ_NODES_MAX]; /* Earlier images, or NULL. */
 };
 
 struct fuzz {
@@ -325,15 +325,15 @@ struct fuzz {
     uint32_t names_made;
 
     /* Fault state. The times are when each fault ends; 0: not active. */
-    bool is_old[CLUSTER_SIM_NODES_MAX]; /* The node runs an older protocol version. */
-    uint64_t down_ns[CLUSTER_SIM_NODES_MAX];
-    uint64_t slow_ns[CLUSTER_SIM_NODES_MAX];
-    uint64_t disk_ns[CLUSTER_SIM_NODES_MAX];
-    uint64_t full_ns[CLUSTER_SIM_NODES_MAX];
-    uint64_t error_ns[CLUSTER_SIM_NODES_MAX];
-    uint64_t retry_ns[CLUSTER_SIM_NODES_MAX]; /* Next start after a refused one. */
-    uint64_t start_ns[CLUSTER_SIM_NODES_MAX]; /* Disk latency from the next start on. */
-    uint64_t cut_ns[CLUSTER_SIM_NODES_MAX][CLUSTER_SIM_NODES_MAX];
+    bool is_old[FUZZ_NODES_MAX]; /* The node runs an older protocol version. */
+    uint64_t down_ns[FUZZ_NODES_MAX];
+    uint64_t slow_ns[FUZZ_NODES_MAX];
+    uint64_t disk_ns[FUZZ_NODES_MAX];
+    uint64_t full_ns[FUZZ_NODES_MAX];
+    uint64_t error_ns[FUZZ_NODES_MAX];
+    uint64_t retry_ns[FUZZ_NODES_MAX]; /* Next start after a refused one. */
+    uint64_t start_ns[FUZZ_NODES_MAX]; /* Disk latency from the next start on. */
+    uint64_t cut_ns[FUZZ_NODES_MAX][FUZZ_NODES_MAX];
     uint64_t fault_ns; /* Time of the next fault. */
     uint64_t order_ns; /* When the operator next checks for stuck replicas. */
     int32_t controller;

@@ -35,7 +35,8 @@ struct cluster_sim_broker {
     struct shard_msg *notes; /* Queued messages, oldest first. */
     struct shard_msg *notes_last;
     uint32_t note_count;
-    bool has_input; /* A connection has unread frames, or is to be closed. */
+    bool has_input;    /* A connection has unread frames, or is to be closed. */
+    uint64_t awake_ns; /* When the shard last had work. */
 };
 
 struct cluster_sim_connection {
@@ -89,7 +90,8 @@ struct cluster_sim {
     uint64_t now_ns;
     uint64_t hash;
     uint64_t event_count;
-    uint32_t seed_count; /* Nodes in the configuration. */
+    struct cluster_sim_costs costs; /* Without the disk operations, which each node counts. */
+    uint32_t seed_count;            /* Nodes in the configuration. */
     struct cluster_sim_node nodes[CLUSTER_SIM_NODES_MAX];
     struct seed_node seats[CLUSTER_SIM_NODES_MAX];
     bool is_cut[CLUSTER_SIM_NODES_MAX][CLUSTER_SIM_NODES_MAX];
@@ -113,8 +115,9 @@ struct cluster_sim {
 /** Run the next event if it is due by @end_ns; otherwise advance the clock to @end_ns. */
 bool cluster_sim_step(struct cluster_sim *cluster, uint64_t end_ns);
 
-/** Run a step of @broker, and let it read what that makes possible. */
-void cluster_sim_step_broker(struct cluster_sim_broker *broker);
+/** Run a step of @broker, and let it read what that makes possible. The step counts as a wake-up
+ * only if @has_work. */
+void cluster_sim_step_broker(struct cluster_sim_broker *broker, bool has_work);
 
 /** Log a message of the shard @ctx. */
 void cluster_sim_log(void *ctx, const char *event, const char *text);

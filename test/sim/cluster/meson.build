@@ -34,6 +34,10 @@ if dep_cmocka.found()
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('leaders', executable('test_leaders', 'client.c', 'test_leaders.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
+  test('costs', executable('test_costs', 'client.c', 'test_costs.c',
+    c_args: '-DCOSTS_TABLE="@0@"'.format(meson.current_source_dir() / 'costs.txt'),
+    dependencies: [cluster_sim_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
   test('admin', executable('test_admin', 'client.c', 'kafka_client.c', 'test_admin.c', 'test_kafka_admin.c',
     dependencies: [cluster_sim_dep, kafka_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)

@@ -255,7 +255,7 @@ static void deliver_to_shard(struct cluster_sim_node *node,
     const struct broker_frame taken = {.bytes = {frame->data, frame->count}, .handle = frame};
     ASSERT(index < node->broker_count);
     broker_on_peer_frame(node->brokers[index].broker, &taken);
-    cluster_sim_step_broker(&node->brokers[index]);
+    cluster_sim_step_broker(&node->brokers[index], true);
 }
 
 /* Return a frame that holds a copy of @data. */

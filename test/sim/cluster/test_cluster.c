@@ -116,6 +116,30 @@ TEST(cluster_sim, idle_replicas_rarely_wake)
     cluster_sim_destroy(cluster);
 }
 
+/* Of the 54 pairs of shards, 30 can share a partition. Each of those exchanges two heartbeats and
+ * two responses per interval, which must be enough to keep the leader of every partition. */
+TEST(cluster_sim, sends_heartbeats_only_between_shards_that_can_share_a_log)
+{
+    struct cluster_sim *cluster = cluster_sim_create(
+        &(struct cluster_sim_options){.nodes = 3, .seed = 1, .link_ns = MS, .shards = {4, 6, 3}});
+    struct wire_message create = {
+        .kind = WIRE_TOPIC_CREATE,
+        .as.topic_create = {.name = ask_text(TOPIC), .partition_count = 12, .timeout_ms = 5000}};
+    for (int32_t number = 0; number < 3; number++) {
+        cluster_sim_start(cluster, number);
+    }
+    CHECK_INT(ask_topic_change(cluster, 3, &create), PYR_OK);
+    cluster_sim_run(cluster, 20 * S);
+    uint64_t before = cluster_sim_costs(cluster).messages;
+
+    cluster_sim_run(cluster, 10 * S);
+
+    uint64_t per_interval = (cluster_sim_costs(cluster).messages - before) / 100;
+    CHECK(per_interval >= 120 && per_interval < 130);
+    CHECK(!cluster_sim_views_differ(cluster));
+    cluster_sim_destroy(cluster);
+}
+
 /* To save wakeups, an idle node sends most heartbeat responses with its own next heartbeat. That
  * delay must not count toward the reported round-trip time. */
 TEST(cluster_sim, idle_node_piggybacks_heartbeat_responses)

@@ -232,17 +232,18 @@ TEST(kafka_records, answers_a_repeated_partition_once)
 
 TEST(kafka_records, first_partition_exceeds_the_limits_on_any_shard)
 {
+    enum { SHARDS = 4 };
     struct cluster_sim *cluster =
         cluster_sim_create(&(struct cluster_sim_options){.nodes = 1,
                                                          .seed = 5,
                                                          .link_ns = NS_PER_MS / 5,
-                                                         .shards = {CLUSTER_SIM_SHARDS_MAX}});
-    struct connection connections[CLUSTER_SIM_SHARDS_MAX];
+                                                         .shards = {SHARDS}});
+    struct connection connections[SHARDS];
     cluster_sim_start(cluster, 0);
     cluster_sim_run(cluster, 10 * NS_PER_S);
     create_topic(cluster, (struct wire_settings){0});
 
-    for (uint32_t shard = 0; shard < CLUSTER_SIM_SHARDS_MAX; shard++) {
+    for (uint32_t shard = 0; shard < SHARDS; shard++) {
         struct connection *connection = &connections[shard];
         connect_to(connection, cluster);
         kafka_client_disconnect(&connection->client);
@@ -256,7 +257,7 @@ TEST(kafka_records, first_partition_exceeds_the_limits_on_any_shard)
             CHECK_INT(connection->record_count, 1);
         }
     }
-    close_all(connections, CLUSTER_SIM_SHARDS_MAX);
+    close_all(connections, SHARDS);
 }
 
 /* Kafka Streams and Connect wait until their position has reached the end offset. */

@@ -271,7 +271,7 @@ static int heartbeats_at(const struct broker_shard *broker, const struct log_id 
     int count = 0;
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         const struct peer *peer = &broker->peers[number];
-        for (uint32_t index = 0; index < peer->shard_count; index++) {
+        for (uint32_t index = 0; index < peer->pair_count; index++) {
             count += heartbeats_in_heard(&peer->pairs[index].in, log, &heard);
         }
     }

@@ -273,7 +273,7 @@ static bool reconnect(struct fuzz *fuzz, struct kafka_writer *writer)
     if (writer->node == NO_NODE) {
         writer->node = (int32_t)below(writer, (uint64_t)fuzz->options->nodes);
     }
-    uint32_t shard = (uint32_t)below(writer, CLUSTER_SIM_SHARDS_MAX);
+    uint32_t shard = (uint32_t)below(writer, FUZZ_SHARDS_MAX);
     if (!kafka_client_connect(&writer->client, fuzz->cluster, writer->node, shard)) {
         on_close(writer);
     }

@@ -64,7 +64,7 @@ static bool move_draw(struct fuzz *fuzz, const struct wire_metadata_response *re
         &response->topics[prng_below(&mover->prng, response->topic_count)];
     const struct wire_partition *partition =
         &topic->partitions[prng_below(&mover->prng, topic->partition_count)];
-    int32_t nodes[CLUSTER_SIM_NODES_MAX];
+    int32_t nodes[FUZZ_NODES_MAX];
     for (int32_t node = 0; node < fuzz->options->nodes; node++) {
         int32_t place = (int32_t)prng_below(&mover->prng, (uint64_t)node + 1);
         nodes[node] = nodes[place];

@@ -114,6 +114,11 @@ uint64_t sim_count(const struct sim *sim, enum sim_kind kind)
     return sim->counts[kind];
 }
 
+uint64_t sim_write_bytes(const struct sim *sim)
+{
+    return sim->write_bytes;
+}
+
 uint64_t sim_fault_count(const struct sim *sim)
 {
     return sim->fault_count;
@@ -192,6 +197,7 @@ struct outcome sim_decide(struct sim *sim,
 {
     struct outcome outcome = decide_by_chance(sim, kind);
     sim->counts[kind]++;
+    sim->write_bytes += kind == SIM_WRITE ? count : 0;
 
     for (size_t index = 0; index < sim->rule_count; index++) {
         struct fault *fault = &sim->rules[index];

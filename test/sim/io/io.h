@@ -121,6 +121,9 @@ void sim_faults_clear(struct sim *sim);
 /** Return the number of operations of @kind so far. */
 uint64_t sim_count(const struct sim *sim, enum sim_kind kind);
 
+/** Return the total size of all writes so far. */
+uint64_t sim_write_bytes(const struct sim *sim);
+
 /** Return how many faults were injected. */
 uint64_t sim_fault_count(const struct sim *sim);
 

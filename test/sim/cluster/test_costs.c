@@ -1,0 +1,312 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Counts the work that clusters of several sizes do for a request and while they are idle, and
+ * fails if a count has grown beyond its entry in costs.txt. That file explains the counts.
+ *
+ * To rewrite the file: PYRALOG_COSTS_WRITE=1 ./tools/test.sh --test costs
+ */
+#include <stdio.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "node/service/view_publisher.h"
+#include "sim/cluster/client.h"
+
+enum {
+    PARTITIONS = 32,
+    REQUESTS = 64,
+    /* Consecutive requests for one partition. They keep its WAL from going idle, which would cost a
+     * write that a steady load does not need. */
+    SERIES = 16,
+    VALUE_BYTES = 1000,
+    IDLE_SECONDS = 2,
+    TOLERANCE_PERCENT = 15,
+    LINE_BYTES = 256,
+};
+
+/* The time allowed for a request, including the work of the slower follower. */
+#define REQUEST_NS (5 * NS_PER_MS)
+
+#define COUNTS(X)          \
+    X(idle_messages)       \
+    X(idle_wakeups)        \
+    X(idle_writes)         \
+    X(produce_messages)    \
+    X(produce_sent_bytes)  \
+    X(produce_handoffs)    \
+    X(produce_wakeups)     \
+    X(produce_writes)      \
+    X(produce_write_bytes) \
+    X(produce_syncs)       \
+    X(fetch_messages)      \
+    X(fetch_handoffs)      \
+    X(fetch_wakeups)
+
+#define AS_ENUM(name) COUNT_##name,
+#define AS_TEXT(name) #name,
+
+enum count { COUNTS(AS_ENUM) COUNT_END };
+
+static const char *const count_names[] = {COUNTS(AS_TEXT)};
+
+static const struct shape {
+    int32_t nodes;
+    uint32_t shards;
+} shapes[] = {{3, 1}, {3, 2}, {3, 8}, {3, 32}, {7, 4}, {14, 1}, {14, 8}};
+
+enum { SHAPE_COUNT = sizeof shapes / sizeof *shapes };
+
+struct run {
+    struct cluster_sim *cluster;
+    struct cluster_sim_connection *connections[CLUSTER_SIM_NODES_MAX]; /* Each to shard 0. */
+    uint32_t success_count;
+    uint32_t samples[COUNT_END][REQUESTS];
+};
+
+/* -- Measuring -- */
+
+static void on_frame(void *ctx, struct bytes frame)
+{
+    struct run *run = ctx;
+    _Alignas(16) uint8_t memory[1024];
+    struct wire_arena arena = {.data = memory, .bytes = sizeof memory};
+    struct wire_message response;
+    CHECK_INT(wire_decode(frame, &arena, &response, NULL), PYR_OK);
+    run->success_count += response.kind == WIRE_PRODUCE_RESPONSE
+                              ? response.as.produce_response.error == PYR_OK
+                              : response.payload.count > VALUE_BYTES;
+}
+
+static void start_cluster(struct run *run, struct shape shape)
+{
+    struct cluster_sim_options options = {.nodes = shape.nodes,
+                                          .seed = 1,
+                                          .link_ns = NS_PER_MS / 5};
+    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
+                                  .as.topic_create = {.name = ask_text(ASK_TOPIC),
+                                                      .partition_count = PARTITIONS,
+                                                      .timeout_ms = 5000}};
+    const struct cluster_sim_client client = {.protocol = &protocol_native,
+                                              .on_frame = on_frame,
+                                              .ctx = run};
+    for (int32_t number = 0; number < shape.nodes; number++) {
+        options.shards[number] = shape.shards;
+    }
+    run->cluster = cluster_sim_create(&options);
+    for (int32_t number = 0; number < shape.nodes; number++) {
+        cluster_sim_start(run->cluster, number);
+        run->connections[number] = cluster_sim_connect(run->cluster, number, &client);
+    }
+    CHECK_INT(ask_topic_change(run->cluster, shape.nodes, &create), PYR_OK);
+    cluster_sim_run(run->cluster, 6 * NS_PER_S);
+}
+
+/* Run the simulation for @ns, and return the work done in that time. */
+static struct cluster_sim_costs run_for(struct run *run, uint64_t ns)
+{
+    const struct cluster_sim_costs before = cluster_sim_costs(run->cluster);
+    cluster_sim_run(run->cluster, ns);
+    const struct cluster_sim_costs after = cluster_sim_costs(run->cluster);
+    return (struct cluster_sim_costs){.messages = after.messages - before.messages,
+                                      .message_bytes = after.message_bytes - before.message_bytes,
+                                      .handoffs = after.handoffs - before.handoffs,
+                                      .wakeups = after.wakeups - before.wakeups,
+                                      .writes = after.writes - before.writes,
+                                      .write_bytes = after.write_bytes - before.write_bytes,
+                                      .syncs = after.syncs - before.syncs};
+}
+
+/* Send the produce or fetch @request to the leader of partition @number, and return its costs. */
+static struct cluster_sim_costs send_request(struct run *run,
+                                             int32_t number,
+                                             struct wire_message request)
+{
+    const struct metadata_view *view = service_metadata(cluster_sim_broker(run->cluster, 0, 0));
+    const struct view_partition *partition =
+        view_partition(view_topic_by_name(view, ask_text(ASK_TOPIC)), number);
+    ASSERT(partition);
+    int32_t leader = view_leader(partition).node.value;
+    CHECK(leader > 0);
+    *(request.kind == WIRE_PRODUCE ? &request.as.produce.log : &request.as.fetch.log) =
+        partition->log;
+    request.version = WIRE_VERSION;
+    request.shard = ASK_SHARD + (uint32_t)number;
+    run->success_count = 0;
+    cluster_sim_send_native(run->connections[leader - 1], &request);
+    const struct cluster_sim_costs costs = run_for(run, REQUEST_NS);
+    CHECK_INT(run->success_count, 1);
+    return costs;
+}
+
+static void sample_produce(struct run *run, int32_t index)
+{
+    static const uint8_t value[VALUE_BYTES];
+    uint8_t memory[2 * VALUE_BYTES];
+    struct builder builder;
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    const struct record record = {.timestamp = 1, .value = {value, sizeof value}};
+    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
+    const struct wire_message produce = {
+        .kind = WIRE_PRODUCE,
+        .payload = {batch.data, batch.count},
+        .as.produce = {.acks = 2, .timeout_ms = 5000, .token = -1, .expected_end = -1}};
+
+    struct cluster_sim_costs costs = send_request(run, index / SERIES, produce);
+    run->samples[COUNT_produce_messages][index] = (uint32_t)costs.messages;
+    run->samples[COUNT_produce_sent_bytes][index] = (uint32_t)costs.message_bytes;
+    run->samples[COUNT_produce_handoffs][index] = (uint32_t)costs.handoffs;
+    run->samples[COUNT_produce_wakeups][index] = (uint32_t)costs.wakeups;
+    run->samples[COUNT_produce_writes][index] = (uint32_t)costs.writes;
+    run->samples[COUNT_produce_write_bytes][index] = (uint32_t)costs.write_bytes;
+    run->samples[COUNT_produce_syncs][index] = (uint32_t)costs.syncs;
+}
+
+static void sample_fetch(struct run *run, int32_t index)
+{
+    const struct wire_message fetch = {.kind = WIRE_FETCH,
+                                       .as.fetch = {.offset = index % SERIES, .bytes_max = 65536}};
+
+    struct cluster_sim_costs costs = send_request(run, index / SERIES, fetch);
+    run->samples[COUNT_fetch_messages][index] = (uint32_t)costs.messages;
+    run->samples[COUNT_fetch_handoffs][index] = (uint32_t)costs.handoffs;
+    run->samples[COUNT_fetch_wakeups][index] = (uint32_t)costs.wakeups;
+}
+
+static int compare_samples(const void *left, const void *right)
+{
+    int64_t difference = (int64_t) * (const uint32_t *)left - *(const uint32_t *)right;
+    return (difference > 0) - (difference < 0);
+}
+
+/* Return the mean of the middle half of @samples. This leaves out the requests that happened to
+ * coincide with heartbeats or other periodic work. */
+static double interquartile_mean(uint32_t *samples)
+{
+    double sum = 0;
+    qsort(samples, REQUESTS, sizeof *samples, compare_samples);
+    for (int32_t index = REQUESTS / 4; index < 3 * REQUESTS / 4; index++) {
+        sum += samples[index];
+    }
+    return 2 * sum / REQUESTS;
+}
+
+static void measure(struct shape shape, double *ret_counts)
+{
+    struct run run = {0};
+    start_cluster(&run, shape);
+    const struct cluster_sim_costs idle = run_for(&run, IDLE_SECONDS * NS_PER_S);
+    for (int32_t index = 0; index < REQUESTS; index++) {
+        sample_produce(&run, index);
+    }
+    for (int32_t index = 0; index < REQUESTS; index++) {
+        sample_fetch(&run, index);
+    }
+    cluster_sim_destroy(run.cluster);
+    for (int32_t count = 0; count < COUNT_END; count++) {
+        ret_counts[count] = interquartile_mean(run.samples[count]);
+    }
+    ret_counts[COUNT_idle_messages] = (double)idle.messages / (IDLE_SECONDS * shape.nodes);
+    ret_counts[COUNT_idle_wakeups] = (double)idle.wakeups / (IDLE_SECONDS * shape.nodes);
+    ret_counts[COUNT_idle_writes] = (double)idle.writes / (IDLE_SECONDS * shape.nodes);
+}
+
+/* -- The table -- */
+
+struct table {
+    char comment[16 * LINE_BYTES];
+    double counts[SHAPE_COUNT][COUNT_END]; /* 0 if the file has no entry. */
+};
+
+static void read_row(struct table *table, char *line)
+{
+    char *rest = line + strcspn(line, " ");
+    for (int32_t count = 0; count < COUNT_END; count++) {
+        size_t bytes = strlen(count_names[count]);
+        if (line + bytes != rest || memcmp(line, count_names[count], bytes) != 0) {
+            continue;
+        }
+        for (int32_t shape = 0; shape < SHAPE_COUNT; shape++) {
+            table->counts[shape][count] = strtod(rest, &rest);
+        }
+        return;
+    }
+}
+
+static void read_table(struct table *table)
+{
+    char line[LINE_BYTES];
+    size_t used = 0;
+    FILE *file = fopen(COSTS_TABLE, "r");
+    CHECK(file);
+    while (fgets(line, sizeof line, file)) {
+        if (line[0] == '#') {
+            used +=
+                (size_t)snprintf(table->comment + used, sizeof table->comment - used, "%s", line);
+            CHECK(used < sizeof table->comment);
+        } else {
+            read_row(table, line);
+        }
+    }
+    CHECK_INT(fclose(file), 0);
+}
+
+static void write_table(const struct table *table)
+{
+    FILE *file = fopen(COSTS_TABLE, "w");
+    CHECK(file);
+    (void)fprintf(file, "%s\n%-20s", table->comment, "nodes x shards");
+    for (int32_t shape = 0; shape < SHAPE_COUNT; shape++) {
+        (void)fprintf(file, " %4d x %2u", shapes[shape].nodes, shapes[shape].shards);
+    }
+    for (int32_t count = 0; count < COUNT_END; count++) {
+        (void)fprintf(file, "\n%-20s", count_names[count]);
+        for (int32_t shape = 0; shape < SHAPE_COUNT; shape++) {
+            (void)fprintf(file, " %9.1f", table->counts[shape][count]);
+        }
+    }
+    (void)fprintf(file, "\n");
+    CHECK_INT(fclose(file), 0);
+}
+
+/* Print the counts that differ from @expected, and return how many of them have grown. */
+static int32_t count_regressions(struct shape shape, const double *actual, const double *expected)
+{
+    int32_t regressions = 0;
+    for (int32_t count = 0; count < COUNT_END; count++) {
+        double tolerance = expected[count] * TOLERANCE_PERCENT / 100 + 0.3;
+        bool has_grown = actual[count] > expected[count] + tolerance;
+        if (has_grown || actual[count] < expected[count] - tolerance) {
+            (void)printf("# %d nodes with %u shards: %s has %s from %.1f to %.1f; see costs.txt\n",
+                         shape.nodes, shape.shards, count_names[count],
+                         has_grown ? "grown" : "fallen", expected[count], actual[count]);
+        }
+        regressions += has_grown;
+    }
+    return regressions;
+}
+
+TEST(costs, have_not_grown)
+{
+    struct table table = {0};
+    bool is_writing = getenv("PYRALOG_COSTS_WRITE") != NULL;
+    int32_t regressions = 0;
+    read_table(&table);
+
+    for (int32_t index = 0; index < SHAPE_COUNT; index++) {
+        const struct shape shape = shapes[index];
+        double counts[COUNT_END];
+        if (is_writing) {
+            measure(shape, table.counts[index]);
+        } else if ((uint64_t)shape.nodes * shape.shards <= case_scale(512)) {
+            /* A shortened run leaves out the clusters with the most shards. */
+            measure(shape, counts);
+            regressions += count_regressions(shape, counts, table.counts[index]);
+        }
+    }
+
+    if (is_writing) {
+        write_table(&table);
+    }
+    CHECK_INT(regressions, 0);
+}
