@@ -5,9 +5,12 @@
  * io_free() learns an allocation's size, subsystem and stack from a tag in the last bytes of the
  * block. A tag in front of the block would waste a whole page for each page-aligned allocation.
  */
+#include "io/memory.h"
+
 #include <malloc.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "io/ops.h"
@@ -149,6 +152,30 @@ void io_free(struct io *io, void *memory)
         tag->stack[1] -= sample_weight(tag->bytes);
     }
     free(memory);
+}
+
+void io_discard_pages(struct bytes_mut span)
+{
+    uint64_t page_bytes = (uint64_t)sysconf(_SC_PAGESIZE);
+    size_t lead = (size_t)align_up((uintptr_t)span.data, page_bytes) - (uintptr_t)span.data;
+    if (span.count > lead) {
+        /* Best effort: this fails for locked memory. */
+        (void)madvise(span.data + lead, align_down(span.count - lead, page_bytes), MADV_DONTNEED);
+    }
+}
+
+void io_trim_heap(void)
+{
+    (void)malloc_trim(0);
+}
+
+uint64_t io_freed_bytes(struct io *io)
+{
+    uint64_t bytes = 0;
+    for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
+        bytes += io->usage.totals.memory[index].freed_bytes;
+    }
+    return bytes;
 }
 
 void io_testing_fail_allocation(struct io *io, uint64_t nth)

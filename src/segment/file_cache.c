@@ -133,6 +133,11 @@ void file_cache_deinit(struct file_cache *files)
     ASSERT(files->handle_count == 0);
     ASSERT(!files->lru_first);
 
+    file_cache_free_buffers(files);
+}
+
+void file_cache_free_buffers(struct file_cache *files)
+{
     while (files->buffer_count > 0) {
         io_free(files->io, files->buffers[--files->buffer_count]);
     }

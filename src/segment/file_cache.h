@@ -73,6 +73,9 @@ uint8_t *file_cache_acquire_buffer(struct file_cache *files);
 /** Return @buffer (may be NULL) to the pool. */
 void file_cache_release_buffer(struct file_cache *files, uint8_t *buffer);
 
+/** Free the direct I/O buffers that are not in use. */
+void file_cache_free_buffers(struct file_cache *files);
+
 /** Add a reference to @handle. Thread-safe. */
 void segment_handle_acquire(struct segment_handle *handle);
 

@@ -14,6 +14,7 @@ server_lib = static_library('server', files(
   'logger.c',
   'map_guard.c',
   'memory_plan.c',
+  'memory_release.c',
   'dispatch.c',
   'sd_notify.c',
   'free_port.c',

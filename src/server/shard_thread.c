@@ -167,6 +167,8 @@ static void run_iteration(struct worker *worker)
     }
     uint64_t now_ns = io_now_mono_ns(io);
     atomic_store(&worker->iteration_ns, now_ns);
+    memory_release_step(&worker->release, io, broker_storage_shard(worker->broker),
+                        worker->options.processor, now_ns);
     publish_stats(worker, now_ns);
 }
 

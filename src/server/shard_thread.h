@@ -32,6 +32,7 @@
 
 #include "io/mailbox.h"
 #include "node/broker_shard.h"
+#include "server/memory_release.h"
 #include "server/socket_server.h"
 #include "stats/snapshot.h"
 #include "transport/transport.h"
@@ -79,6 +80,7 @@ struct worker {
     struct io_mailbox peers;
     struct io_mailbox shard_msgs;
     struct broker_shard *broker;
+    struct memory_release release;
     uint64_t received;
     bool is_draining; /* The replicas are closed. */
 

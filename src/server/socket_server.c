@@ -367,6 +367,12 @@ int processor_fd(const struct processor *processor)
     return processor->epoll;
 }
 
+void processor_release_buffers(struct processor *processor)
+{
+    request_pool_trim(&processor->pool);
+    transport_trim(processor->server->options.transport);
+}
+
 uint64_t processor_request_count(const struct processor *processor)
 {
     return processor->request_count;

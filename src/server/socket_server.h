@@ -96,6 +96,9 @@ bool processor_receive(struct processor *processor, uint64_t now_ns);
 /** Write the queued responses, and close the connections that have ended. */
 void processor_flush(struct processor *processor);
 
+/** Free the network buffers that @processor and the transport keep for reuse. */
+void processor_release_buffers(struct processor *processor);
+
 /** Return how many requests @processor has passed to a protocol. */
 uint64_t processor_request_count(const struct processor *processor);
 

@@ -55,8 +55,7 @@ static void buffer_free(struct pool *pool, struct pool_buffer *buffer)
     io_free(pool->io, buffer);
 }
 
-/* Free all cached buffers. */
-static void pool_trim(struct pool *pool)
+void pool_trim(struct pool *pool)
 {
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
         struct pool_class *class = &pool->classes[i];

@@ -73,6 +73,9 @@ void pool_init(struct pool *pool, struct io *io, uint64_t bytes_max);
 /** Free the cached buffers. No buffer may be in use. */
 void pool_deinit(struct pool *pool);
 
+/** Free all cached buffers. */
+void pool_trim(struct pool *pool);
+
 /** Return an uninitialized buffer of @count bytes, or NULL at the limit. The caller must release it
  * with pool_release. */
 struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool_share_kind share);

@@ -48,6 +48,11 @@ void transport_unreserve(struct transport *transport, uint64_t bytes)
     memory_freed(transport);
 }
 
+void transport_trim(struct transport *transport)
+{
+    pool_trim(&transport->pool);
+}
+
 struct transport_buffer *transport_buffer_retain(struct transport_buffer *buffer)
 {
     uint32_t before =

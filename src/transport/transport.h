@@ -97,6 +97,9 @@ MUST_CHECK bool transport_reserve(struct transport *transport, uint64_t bytes);
 /** Undo transport_reserve. */
 void transport_unreserve(struct transport *transport, uint64_t bytes);
 
+/** Free the buffers that are kept for reuse. */
+void transport_trim(struct transport *transport);
+
 /** Take another reference to @buffer and return it. */
 struct transport_buffer *transport_buffer_retain(struct transport_buffer *buffer);
 

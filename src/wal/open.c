@@ -17,6 +17,7 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "io/memory.h"
 #include "wal/internal.h"
 #include "wal/read_exact.h"
 
@@ -149,6 +150,17 @@ static bool flushes_alloc(struct wal *wal)
     wal->large = &wal->flushes[gather_count];
     *wal->large =
         (struct wal_flush){.wal = wal, .data = wal->large_memory, .capacity = (uint32_t)large};
+    return true;
+}
+
+bool wal_discard_buffers(struct wal *wal)
+{
+    if (wal->order_first) {
+        return false;
+    }
+    size_t gather_bytes = (size_t)wal->flushes[0].capacity * (wal->flush_count - 1);
+    io_discard_pages((struct bytes_mut){wal->gather_memory, gather_bytes});
+    io_discard_pages((struct bytes_mut){wal->large_memory, wal->large->capacity});
     return true;
 }
 

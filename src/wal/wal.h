@@ -338,6 +338,10 @@ void wal_set_low_space(struct wal *wal, bool is_low_space);
  * at once. While this is false, callers can keep batching. */
 bool wal_can_flush(const struct wal *wal);
 
+/** Give the pages of the write buffers back to the kernel. Returns false, having done nothing, if a
+ * buffer is in use: the buffers share huge pages, which must not be split. */
+bool wal_discard_buffers(struct wal *wal);
+
 /** Start making everything appended so far durable, and return the position to wait for. */
 uint64_t wal_sync(struct wal *wal);
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests slow and invalid clients, a duplicate node id, and a machine that has only loopback."""
+"""Tests slow and invalid clients, memory after a load, a duplicate node id, and a machine that has only loopback."""
 import contextlib
 import re
 import resource
@@ -30,6 +30,11 @@ def health(node):
             return response.read().decode().strip()
     except urllib.error.HTTPError as error:
         return error.read().decode().strip()
+
+
+def has_sanitizer():
+    """Return whether the node is built with a sanitizer, which pads allocations and keeps freed memory."""
+    return re.search(r"lib[at]san|__[atm]san_init", harness.program().read_bytes().decode("latin-1"))
 
 
 def resident_bytes(node):
@@ -156,11 +161,23 @@ class KafkaPort(Case):
                 self.check_api_versions(connection)
             idle += group
         self.assertEqual(node.status()["clients"], 10000)
-        if not re.search(r"lib[at]san|__[atm]san_init", harness.program().read_bytes().decode("latin-1")):  # Sanitizers pad allocations.
+        if not has_sanitizer():
             self.assertLess(resident_bytes(node) - before, 10000 * 1024 + 4 * MIB)
         self.check_round_trip(cluster, "orders", "a\n")
         cluster.stop()
         self.assertEqual(idle[0].recv(1), b"")
+
+    def test_memory_after_a_load(self):
+        """memory_release: a node returns its memory after a load, and still serves the records"""
+        cluster = self.start(1, {"storage.shards": 1, "storage.wal.file_bytes": "8MiB"})
+        node = cluster.nodes[1]
+        before = resident_bytes(node)
+        load = [harness.program().with_name("pyralog-load"), f"--cluster={node.client}", "--size=64KiB", "--batch=8", "--async=8", "--count=960"]
+        subprocess.run(load, capture_output=True, check=True, timeout=120)
+        harness.wait_for("the cache is empty", lambda: node.status()["shards"][0]["cache_bytes"] < MIB, 60)
+        if not has_sanitizer():
+            harness.wait_for("the memory is returned", lambda: resident_bytes(node) - before < 16 * MIB, 60)
+        subprocess.run([*load, "--verify"], capture_output=True, check=True, timeout=120)
 
     def test_bad_clients(self):
         """network: slow, silent and malformed Kafka clients stop nothing, and cost at most one log line each"""

@@ -68,8 +68,9 @@ static size_t cache_make_space(struct cache *cache, size_t needed, size_t wanted
     ASSERT(cache->bytes_of_logs <= cache->bytes);
     ASSERT(needed <= wanted);
 
+    uint64_t target = cache->is_halved ? cache->bytes_max / 2 : cache->bytes_max;
     bool can_evict = true;
-    while (can_evict && cache->bytes + wanted > cache->bytes_max) {
+    while (can_evict && cache->bytes + wanted > target) {
         can_evict = cache_evict_one(cache);
     }
     uint64_t space = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;
@@ -351,6 +352,7 @@ static void evictable_update(struct cache_chunk *chunk)
     }
     chunk->is_evictable = should_be;
     if (should_be) {
+        chunk->evictable_since = cache->age;
         chunk->evict_prev = cache->evictable_last;
         chunk->evict_next = NULL;
         if (cache->evictable_last) {
@@ -422,12 +424,9 @@ static void log_shrink_chunk_bytes(struct cache_log *log)
 /* Cache chunks are evicted in the order in which they became evictable. A partition's chunks become
  * evictable oldest first, as they are written to segments, so the chunk evicted here is always the
  * oldest of its partition. */
-bool cache_evict_one(struct cache *cache)
+static void drop_oldest(struct cache *cache)
 {
     struct cache_chunk *chunk = cache->evictable_first;
-    if (!chunk) {
-        return false;
-    }
     struct cache_log *log = chunk->log;
     ASSERT(log->first == chunk);
     ASSERT(chunk->bytes_written == chunk->bytes_used); /* CCH-2 */
@@ -438,9 +437,35 @@ bool cache_evict_one(struct cache *cache)
     log->evicted_first = log->evicted_end > 0 ? log->evicted_first : chunk->offset_first;
     log->evicted_end = chunk->bytes_used > 0 ? chunk->offset_end : log->evicted_end;
     log_drop_first(log);
+}
+
+bool cache_evict_one(struct cache *cache)
+{
+    if (!cache->evictable_first) {
+        return false;
+    }
+    drop_oldest(cache);
     cache->evictions++;
     usage_add(&usage_of(cache->io)->totals.caches[USAGE_CACHE_WRITE].evictions, 1);
     return true;
+}
+
+void cache_age(struct cache *cache)
+{
+    struct arenas *arenas = &cache->arenas;
+    cache->age++;
+    /* These are not counted as evictions, which suggest that the cache is too small. */
+    while (cache->bytes >= CACHE_CHUNK_BYTES_MAX && cache->evictable_first &&
+           cache->age - cache->evictable_first->evictable_since > CACHE_AGE_MAX) {
+        drop_oldest(cache);
+    }
+    cache->is_halved |= cache->bytes < cache->bytes_max / 4;
+    if (arenas->bytes_used == 0) {
+        cache->next_bytes = 0; /* Otherwise prefaulting would allocate an arena again. */
+    }
+    /* A steady load reuses what was just dropped, and prefaulting keeps up to two arenas ready. */
+    uint64_t ready = arenas->bytes_used > 0 ? 2 * (uint64_t)arenas->arena_bytes : 0;
+    arena_trim(arenas, arenas->bytes_used > ready ? arenas->bytes_used : ready);
 }
 
 void cache_evict_below(struct cache_log *log, int64_t offset)

@@ -18,6 +18,10 @@
  * caller waits for a flush. Unused arena memory does not count against the limit. If fragmentation
  * leaves too much of it, chunks are evicted until free blocks merge.
  *
+ * A node also calls cache_age() once a second, so that its memory follows its load (decision 0046).
+ * Flushed chunks are then dropped after CACHE_AGE_MAX calls, and evicted as soon as the cache is
+ * half full. The other half is used once a reader misses evicted data, until the load falls.
+ *
  * Invariants:
  *   CCH-1  the write cache stays within its size limit, with two exceptions. First, it may exceed
  *          the limit by one batch if everything has been evicted but readers still hold the memory.
@@ -51,6 +55,9 @@ struct cache;
 /* Maximum number of sparse index entries per chunk. */
 #define CACHE_MARKS_MAX 32
 
+/* Calls of cache_age() that a flushed chunk survives. */
+#define CACHE_AGE_MAX 5
+
 /* Sparse index entry: the start of a batch in a chunk. */
 struct cache_mark {
     uint32_t position;
@@ -68,7 +75,8 @@ struct cache_chunk {
     struct arena_block *block;      /* The memory that holds `data`; NULL if on the heap. */
     struct cache_chunk *evict_prev; /* Links in the eviction list. */
     struct cache_chunk *evict_next;
-    bool is_evictable; /* The chunk is in the eviction list. */
+    uint64_t evictable_since; /* The cache's age when the chunk entered the eviction list. */
+    bool is_evictable;        /* The chunk is in the eviction list. */
     /* Space at the end of this chunk is reserved for a batch that is being built. */
     bool is_reserved;
     uint8_t *data;
@@ -120,6 +128,8 @@ struct cache {
     uint64_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
     uint64_t evictions;
     uint64_t serial_last;
+    uint64_t age;                        /* Number of calls of cache_age(). */
+    bool is_halved;                      /* Flushed chunks are evicted at half of the limit. */
     struct cache_chunk *evictable_first; /* Flushed chunks, oldest first. */
     struct cache_chunk *evictable_last;
     struct cache_chunk *spare_first; /* Spare descriptors for large chunks. */
@@ -168,6 +178,10 @@ void cache_clear(struct cache *cache, struct cache_log *log);
 
 /** Evict the oldest flushed chunk. Returns false if there is none. */
 bool cache_evict_one(struct cache *cache);
+
+/** Drop the chunks that have been evictable for more than CACHE_AGE_MAX calls of this function, and
+ * free the arenas that the current load does not need. Less than 1 MiB of old chunks may remain. */
+void cache_age(struct cache *cache);
 
 /** Evict the flushed chunks of @log that start below @offset. */
 void cache_evict_below(struct cache_log *log, int64_t offset);

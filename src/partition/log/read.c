@@ -29,6 +29,7 @@ void partition_count_lookup(const struct partition *partition,
     } else if (offset >= partition->cached.evicted_first &&
                offset < partition->cached.evicted_end) {
         outcome = USAGE_OUTCOME_EVICTED;
+        partition->shard->cache.is_halved = false;
     }
     usage_lookup(partition->shard->cache.io,
                  is_for_follower ? USAGE_CACHE_REPLICATION : USAGE_CACHE_WRITE, outcome,

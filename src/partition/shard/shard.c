@@ -120,6 +120,22 @@ uint64_t shard_full_ns(const struct shard *shard)
     return shard->is_disk_full ? io_now_mono_ns(shard->io) - shard->disk_full_ns : 0;
 }
 
+/* -- Memory -- */
+
+void shard_age_cache(struct shard *shard)
+{
+    cache_age(&shard->cache);
+}
+
+bool shard_release_buffers(struct shard *shard)
+{
+    if (!wal_discard_buffers(shard->wal)) {
+        return false;
+    }
+    file_cache_free_buffers(&shard->files);
+    return true;
+}
+
 /* -- Health -- */
 
 void shard_fail(struct shard *shard, const struct pyr_error *error)

@@ -108,6 +108,13 @@ struct shard_scrub_report {
 /** Fill *@ret_counters with what @shard has counted since it was opened. */
 void shard_count(const struct shard *shard, struct shard_counters *ret_counters);
 
+/** Drop old, flushed data from the write cache; see cache_age(). */
+void shard_age_cache(struct shard *shard);
+
+/** Give the memory of the shard's I/O buffers back to the kernel. Returns false, having done
+ * nothing, if a WAL write is in progress. */
+bool shard_release_buffers(struct shard *shard);
+
 /** Return the number of deleted logs whose directories still exist. */
 uint32_t shard_partitions_deleted(const struct shard *shard);
 

@@ -504,3 +504,94 @@ TEST(cache_alloc, fails_cleanly_when_out_of_memory)
         fixture_close(&fixture);
     }
 }
+
+/* -- Aging -- */
+
+/* Simulate one second in which @bytes are appended and flushed. */
+static void run_second(struct fixture *fixture, size_t bytes)
+{
+    for (size_t total = 0; total < bytes; total += 128 * KIBI) {
+        CHECK_INT(append_batch(fixture, 128 * KIBI), PYR_OK);
+        flush_log(fixture, &fixture->log);
+        prefault_one(fixture);
+    }
+    cache_age(&fixture->cache);
+    prefault_one(fixture);
+}
+
+TEST(cache_age, drops_only_old_flushed_chunks)
+{
+    static struct fixture fixture;
+    struct cache_log unflushed = {0};
+    fixture_open(&fixture, 256 * MEBI, 1);
+    CHECK_INT(append_to(&fixture, &unflushed, 4 * MEBI), PYR_OK);
+    run_second(&fixture, 0);
+    run_second(&fixture, 40 * MEBI);
+    for (int second = 1; second < CACHE_AGE_MAX; second++) {
+        run_second(&fixture, 0);
+    }
+    CHECK_INT(cache_first(&fixture.log), 1);
+
+    run_second(&fixture, 0);
+
+    CHECK_INT(cache_first(&fixture.log), -1);
+    CHECK_INT(cache_first(&unflushed), 0);
+    CHECK_INT(fixture.cache.evictions, 0);
+    flush_log(&fixture, &unflushed);
+    for (int second = 0; second <= CACHE_AGE_MAX; second++) {
+        run_second(&fixture, 0);
+    }
+    CHECK_INT(cache_footprint(&fixture.cache), 0);
+    fixture_close(&fixture);
+}
+
+TEST(cache_age, keeps_a_little_old_data)
+{
+    static struct fixture fixture;
+    fixture_open(&fixture, 256 * MEBI, 1);
+    run_second(&fixture, 256 * KIBI);
+
+    for (int second = 0; second < 4 * CACHE_AGE_MAX; second++) {
+        run_second(&fixture, 0);
+    }
+
+    CHECK_INT(cache_first(&fixture.log), 0);
+    fixture_close(&fixture);
+}
+
+/* The rates fall, so this also checks that the memory follows them. */
+TEST(cache_age, allocates_nothing_under_a_steady_load)
+{
+    static const size_t rates[] = {400 * MEBI, 40 * MEBI, 20 * MEBI, 3 * MEBI, 256 * KIBI};
+    static struct fixture fixture;
+    fixture_open(&fixture, 256 * MEBI, 1);
+    run_second(&fixture, 0);
+    for (size_t index = 0; index < sizeof rates / sizeof rates[0]; index++) {
+        for (int second = 0; second < 4 * CACHE_AGE_MAX; second++) {
+            run_second(&fixture, rates[index]);
+        }
+        uint64_t allocations = io_testing_allocations(fixture.io);
+
+        for (int second = 0; second < 4 * CACHE_AGE_MAX; second++) {
+            run_second(&fixture, rates[index]);
+        }
+
+        CHECK_INT(io_testing_allocations(fixture.io), allocations);
+        CHECK(fixture.cache.bytes <= 128 * MEBI);
+        CHECK(cache_footprint(&fixture.cache) <= rates[index] * 2 * CACHE_AGE_MAX + 24 * MEBI);
+    }
+    fixture_close(&fixture);
+}
+
+TEST(cache_age, lets_unflushed_data_fill_the_cache)
+{
+    static struct fixture fixture;
+    fixture_open(&fixture, 64 * MEBI, 1);
+    run_second(&fixture, 0);
+
+    while (append_batch(&fixture, 128 * KIBI) == PYR_OK) {
+    }
+
+    CHECK(fixture.cache.bytes > 63 * MEBI);
+    fixture_close(&fixture);
+}

@@ -526,6 +526,49 @@ TEST(idle, sleeps_when_nothing_is_due)
     teardown(&life);
 }
 
+/* A shard that ages its cache uses the second half only while readers need it. */
+TEST(idle, uses_the_whole_cache_after_a_miss)
+{
+    struct shard_fixture life;
+    setup(&life, 1U << ORDERS);
+    const struct cache *cache = &life.shard->cache;
+    shard_age_cache(life.shard);
+    while (cache->evictions < 10) {
+        fill(&life, ORDERS, 1, 1);
+        CHECK(cache->bytes <= cache->bytes_max / 2);
+    }
+
+    CHECK(shard_case_check(&life, ORDERS, false));
+
+    while (cache->evictions < 20) {
+        shard_age_cache(life.shard);
+        fill(&life, ORDERS, 1, 1);
+    }
+    CHECK(cache->bytes > cache->bytes_max / 4 * 3);
+    teardown(&life);
+}
+
+/* Releasing a WAL buffer that holds an append would lose the append. */
+TEST(idle, releases_only_unused_buffers)
+{
+    struct shard_fixture life;
+    setup(&life, 1U << ORDERS);
+    for (int round = 0; round < 3; round++) {
+        CHECK_INT(shard_case_append(&life, ORDERS, 10), PYR_OK);
+        CHECK(!shard_release_buffers(life.shard));
+        CHECK_INT(shard_case_settle(&life), PYR_OK);
+        (void)run_idle(&life, 2);
+        CHECK(shard_release_buffers(life.shard));
+    }
+
+    shard_case_crash(&life);
+    open_store(&life, life.disk, 1U << ORDERS);
+
+    CHECK_INT(life.logs[ORDERS]->offset_end, 30);
+    CHECK(shard_case_check(&life, ORDERS, false));
+    teardown(&life);
+}
+
 TEST(idle, removes_a_log_deleted_before_startup)
 {
     struct shard_fixture life;

@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Gives memory back to the kernel. io_free() alone often does not: the C library keeps freed memory
+ * for reuse, and returns only what lies at the end of its heaps.
+ *
+ * Threads: any.
+ */
+#ifndef IO_MEMORY_H
+#define IO_MEMORY_H
+
+#include "io/io.h"
+
+/** Give the whole pages in @span, which is part of an allocation, back to the kernel. The caller
+ * may keep using @span, but its contents are undefined. */
+void io_discard_pages(struct bytes_mut span);
+
+/** Give the free pages of the process's heaps back to the kernel. Can take milliseconds. */
+void io_trim_heap(void);
+
+/** Return the total size of all allocations from @io that have been freed so far. */
+uint64_t io_freed_bytes(struct io *io);
+
+#endif /* IO_MEMORY_H */
