@@ -64,14 +64,15 @@ void tracing_on_ack(struct hosted_partition *hosted,
 {
     struct tracing *tracing = &hosted->broker->tracing;
 
-    /* Start with the newest write, and stop at the writes that earlier acknowledgements covered. */
-    for (struct op *op = hosted->awaiting_commit.last; op; op = op->previous) {
+    /* Start with the oldest write. Few writes are acknowledged and still waiting for their commit,
+     * whereas thousands can be waiting for an acknowledgement. */
+    for (struct op *op = hosted->awaiting_commit.first; op; op = op->next) {
         struct produce_op *produce = (struct produce_op *)op;
         struct trace_replica *replica = find_replica(produce, node);
-        if (replica && replica->has_acked) {
+        if (replica && produce->response.proposal.offset_end > offset_end) {
             break;
         }
-        if (replica && produce->response.proposal.offset_end <= offset_end) {
+        if (replica && !replica->has_acked) {
             set_acked(replica, produce->appended_ns, sync);
         }
     }
