@@ -135,17 +135,22 @@ static void wait_and_receive(struct worker *worker)
 {
     struct processor *processor = worker->options.processor;
     /* While the WAL cannot start another write, waking up for each request gains nothing. Let
-     * requests accumulate in the sockets, but only briefly, so that fetches are not delayed. */
-    bool is_watched = worker->is_draining || shard_can_flush(broker_storage_shard(worker->broker));
+     * requests accumulate in the sockets, but only briefly, so that fetches are not delayed. Once a
+     * poll finds nothing, sleep until something arrives: polling would only add wake-ups. */
+    bool is_watched = worker->is_draining || !worker->has_read ||
+                      shard_can_flush(broker_storage_shard(worker->broker));
     uint64_t deadline_ns = io_now_mono_ns(worker->options.io) + (is_watched ? IDLE_NS : GATHER_NS);
     uint64_t broker_ns = broker_deadline_ns(worker->broker);
     uint64_t clients_ns = processor_deadline_ns(processor);
     deadline_ns = broker_ns < deadline_ns ? broker_ns : deadline_ns;
     watch_sockets(worker, is_watched);
     io_loop_wait(worker->loop, clients_ns < deadline_ns ? clients_ns : deadline_ns);
-    if (processor_receive(processor, io_now_mono_ns(worker->options.io))) {
+    uint64_t request_count = processor_request_count(processor);
+    bool has_peer_data = processor_receive(processor, io_now_mono_ns(worker->options.io));
+    if (has_peer_data) {
         worker->options.receive(worker->options.ctx);
     }
+    worker->has_read = has_peer_data || processor_request_count(processor) > request_count;
 }
 
 static void run_shard(struct worker *worker)

@@ -82,6 +82,7 @@ struct worker {
     struct broker_shard *broker;
     struct memory_release release;
     uint64_t received;
+    bool has_read;    /* The last iteration read a request or a peer's socket. */
     bool is_draining; /* The replicas are closed. */
 
     /* Result of opening the shard; valid once the thread has reached the state WORKER_OPEN. */

@@ -9,11 +9,14 @@ import struct
 import subprocess
 import tempfile
 import threading
+import time
 import unittest
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 import harness
+import preload
 import wire
 
 SECONDS_MAX = 120
@@ -35,6 +38,12 @@ def health(node):
 def has_sanitizer():
     """Return whether the node is built with a sanitizer, which pads allocations and keeps freed memory."""
     return re.search(r"lib[at]san|__[atm]san_init", harness.program().read_bytes().decode("latin-1"))
+
+
+def shard_wakeups(node):
+    """Return how often the thread of shard 0 has gone to sleep."""
+    task = next(task for task in Path(f"/proc/{node.process.pid}/task").iterdir() if (task / "comm").read_text() == "pyr-shard-0\n")
+    return int(re.search(r"^voluntary_ctxt_switches:\s*(\d+)", (task / "status").read_text(), re.MULTILINE)[1])
 
 
 def resident_bytes(node):
@@ -178,6 +187,21 @@ class KafkaPort(Case):
         if not has_sanitizer():
             harness.wait_for("the memory is returned", lambda: resident_bytes(node) - before < 16 * MIB, 60)
         subprocess.run([*load, "--verify"], capture_output=True, check=True, timeout=120)
+
+    def test_sleep_while_the_disk_is_busy(self):
+        """network: a shard that waits for its disk does not keep polling silent sockets"""
+        cluster = self.enterContext(harness.Cluster(1, {**SMALL, "storage.shards": 1}))
+        node = cluster.nodes[1]
+        preload.give(node, preload.HUNG_RING)
+        cluster.start()
+        self.check_round_trip(cluster, "load", "a\n")
+        (node.directory / "hang").touch()
+        words = [harness.program().with_name("pyralog-load"), f"--cluster={node.client}", "--rate=20", "--async=8", "--count=8"]
+        load = self.enterContext(subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+        self.addCleanup(load.kill)
+        before, start_s = shard_wakeups(node), time.monotonic()
+        time.sleep(1)
+        self.assertLess(shard_wakeups(node) - before, 600 * (time.monotonic() - start_s))  # Polling takes thousands a second.
 
     def test_bad_clients(self):
         """network: slow, silent and malformed Kafka clients stop nothing, and cost at most one log line each"""

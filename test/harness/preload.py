@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""LD_PRELOAD shims that inject faults into a node's C library calls. They do not affect io_uring."""
+"""LD_PRELOAD shims that inject faults into a node's C library calls. Only HUNG_RING affects io_uring."""
 import re
 import subprocess
 
@@ -85,6 +85,24 @@ ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off_t position
         fclose(file);
     }
     return real(fd, parts, count, position, flags);
+}
+"""
+# While a file named "hang" is in the node's directory, synchronous writes through io_uring do not complete.
+HUNG_RING = """#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <liburing.h>
+#include <unistd.h>
+static struct __kernel_timespec hour = {.tv_sec = 3600};
+int io_uring_submit(struct io_uring *ring)
+{
+    int (*real)(struct io_uring *) = dlsym(RTLD_NEXT, "io_uring_submit");
+    for (unsigned index = ring->sq.sqe_head; index != ring->sq.sqe_tail; index++) {
+        struct io_uring_sqe *sqe = &ring->sq.sqes[index & *ring->sq.kring_mask];
+        if (sqe->opcode == IORING_OP_WRITE && sqe->rw_flags == RWF_DSYNC && access("hang", F_OK) == 0) {
+            io_uring_prep_timeout(sqe, &hour, 0, 0);
+        }
+    }
+    return real(ring);
 }
 """
 
