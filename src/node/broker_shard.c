@@ -92,9 +92,7 @@ void broker_send(struct broker_shard *broker,
         broker_log(broker, "message_lost", "%s: %s", wire_kind_name(message->kind), error.message);
         return;
     }
-    if (message->payload.count > 0) {
-        memcpy(space.bytes.data + head, message->payload.data, message->payload.count);
-    }
+    space.payload = message->payload;
     space.bytes.count = head + message->payload.count;
     broker->env.peer_send(broker->env.ctx, to, priority, &space);
 }

@@ -54,6 +54,9 @@ struct send_buffer {
     /* The buffer's memory. When passed to a send callback, it covers only the filled part. */
     struct bytes_mut bytes;
     void *handle; /* Opaque; identifies the buffer to the host. */
+    /* For peer_send: the data that belongs at the end of `bytes`. It is valid only during the call,
+     * so the host copies it there unless it can send it at once. */
+    struct bytes payload;
 };
 
 /* Send priority; lower values are sent first. */

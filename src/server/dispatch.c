@@ -307,8 +307,8 @@ static void peer_send(void *ctx,
     const struct network *network = ctx;
     struct transport_buffer *buffer = trim_buffer(space);
     ASSERT(priority <= BROKER_PRIORITY_DATA);
-    ignore_send_error(
-        transport_send_deferred(network->transport, node, priorities[priority], buffer));
+    ignore_send_error(transport_send_deferred(network->transport, node, priorities[priority],
+                                              buffer, space->payload));
     transport_buffer_release(buffer);
 }
 

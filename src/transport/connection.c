@@ -2,6 +2,7 @@
 #include "transport/connection.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "base/endian.h"
@@ -274,6 +275,57 @@ enum pyr_err connection_send(struct connection *connection,
         transport_defer_flush(connection->transport, connection);
     }
     return err;
+}
+
+/* If nothing is queued or being written, make @frame the batch to write and set is_writing. */
+static bool connection_start_alone(struct connection *connection,
+                                   uint64_t id,
+                                   struct transport_buffer *frame)
+{
+    struct transport *transport = connection->transport;
+
+    io_mutex_lock(&connection->lock);
+    bool is_started = connection->id == id && connection->state == CONNECTION_OPEN &&
+                      !connection->is_writing && connection->send_queue.count == 0 &&
+                      send_queue_push(&connection->send_queue, transport->io, TRANSPORT_BULK, frame,
+                                      0, transport->limits.pending_bytes_max) == PYR_OK;
+    if (is_started) {
+        connection->has_sent = true;
+        connection->is_writing = true;
+        connection->bytes_in_flight = send_queue_fill(&connection->send_queue, &connection->batch);
+    }
+    io_mutex_unlock(&connection->lock);
+    return is_started && batch_build_spans(&connection->batch, &transport->pool);
+}
+
+enum pyr_err connection_send_with_payload(struct connection *connection,
+                                          uint64_t id,
+                                          enum transport_priority priority,
+                                          struct transport_buffer *frame,
+                                          struct bytes payload)
+{
+    ASSERT(payload.count < frame->count);
+
+    size_t head_bytes = frame->count - payload.count;
+    /* Copying a small payload costs less than a write of its own. */
+    if (payload.count < TRANSPORT_GATHER_BYTES || !connection_start_alone(connection, id, frame)) {
+        if (payload.count > 0) {
+            memcpy(frame->data + head_bytes, payload.data, payload.count);
+        }
+        return connection_send(connection, id, priority, frame, true);
+    }
+    const struct bytes spans[] = {{frame->data, head_bytes}, payload};
+    size_t count = 0;
+    if (stream_write_now(&connection->stream, spans, 2, &count) != 0) {
+        count = 0; /* connection_write tries again, and handles the error. */
+    }
+    size_t start = count > head_bytes ? count : head_bytes;
+    memcpy(frame->data + start, payload.data + (start - head_bytes), frame->count - start);
+    if (count > 0) {
+        connection_wrote(connection, count);
+    }
+    connection_write(connection, false);
+    return PYR_OK;
 }
 
 void connection_flush(struct connection *connection)

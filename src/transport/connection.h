@@ -140,6 +140,14 @@ MUST_CHECK enum pyr_err connection_send(struct connection *connection,
                                         struct transport_buffer *frame,
                                         bool may_defer);
 
+/** Like connection_send with deferral, for a @frame whose last bytes are still in @payload; see
+ * transport_send_deferred. */
+MUST_CHECK enum pyr_err connection_send_with_payload(struct connection *connection,
+                                                     uint64_t id,
+                                                     enum transport_priority priority,
+                                                     struct transport_buffer *frame,
+                                                     struct bytes payload);
+
 /** Write any deferred frames of @connection. */
 void connection_flush(struct connection *connection);
 

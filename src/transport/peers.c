@@ -359,7 +359,7 @@ static enum pyr_err link_send(struct transport *transport,
                               struct node_id node,
                               enum transport_priority priority,
                               struct transport_buffer *frame,
-                              bool may_defer)
+                              const struct bytes *deferred_payload)
 {
     struct link *link = link_of(transport, node);
     if (!link || !link->is_wanted) {
@@ -368,7 +368,10 @@ static enum pyr_err link_send(struct transport *transport,
     uint64_t id = atomic_load(&link->connection);
     enum pyr_err err = PYR_ERR_CLOSED;
     if (id != 0) {
-        err = connection_send(transport_find(transport, id), id, priority, frame, may_defer);
+        struct connection *connection = transport_find(transport, id);
+        err = deferred_payload
+                  ? connection_send_with_payload(connection, id, priority, frame, *deferred_payload)
+                  : connection_send(connection, id, priority, frame, false);
     }
     if (err != PYR_OK) {
         (void)atomic_fetch_add_explicit(&link->counters.refused, 1, memory_order_relaxed);
@@ -381,15 +384,16 @@ enum pyr_err transport_send(struct transport *transport,
                             enum transport_priority priority,
                             struct transport_buffer *frame)
 {
-    return link_send(transport, node, priority, frame, false);
+    return link_send(transport, node, priority, frame, NULL);
 }
 
 enum pyr_err transport_send_deferred(struct transport *transport,
                                      struct node_id node,
                                      enum transport_priority priority,
-                                     struct transport_buffer *frame)
+                                     struct transport_buffer *frame,
+                                     struct bytes payload)
 {
-    return link_send(transport, node, priority, frame, true);
+    return link_send(transport, node, priority, frame, &payload);
 }
 
 bool transport_peer_is_gone(struct transport *transport, struct node_id node)

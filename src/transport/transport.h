@@ -270,13 +270,19 @@ void transport_close(struct transport *transport,
 
 /* -- Coalescing writes -- */
 
-/** Send like transport_send, but allow the write to be deferred until transport_flush, so that
- * small frames share a system call. Once enough is queued to fill a write, it is sent without
- * waiting. */
+/**
+ * Send like transport_send, but allow the write to be deferred until transport_flush, so that small
+ * frames share a system call. Once enough is queued to fill a write, it is sent without waiting.
+ *
+ * The last bytes of @frame may be left unfilled and passed in @payload, which is read only during
+ * the call. An idle connection writes a large @payload directly, and copies into @frame only the
+ * part that the socket does not accept. Such a @frame must not be sent again.
+ */
 MUST_CHECK enum pyr_err transport_send_deferred(struct transport *transport,
                                                 struct node_id node,
                                                 enum transport_priority priority,
-                                                struct transport_buffer *frame);
+                                                struct transport_buffer *frame,
+                                                struct bytes payload);
 
 /** Write the frames that any thread has queued with transport_send_deferred. Call this before
  * waiting for anything. It does not block, and is cheap if no such frames are queued. */

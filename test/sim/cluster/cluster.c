@@ -42,6 +42,10 @@ static void peer_send(void *ctx,
     struct cluster_sim *cluster = from->node->cluster;
     (void)priority;
     ASSERT(to.value > 0 && to.value <= cluster->options.nodes);
+    if (space->payload.count > 0) {
+        memcpy(space->bytes.data + space->bytes.count - space->payload.count, space->payload.data,
+               space->payload.count);
+    }
     cluster->costs.messages++;
     cluster->costs.message_bytes += space->bytes.count;
     links_send(cluster, from->node->number, to.value - 1, space->handle, space->bytes.count);

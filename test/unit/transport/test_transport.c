@@ -9,6 +9,7 @@
 #include <poll.h>
 #include <sched.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/prng.h"
 #include "endpoint.h"
@@ -336,6 +337,57 @@ TEST(flush, sends_deferred_frames_in_order)
     transport_close(client->transport, id, "that is all");
     endpoint_wait(node, ENDPOINT_CLOSED, 1);
     CHECK_INT(endpoint_count(node, ENDPOINT_FRAMES), 23);
+    CHECK_INT(node->out_of_order + node->corrupt_frames, 0); /* OUT-1 */
+    endpoint_destroy(client);
+    endpoint_destroy(node);
+}
+
+/* Send a test frame whose last @count bytes are a separate payload, and overwrite that payload
+ * afterward. Return whether the start of the payload was sent without a copy. */
+static bool send_payload(struct endpoint *endpoint,
+                         struct connection_id id,
+                         size_t count,
+                         uint64_t number)
+{
+    enum { HEAD_BYTES = 50 };
+    struct transport_buffer *source =
+        endpoint_frame(endpoint, HEAD_BYTES + count, TRANSPORT_BULK, number);
+    struct transport_buffer *frame = transport_buffer_acquire(endpoint->transport, source->count);
+    const struct bytes payload = {source->data + HEAD_BYTES, count};
+    memset(frame->data, ~payload.data[0], frame->count);
+    memcpy(frame->data, source->data, HEAD_BYTES);
+
+    CHECK_INT(connection_send_with_payload(transport_find(endpoint->transport, id.value), id.value,
+                                           TRANSPORT_BULK, frame, payload),
+              PYR_OK);
+
+    bool is_direct = frame->data[HEAD_BYTES] != payload.data[0];
+    memset(source->data, 0, source->count);
+    transport_buffer_release(source);
+    transport_buffer_release(frame);
+    return is_direct;
+}
+
+/* The socket accepts only a part of the largest payload, and the one after it has to wait. */
+TEST(flush, sends_large_payloads_without_a_copy)
+{
+    struct endpoint *node = endpoint_create(&defaults);
+    struct endpoint *client = endpoint_create(&defaults);
+    struct connection_id id = endpoint_connect(client, endpoint_listen_open(node));
+    uint64_t number = 0;
+    uint32_t direct_count = 0;
+
+    for (int round = 0; round < 4; round++) {
+        direct_count += send_payload(client, id, 40000, ++number);
+        CHECK(!send_payload(client, id, 100, ++number));
+        (void)send_payload(client, id, 40000, ++number); /* Must not overtake the small frame. */
+        endpoint_wait(node, ENDPOINT_FRAMES, number);
+        (void)send_payload(client, id, 12 << 20, ++number);
+        (void)send_payload(client, id, 40000, ++number);
+        endpoint_wait(node, ENDPOINT_FRAMES, number);
+    }
+
+    CHECK(direct_count > 0);
     CHECK_INT(node->out_of_order + node->corrupt_frames, 0); /* OUT-1 */
     endpoint_destroy(client);
     endpoint_destroy(node);
