@@ -13,7 +13,9 @@
  * pending rows. A heartbeat that hit its size limit does not count: it may have left this row out.
  *
  * Heartbeat sequence numbers and row versions start from a random number chosen at startup, so
- * values from before a restart are recognized.
+ * values from before a restart are recognized. The current time is added to it, because a list is
+ * created again when the peer restarts. The new peer process may already have received a heartbeat
+ * of the old list, and would ignore all heartbeats with lower numbers.
  */
 #include "node/peer/heartbeat_list.h"
 
@@ -176,7 +178,7 @@ static void touch(struct heartbeats_out *out, uint32_t number)
 
 void heartbeats_out_init(struct heartbeats_out *out, struct io *io, uint64_t boot_id)
 {
-    uint64_t first = (boot_id >> 2) + 1;
+    uint64_t first = (boot_id >> 2) + 1 + io_now_mono_ns(io);
     *out = (struct heartbeats_out){.io = io,
                                    .boot_id = boot_id,
                                    .sequence_first = first,

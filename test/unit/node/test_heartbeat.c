@@ -116,6 +116,31 @@ TEST(heartbeats, are_empty_where_nothing_changes)
     free_pair(&pair);
 }
 
+/* A restarted peer can receive a heartbeat before the sender learns of the restart. */
+TEST(heartbeats, of_a_new_list_follow_those_of_the_old_one)
+{
+    struct pair pair;
+    struct msg msg;
+    make_pair(&pair);
+    lead(&pair, 1, 1025, 5);
+    exchange(&pair, &msg);
+    exchange(&pair, &msg);
+    uint64_t end_ns = io_now_mono_ns(pair.io) + 1000;
+    while (io_now_mono_ns(pair.io) < end_ns) {
+    }
+
+    heartbeats_out_deinit(&pair.out);
+    heartbeats_out_init(&pair.out, pair.io, 12345);
+    lead(&pair, 2, 1025, 5);
+    exchange(&pair, &msg);
+
+    struct log_id log = log_of(2);
+    struct heartbeats_heard heard;
+    CHECK(heartbeats_in_heard(&pair.in, &log, &heard));
+    CHECK_INT(heard.heard_ns, pair.now_ns);
+    free_pair(&pair);
+}
+
 /* A busy log changes with every heartbeat, and its leader's lease must still hold. */
 TEST(heartbeats, confirm_a_log_whose_high_watermark_moves)
 {
