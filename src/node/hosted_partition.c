@@ -41,6 +41,10 @@ void hosted_wake(struct hosted_partition *hosted)
     if (!hosted->is_active) {
         hosted->is_active = true;
         hosted->active_next = broker->active;
+        hosted->active_link = &broker->active;
+        if (broker->active) {
+            broker->active->active_link = &hosted->active_next;
+        }
         broker->active = hosted;
     }
 }
@@ -338,12 +342,13 @@ fail_free:
 
 static void deactivate_partition(struct hosted_partition *hosted)
 {
-    struct hosted_partition **place = &hosted->broker->active;
-    while (*place && *place != hosted) {
-        place = &(*place)->active_next;
+    if (!hosted->is_active) {
+        return;
     }
-    if (*place) {
-        *place = hosted->active_next;
+    ASSERT(*hosted->active_link == hosted);
+    *hosted->active_link = hosted->active_next;
+    if (hosted->active_next) {
+        hosted->active_next->active_link = hosted->active_link;
     }
     hosted->is_active = false;
 }

@@ -164,6 +164,7 @@ struct hosted_partition {
     /* Set while the partition is on the active list, which is polled in every step. */
     bool is_active;
     struct hosted_partition *active_next;
+    struct hosted_partition **active_link; /* The pointer to this entry in the active list. */
 
     /* Timer wheel entry. */
     uint64_t timer_ns; /* Wake-up time; 0 if no timer is set. */
@@ -214,7 +215,7 @@ struct hosted_partition {
 };
 
 /* Number of buckets in the table of hosted partitions. */
-#define HOSTED_BUCKETS 4096
+#define HOSTED_BUCKETS 16384
 
 /* Number of timer wheel slots, each BROKER_POLL_NS wide. */
 #define TIMER_SLOTS 128

@@ -216,6 +216,28 @@ static bool retention_plan_removal(struct partition *partition, struct work *wor
     return true;
 }
 
+/* Continue the pass over all logs that starts their segment removals. The pass pauses while no job
+ * is free, so that a shard with thousands of logs does not scan them in every step. */
+static void removals_start(struct shard *shard)
+{
+    if (!shard->removal_next && shard->has_removals) {
+        shard->removal_next = shard->partitions;
+        shard->has_removals = false;
+    }
+    for (; shard->removal_next; shard->removal_next = shard->removal_next->next) {
+        struct partition *at = shard->removal_next;
+        bool is_due = at->has_removal && !at->is_deleting;
+        struct work *work = is_due ? shard_work_free(shard) : NULL;
+        if (is_due && !work) {
+            return;
+        }
+        if (work && retention_plan_removal(at, work)) {
+            work_start(work, shard->loop);
+        }
+        shard->has_removals |= at->has_removal;
+    }
+}
+
 void shard_retention_step(struct shard *shard)
 {
     uint64_t now_ns = io_now_mono_ns(shard->io);
@@ -226,24 +248,16 @@ void shard_retention_step(struct shard *shard)
         shard->retention_due_ns = now_ns + (1 + left) * RETENTION_CHECK_NS;
     }
     shard_compaction_step(shard, is_due);
-    if (!is_due && !shard->has_removals) {
-        return;
-    }
-    bool has_removals = false;
     uint64_t due_ns = shard->cleaner.wake_ns;
-    for (struct partition *at = shard->partitions; at; at = at->next) {
-        if (is_due && !shard->is_stopping) {
+    for (struct partition *at = is_due ? shard->partitions : NULL; at; at = at->next) {
+        if (!shard->is_stopping) {
             retention_apply(at);
             uint64_t log_due_ns = check_due_ns(at, now_ns);
             due_ns = log_due_ns < due_ns ? log_due_ns : due_ns;
         }
-        struct work *work = at->has_removal && !at->is_deleting ? shard_work_free(shard) : NULL;
-        if (work && retention_plan_removal(at, work)) {
-            work_start(work, shard->loop);
-        }
-        has_removals |= at->has_removal;
+        shard->has_removals |= at->has_removal;
     }
-    shard->has_removals = has_removals;
+    removals_start(shard);
     if (is_due) {
         shard_check_done(shard, due_ns);
     }

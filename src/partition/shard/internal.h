@@ -154,8 +154,9 @@ struct shard {
     struct io_timer deleted_timer;
     struct partition *deleted_held; /* Deleted logs that still have an open handle. */
 
-    uint64_t retention_due_ns; /* Earliest time of the next retention and compaction check. */
-    bool has_removals;         /* Some log has segments to remove. */
+    uint64_t retention_due_ns;      /* Earliest time of the next retention and compaction check. */
+    bool has_removals;              /* Some log has segments to remove. */
+    struct partition *removal_next; /* Where the search for those logs continues; may be NULL. */
 
     /* Wakes an idle shard; see idle_timer.c. */
     struct io_timer idle_timer;

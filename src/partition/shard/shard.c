@@ -288,6 +288,9 @@ void logs_remove(struct shard *shard, struct partition *partition)
     ASSERT(logs_find(shard, &partition->id) == partition);
     ASSERT(logs_find_by_name(shard, partition->name) == partition);
 
+    if (shard->removal_next == partition) {
+        shard->removal_next = partition->next;
+    }
     struct partition **link = &shard->partitions;
     while (*link != partition) {
         ASSERT(*link);
