@@ -293,7 +293,8 @@ enum pyr_err hosted_open(struct broker_shard *broker,
         .last_heartbeat_ns = heartbeats_heard_ns,
         .confirmed_ns = heartbeats_confirmed_ns,
         .changed = on_replica_changed,
-        .is_watched = heartbeats_are_steady,
+        .is_watched = heartbeats_are_watched,
+        .is_down = heartbeats_have_stopped,
     };
     struct hosted_partition *hosted =
         io_alloc(broker->io, sizeof *hosted, _Alignof(struct hosted_partition));
@@ -319,6 +320,7 @@ enum pyr_err hosted_open(struct broker_shard *broker,
         .storage = storage_id_for_assignment(&broker->node->self.storage,
                                              hosted->partition->assignment_epoch)}; /* NOD-5 */
     member_options.self = hosted->self;
+    member_options.is_urgent = hosted->is_internal;
     err = open_replica(hosted, member_options, reterr);
     if (err != PYR_OK) {
         goto fail_release;

@@ -15,6 +15,7 @@
 static void shard_free(struct shard *shard)
 {
     io_timer_stop(shard->loop, &shard->hints.timer);
+    io_timer_stop(shard->loop, &shard->step_timer);
     shard_scrub_stop(shard);
     shard_idle_stop(shard);
     deleted_free(shard);
@@ -106,7 +107,13 @@ enum pyr_err shard_open(struct io_loop *loop,
     shard->dir = options->dir;
     shard->options = *options;
     list_init(&shard->scheduled);
+    list_init(&shard->blocked);
+    list_init(&shard->election_turns.first_tries);
+    list_init(&shard->election_turns.retries);
+    list_init(&shard->leader_turns.first_tries);
+    list_init(&shard->leader_turns.retries);
     shard->flush_timer.deadline_ns = IO_TIME_NEVER;
+    shard->step_timer.deadline_ns = IO_TIME_NEVER;
     shard->deleted_timer.deadline_ns = IO_TIME_NEVER;
     shard->idle_timer.deadline_ns = IO_TIME_NEVER;
     shard->hints.timer.deadline_ns = IO_TIME_NEVER;

@@ -178,6 +178,9 @@ struct consensus_event {
     /* For CONSENSUS_EVENT_TIME: age of the oldest local WAL write in progress, or 0 if there is
      * none. */
     uint64_t flush_age_ns;
+    /* For CONSENSUS_EVENT_TIME: how much longer than an election timeout a leader may be without a
+     * quorum before it steps down. This does not extend its lease. */
+    uint64_t grace_ns;
     /* For CONSENSUS_EVENT_TIME: the local disk has been full for longer than an election
      * timeout. */
     bool is_disk_full;

@@ -271,7 +271,8 @@ void leader_tick(struct consensus *consensus, const struct consensus_event *even
     ASSERT(consensus->role == CONSENSUS_LEADER);
     ASSERT(consensus->timeout_ns > 0);
 
-    if (now_ns > last_quorum_contact_ns(consensus, now_ns) + consensus->timeout_ns) {
+    if (now_ns >
+        last_quorum_contact_ns(consensus, now_ns) + consensus->timeout_ns + event->grace_ns) {
         consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
         return;
     }

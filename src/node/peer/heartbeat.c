@@ -7,8 +7,11 @@
  * other those that it no longer leads. */
 enum { ROWS_MAX = BROKER_ROWS_BYTES / 2 / sizeof(struct wire_leadership) };
 
-/* After this many election timeouts without a late heartbeat, followers check less often that their
- * leader is alive. */
+/* A peer that has just started can have thousands of exceptions (logs for which it does not follow
+ * the leader). Each heartbeat or response runs the replicas of at most this many, in rotation. */
+enum { EXCEPTIONS_PER_HEARTBEAT = 512 };
+
+/* Responses are not deferred for this many election timeouts after a late heartbeat. */
 enum { STEADY_TIMEOUTS = 4 };
 
 /* An idle node may delay a heartbeat response to send it with its own next heartbeat, but only if
@@ -96,15 +99,29 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
     peer->pair_count = 0;
 }
 
-/* Record that a heartbeat was late. While heartbeats arrive on time, followers check their leader's
- * liveness at long intervals. Switch this shard's followers back to short intervals. */
-static void on_late_heartbeat(struct broker_shard *broker)
+/* Schedule the replicas that may be idle because they rely on the heartbeats of @peer: its
+ * followers, and all leaders. */
+static void wake_replicas(struct broker_shard *broker, const struct peer *peer)
 {
-    bool was_steady = is_steady(broker);
-    broker->late_ns = broker->now_ns;
-    for (struct hosted_partition *one = was_steady ? broker->all : NULL; one; one = one->all_next) {
-        replica_step(one->replica);
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        struct node_id leader = hosted_leader(one);
+        if (node_id_equal(leader, peer->member.node) ||
+            node_id_equal(leader, broker->node->self.node)) {
+            replica_schedule(one->replica);
+        }
     }
+}
+
+/* Return how much longer than an election timeout followers wait for a heartbeat from @pair. */
+static uint64_t extra_wait_ns(const struct broker_shard *broker,
+                              const struct peer *peer,
+                              const struct heartbeat_pair *pair)
+{
+    const struct broker_env *env = &broker->env;
+    if (env->peer_is_gone && env->peer_is_gone(env->ctx, peer->member.node)) {
+        return 0;
+    }
+    return failure_detector_timeout_ns(&pair->detector) - broker->node->timeout_ns;
 }
 
 bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
@@ -133,7 +150,8 @@ bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
         failure_detector_init(&pair->detector, &bounds, broker->now_ns);
         pair->heard_ns = broker->now_ns;
     }
-    on_late_heartbeat(broker);
+    broker->late_ns = broker->now_ns;
+    wake_replicas(broker, peer);
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
         heartbeats_update(one);
     }
@@ -161,12 +179,7 @@ uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t
     if (!heartbeats_in_heard(&pair->in, &hosted->id, &heard) || heard.epoch != epoch) {
         return 0;
     }
-    const struct broker_env *world = &broker->env;
-    if (world->peer_is_gone && world->peer_is_gone(world->ctx, leader->node)) {
-        return heard.heard_ns;
-    }
-    uint64_t tolerated_ns =
-        heard.heard_ns + failure_detector_timeout_ns(&pair->detector) - broker->node->timeout_ns;
+    uint64_t tolerated_ns = heard.heard_ns + extra_wait_ns(broker, peer, pair);
     uint64_t now_ns = io_now_mono_ns(broker->io);
     return tolerated_ns < now_ns ? tolerated_ns : now_ns;
 }
@@ -179,17 +192,28 @@ uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int3
     return peer ? heartbeats_out_confirmed_ns(&pair_of(hosted, peer)->out, &hosted->id, epoch) : 0;
 }
 
-bool heartbeats_are_steady(void *ctx)
+bool heartbeats_have_stopped(void *ctx, const struct replica_id *member)
+{
+    struct hosted_partition *hosted = ctx;
+    const struct peer *peer = peer_of(hosted->broker, member);
+
+    return !peer || pair_of(hosted, peer)->is_late;
+}
+
+bool heartbeats_are_watched(void *ctx)
 {
     struct hosted_partition *hosted = ctx;
 
-    if (!hosted->replica || !is_steady(hosted->broker)) {
+    if (!hosted->replica) {
         return false;
     }
     const struct consensus *consensus = replica_consensus(hosted->replica);
-    return consensus->role == CONSENSUS_LEADER ||
-           heartbeats_heard_ns(hosted, consensus_peer(consensus, consensus->leader),
-                               consensus->promised_epoch) > 0;
+    if (consensus->role == CONSENSUS_LEADER) {
+        return true;
+    }
+    const struct replica_id *leader = consensus_peer(consensus, consensus->leader);
+    return !heartbeats_have_stopped(hosted, leader) &&
+           heartbeats_heard_ns(hosted, leader, consensus->promised_epoch) > 0;
 }
 
 /* -- List updates -- */
@@ -342,20 +366,25 @@ void heartbeats_step(struct broker_shard *broker)
     broker->heartbeat_ns = broker->now_ns + broker->node->heartbeat_ns;
     broker->heartbeat_progress = shard_progress(broker->shard);
     uint64_t tolerated_ns = broker->node->timeout_ns - broker->node->heartbeat_ns;
-    bool is_late = false;
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         struct peer *peer = &broker->peers[number];
         peer->is_silent = false;
+        bool has_changed = false;
         for (uint32_t index = 0; index < peer->pair_count; index++) {
             struct heartbeat_pair *pair = &peer->pairs[index];
             peer->is_silent |= failure_detector_poll(&pair->detector, broker->now_ns);
-            is_late |= broker->now_ns > pair->heard_ns + tolerated_ns;
+            uint64_t due_ns = pair->heard_ns + tolerated_ns;
+            broker->late_ns = broker->now_ns > due_ns ? broker->now_ns : broker->late_ns;
+            bool is_late = broker->now_ns > due_ns &&
+                           broker->now_ns > due_ns + extra_wait_ns(broker, peer, pair);
+            has_changed |= is_late != pair->is_late;
+            pair->is_late = is_late;
             send_response(broker, peer->member.node, pair);
             heartbeat_send(broker, peer, pair);
         }
-    }
-    if (is_late) {
-        on_late_heartbeat(broker);
+        if (has_changed) {
+            wake_replicas(broker, peer);
+        }
     }
 }
 
@@ -413,6 +442,15 @@ static void wake_unled_replicas(struct broker_shard *broker, const struct heartb
     }
 }
 
+/* Choose the next rows to handle out of @count exceptions. They start at the new value of *@cursor,
+ * and end before the returned index. */
+static uint32_t next_exceptions(uint32_t *cursor, uint32_t count)
+{
+    uint32_t end = *cursor > 0 && *cursor < count ? *cursor : count;
+    *cursor = end > EXCEPTIONS_PER_HEARTBEAT ? end - EXCEPTIONS_PER_HEARTBEAT : 0;
+    return end;
+}
+
 void heartbeat_on_request(struct broker_shard *broker, const struct wire_message *message)
 {
     const struct wire_heartbeat *wire = &message->as.heartbeat;
@@ -439,6 +477,7 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     /* Applying this heartbeat discards the previous heartbeat's time for each log that the sender
      * no longer leads. Let this node's replicas of those logs read that time first. */
     wake_unled_replicas(broker, &heartbeat);
+    uint64_t version = pair->in.version;
     if (heartbeats_in_apply(&pair->in, &heartbeat, broker->now_ns, &is_new, &error) != PYR_OK) {
         broker_log(broker, "heartbeat_error", "node %d: %s", from.node.value, error.message);
     }
@@ -446,12 +485,17 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
         return;
     }
     wake_unled_replicas(broker, &heartbeat);
+    if (heartbeat.is_full && pair->in.version != version) {
+        /* A full list does not name the logs that it has dropped. */
+        wake_replicas(broker, broker_find_peer(broker, from.node));
+    }
     failure_detector_on_heartbeat(&pair->detector, broker->now_ns);
     pair->heard_ns = broker->now_ns;
     for (uint32_t row = 0; row < heartbeat.led_count; row++) {
         notify_follower(broker, &pair->in, &from, &heartbeat.leds[row]);
     }
-    for (uint32_t row = pair->in.exception_count; row > 0; row--) {
+    uint32_t end = next_exceptions(&pair->in_cursor, pair->in.exception_count);
+    for (uint32_t row = end; row > pair->in_cursor; row--) {
         const struct heartbeat_led led = heartbeats_in_exception(&pair->in, row - 1);
         notify_follower(broker, &pair->in, &from, &led);
     }
@@ -484,7 +528,8 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
     if (response.sequence % RTT_SAMPLE_PERIOD == 0) {
         peer->round_trip_ns = broker->now_ns - response.sent_ns;
     }
-    for (uint32_t row = 0; row < response.exception_count; row++) {
+    uint32_t end = next_exceptions(&pair->out_cursor, response.exception_count);
+    for (uint32_t row = pair->out_cursor; row < end; row++) {
         struct hosted_partition *hosted = hosted_find(broker, &response.exceptions[row].log);
         if (!hosted) {
             continue;

@@ -40,6 +40,10 @@ struct heartbeat_pair {
     struct heartbeats_in in;
     struct failure_detector detector;
     uint64_t heard_ns; /* When the peer shard's last heartbeat arrived. */
+    bool is_late;      /* Followers of the peer shard are about to time out, or have. */
+    /* Positions of the rotations through this shard's exceptions and those of the peer. */
+    uint32_t in_cursor;
+    uint32_t out_cursor;
     /* Sequence number of the heartbeat whose response is deferred; 0 if none. */
     uint64_t deferred_sequence;
     /* Send time of the received heartbeat that this shard has not responded to yet. */
@@ -78,8 +82,12 @@ uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t
 uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch);
 
 /** Return whether heartbeat monitoring will wake the hosted partition @ctx when a node that it
- * depends on goes silent. Implements replica_options.is_watched. */
-bool heartbeats_are_steady(void *ctx);
+ * depends on goes silent or returns. Implements replica_options.is_watched. */
+bool heartbeats_are_watched(void *ctx);
+
+/** Return whether the shard that hosts @member of the hosted partition @ctx sends no heartbeats.
+ * Implements replica_options.is_down. */
+bool heartbeats_have_stopped(void *ctx, const struct replica_id *member);
 
 /** Return whether heartbeats are arriving within the timeout from every shard of @peer with which
  * this shard can share a log. */

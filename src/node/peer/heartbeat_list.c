@@ -412,8 +412,8 @@ static enum pyr_err in_grow(struct heartbeats_in *in, struct pyr_error *reterr)
         return PYR_OK;
     }
     uint32_t capacity = in->exception_capacity == 0 ? EXCEPTIONS_FIRST : 2 * in->exception_capacity;
-    struct log_id *exceptions =
-        io_alloc(in->io, capacity * sizeof *exceptions, _Alignof(struct log_id));
+    struct heartbeat_exception *exceptions =
+        io_alloc(in->io, capacity * sizeof *exceptions, _Alignof(struct heartbeat_exception));
     if (!exceptions) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "out of memory to list %u logs whose leader this node has not accepted",
@@ -431,12 +431,12 @@ static enum pyr_err in_grow(struct heartbeats_in *in, struct pyr_error *reterr)
 static void end_exception(struct heartbeats_in *in, struct heartbeats_in_row *row)
 {
     ASSERT(!row->is_followed);
-    ASSERT(log_id_equal(&in->exceptions[row->exception_index], &row->led.log));
+    ASSERT(log_id_equal(&in->exceptions[row->exception_index].log, &row->led.log));
 
-    struct log_id last = in->exceptions[--in->exception_count];
+    struct heartbeat_exception last = in->exceptions[--in->exception_count];
     if (row->exception_index < in->exception_count) {
         struct heartbeats_in_row moved;
-        bool is_there = in_find(in, &last, &moved);
+        bool is_there = in_find(in, &last.log, &moved);
         ASSERT(is_there);
         moved.exception_index = row->exception_index;
         in->exceptions[moved.exception_index] = last;
@@ -455,7 +455,7 @@ static enum pyr_err begin_exception(struct heartbeats_in *in,
     if (err == PYR_OK) {
         row->is_followed = false;
         row->exception_index = in->exception_count++;
-        in->exceptions[row->exception_index] = row->led.log;
+        in->exceptions[row->exception_index] = (struct heartbeat_exception){.log = row->led.log};
     }
     return err;
 }
@@ -557,18 +557,20 @@ void heartbeats_in_follow(struct heartbeats_in *in,
                           int32_t promise)
 {
     struct heartbeats_in_row row;
-    if (!in_find(in, log, &row) || row.led.epoch != epoch) {
+    if (!in_find(in, log, &row) || row.led.epoch != epoch || (is_followed && row.is_followed)) {
         return;
     }
-    if (is_followed && !row.is_followed) {
+    if (is_followed) {
         end_exception(in, &row);
-    } else if (!is_followed && row.is_followed && begin_exception(in, &row, NULL) != PYR_OK) {
+    } else if (row.is_followed && begin_exception(in, &row, NULL) != PYR_OK) {
         /* Out of memory. Discard this node's copy of the list of logs that the peer leads. Until
          * the peer resends that list, heartbeat responses will not renew its leader leases. */
         drop_list(in);
         return;
     }
-    row.promise = promise;
+    if (!is_followed) {
+        in->exceptions[row.exception_index].promise = promise;
+    }
     put_back(in, &row);
 }
 
@@ -576,7 +578,7 @@ struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uin
 {
     ASSERT(index < in->exception_count);
     struct heartbeats_in_row row;
-    bool is_there = in_find(in, &in->exceptions[index], &row);
+    bool is_there = in_find(in, &in->exceptions[index].log, &row);
     ASSERT(is_there);
     return row.led;
 }
@@ -595,11 +597,7 @@ void heartbeats_in_build_response(const struct heartbeats_in *in,
         response.exceptions = exceptions;
     }
     for (uint32_t index = 0; index < response.exception_count; index++) {
-        struct heartbeats_in_row row;
-        bool is_there = in_find(in, &in->exceptions[index], &row);
-        ASSERT(is_there);
-        exceptions[index] =
-            (struct heartbeat_exception){.log = row.led.log, .promise = row.promise};
+        exceptions[index] = in->exceptions[index];
     }
     *ret_response = response;
 }

@@ -179,9 +179,6 @@ uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
 /* A log that the peer's heartbeats say it leads. Fields are private. */
 struct heartbeats_in_row {
     struct heartbeat_led led;
-    /* If the local replica rejects the peer as leader: that replica's current epoch (Raft's
-     * currentTerm). */
-    int32_t promise;
     bool is_followed;
     /* If the local replica rejects the peer as leader: the index of this log in the array
      * heartbeats_in.exceptions, which lists all such logs. */
@@ -196,7 +193,7 @@ struct heartbeats_in {
     uint64_t version;
     uint64_t heard_ns;
     struct kv_map rows; /* Maps a log id to its struct heartbeats_in_row. */
-    struct log_id *exceptions;
+    struct heartbeat_exception *exceptions;
     uint32_t exception_count;
     uint32_t exception_capacity;
 };

@@ -54,9 +54,26 @@ struct replica_observed {
     enum pyr_err failure;
 };
 
+enum turn_state {
+    TURN_NONE,
+    TURN_WAITING,
+    TURN_GRANTED, /* The wait is over, but the replica has not run yet. */
+    TURN_RUNNING,
+};
+
+/* A replica's permission to act on a consensus timeout; see turns.c. */
+struct replica_turn {
+    enum turn_state state;
+    bool is_retry; /* The replica's last turn has not succeeded. */
+    struct turn_queue *queue;
+    struct list_node link; /* Link in `queue` while the replica waits. */
+    uint64_t end_ns;       /* When a running turn expires. */
+};
+
 struct replica {
     struct partition *partition;
     struct list_node schedule_link; /* Link in the shard's list of replicas to step. */
+    bool is_blocked; /* The link is in the list of replicas that wait for space instead. */
     struct consensus consensus;
     struct replica_options options;
     struct replica_counts counts;
@@ -77,6 +94,7 @@ struct replica {
          * become voters. 0 if no learner is catching up. */
         catch_up_ns;
     struct io_timer timer;
+    struct replica_turn turn;
     /* The replica's status as last reported to the code that opened it. */
     struct replica_observed observed;
     int64_t
@@ -155,8 +173,8 @@ void replica_fail(struct replica *replica, const struct pyr_error *error);
 
 /* -- scheduler.c -- */
 
-/** Schedule @replica for the next shard_replicas_step(). */
-void replica_schedule(struct replica *replica);
+/** Schedule @replica, which waits for cache or WAL space, to try again. */
+void replica_schedule_retry(struct replica *replica);
 
 /** Pass newly received heartbeats to the consensus state machine. Does nothing while actions that
  * it requested earlier are waiting for cache or WAL space. */
@@ -179,6 +197,19 @@ static inline bool replica_accepts_events(const struct replica *replica)
     return replica->failure.code == PYR_OK && !replica_has_deferred(replica) &&
            !replica->is_stopping && !replica->is_config_unknown;
 }
+
+/* -- turns.c -- */
+
+/** Return whether @replica, which is not waiting for a turn, may act on its expired consensus
+ * timeout now. Otherwise it starts to wait, and is stepped when its turn comes. */
+bool turn_take(struct replica *replica, uint64_t now_ns);
+
+/** Call at the end of a step, to release a turn that @replica no longer needs. @is_asleep says that
+ * the replica is idle and has extended its timer. */
+void turn_update(struct replica *replica, bool is_asleep);
+
+/** Pass the turn of @replica, if it has one, to the next replica, or stop waiting for one. */
+void turn_release(struct replica *replica);
 
 /* -- peer_acks.c -- */
 

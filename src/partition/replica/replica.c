@@ -14,6 +14,7 @@
 
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
+#include "quorum/lease.h"
 #include "record/batch.h"
 
 enum {
@@ -23,6 +24,10 @@ enum {
     IDLE_TIMEOUTS = 64,
     /* An idle replica's timer is rounded to a multiple of this many election timeouts. */
     IDLE_TICK_TIMEOUTS = 2,
+    /* On a shard with many logs, a leader waits longer for a quorum before it steps down. The
+     * elections that follow would take longer than the wait, and would delay more heartbeats. */
+    LOGS_PER_GRACE_TIMEOUT = 1024,
+    GRACE_TIMEOUTS_MAX = 4,
 };
 
 /* -- Opening and closing -- */
@@ -33,7 +38,8 @@ static void timer_fire(struct io_timer *timer)
 }
 
 /* Return whether @replica needs only heartbeats: it is a follower that is up to date, or a leader
- * whose log is fully replicated. */
+ * whose log is fully replicated to the nodes that are up, provided that those formed a quorum at
+ * its last check. */
 static bool is_quiescent(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -50,14 +56,32 @@ static bool is_quiescent(const struct replica *replica)
                         consensus->successor == QUORUM_NO_MEMBER &&
                         consensus->set.half_count == 1 &&
                         consensus->committed == replica->partition->offset_end;
+    uint64_t contact_ns[QUORUM_MEMBERS_MAX] = {0};
     for (int32_t peer = 0; is_quiescent && peer < consensus->peer_count; peer++) {
+        if (peer != consensus->peer &&
+            replica->options.is_down(replica->options.ctx, consensus_peer(consensus, peer))) {
+            continue;
+        }
         is_quiescent = consensus->matches[peer] == consensus->committed;
+        if (peer < consensus->set.member_count) {
+            contact_ns[peer] = consensus->confirmed_ns[peer];
+        }
     }
-    return is_quiescent;
+    /* The leader's deadline is a fraction of a timeout after its last check. */
+    return is_quiescent &&
+           quorum_last_contact_ns(&consensus->set, contact_ns) + consensus->timeout_ns >=
+               consensus_deadline_ns(consensus);
+}
+
+/* Return whether @replica is idle and its node will wake it if a peer fails or returns. */
+static bool may_sleep(const struct replica *replica)
+{
+    return replica->options.is_watched && replica_accepts_events(replica) &&
+           is_quiescent(replica) && replica->options.is_watched(replica->options.ctx);
 }
 
 /* Return the time at which @replica must next run its timed work, even if no event arrives. */
-static uint64_t deadline_of(const struct replica *replica)
+static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
 {
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(!replica->is_stopping);
@@ -72,10 +96,11 @@ static uint64_t deadline_of(const struct replica *replica)
         return replica->damage >= 0 || due_ns < replica->state_retry_ns ? due_ns
                                                                         : replica->state_retry_ns;
     }
-    uint64_t core_ns = consensus_deadline_ns(&replica->consensus);
-    bool may_sleep = core_ns != UINT64_MAX && replica->options.is_watched &&
-                     is_quiescent(replica) && replica->options.is_watched(replica->options.ctx);
-    if (may_sleep) { /* Round the deadline so that idle replicas wake together. */
+    uint64_t core_ns = replica->turn.state == TURN_WAITING
+                           ? UINT64_MAX
+                           : consensus_deadline_ns(&replica->consensus);
+    if (is_asleep && core_ns != UINT64_MAX) {
+        /* Round the deadline so that idle replicas wake together. */
         uint64_t tick_ns = IDLE_TICK_TIMEOUTS * replica->consensus.timeout_ns;
         core_ns = (core_ns + IDLE_TIMEOUTS * replica->consensus.timeout_ns) / tick_ns * tick_ns;
     }
@@ -90,7 +115,12 @@ static uint64_t deadline_of(const struct replica *replica)
 static void timer_set(struct replica *replica)
 {
     struct io_loop *loop = replica->partition->shard->loop;
-    uint64_t deadline_ns = deadline_of(replica);
+    bool is_asleep = may_sleep(replica);
+    turn_update(replica, is_asleep);
+    uint64_t deadline_ns = deadline_of(replica, is_asleep);
+    if (replica->turn.state == TURN_RUNNING && replica->turn.end_ns < deadline_ns) {
+        deadline_ns = replica->turn.end_ns;
+    }
     deadline_ns = deadline_ns < install_due_ns(replica) ? deadline_ns : install_due_ns(replica);
     ASSERT(replica->timer.fire == timer_fire);
 
@@ -241,6 +271,7 @@ enum pyr_err replica_open(struct partition *partition,
 static void replica_halt(struct replica *replica)
 {
     replica->is_stopping = true;
+    turn_release(replica);
     io_timer_stop(replica->partition->shard->loop, &replica->timer);
 }
 
@@ -297,6 +328,7 @@ void replica_fail(struct replica *replica, const struct pyr_error *error)
     if (replica->failure.code == PYR_OK) {
         replica->failure = *error;
         effects_drop(replica);
+        turn_release(replica);
         io_timer_stop(replica->partition->shard->loop, &replica->timer);
         replica_notify_owner(replica);
     }
@@ -413,7 +445,7 @@ static bool report_time(struct replica *replica)
 {
     uint64_t deadline_ns = consensus_deadline_ns(&replica->consensus);
     uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
-    if (now_ns < deadline_ns) {
+    if (now_ns < deadline_ns || replica->turn.state == TURN_WAITING) {
         return false;
     }
     /* Heartbeats that the consensus state machine has not seen yet may postpone its timeout. */
@@ -421,9 +453,15 @@ static bool report_time(struct replica *replica)
     if (now_ns < consensus_deadline_ns(&replica->consensus) || replica->failure.code != PYR_OK) {
         return true;
     }
+    if (!turn_take(replica, now_ns)) {
+        return false;
+    }
     const struct shard *shard = replica->partition->shard;
+    uint64_t grace = shard->partition_count / LOGS_PER_GRACE_TIMEOUT;
+    grace = grace < GRACE_TIMEOUTS_MAX ? grace : GRACE_TIMEOUTS_MAX;
     replica_dispatch(replica,
                      (struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
+                                              .grace_ns = grace * replica->consensus.timeout_ns,
                                               .flush_age_ns = shard_waiting_ns(shard),
                                               .is_disk_full = shard_full_ns(shard) >
                                                               replica->consensus.timeout_ns},
@@ -472,7 +510,7 @@ static void process_events(struct replica *replica)
         replicator_sample_latency(replica);
         timer_set(replica);
         if (replica_has_deferred(replica)) {
-            replica_schedule(replica);
+            replica_schedule_retry(replica);
         }
     }
     replica_notify_owner(replica);

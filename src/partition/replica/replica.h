@@ -59,6 +59,10 @@ struct peer_msg {
     struct bytes batches; /* For APPEND: whole batches, exactly as stored in the log. */
 };
 
+/* How many of a shard's replicas may be in an election or a rollback check at a time, and how many
+ * of its leaders may run their periodic check per interval; see turns.c. */
+enum { REPLICA_ELECTION_TURNS = 128, REPLICA_LEADER_TURNS = 512 };
+
 struct replica_options {
     /* The log's initial membership, identical on all replicas including those added later. It
      * applies until a membership change is appended to the log. The replica makes its own copy. */
@@ -76,6 +80,7 @@ struct replica_options {
      * disk lists none, since the disk may have been restored from an old backup
      * (replication/rollback_check.c). */
     bool has_peers;
+    bool is_urgent; /* The replica's elections never wait for those of other logs. */
     /** Send @msg to @to; delivery is not guaranteed. Must not call back into any replica of this
      * shard. */
     void (*send)(void *ctx, const struct replica_id *to, const struct peer_msg *msg);
@@ -97,6 +102,9 @@ struct replica_options {
      * node's heartbeats stop. An idle replica then need not check for failed peers often, and uses
      * much longer timers. */
     bool (*is_watched)(void *ctx);
+    /** Required with is_watched. Return true if the heartbeats of the node of @member have stopped.
+     * The host must wake this replica when they resume. */
+    bool (*is_down)(void *ctx, const struct replica_id *member);
 };
 
 /* Counters since the replica was opened. */
@@ -181,6 +189,9 @@ MUST_CHECK enum pyr_err replica_receive(struct replica *replica,
  * of the election timeout late.
  */
 void shard_replicas_step(struct shard *shard);
+
+/** Queue @replica for shard_replicas_step(). */
+void replica_schedule(struct replica *replica);
 
 /** Do the pending work of @replica now, even if it is not queued for shard_replicas_step(). */
 void replica_step(struct replica *replica);

@@ -3,7 +3,9 @@
  * Decides which of a shard's replicas get to run (replica_step), and tells them about heartbeats.
  *
  * Most logs are idle, so neither an event loop iteration nor a heartbeat may do work for every log.
- * A replica runs only when an event has put it in the shard's schedule list.
+ * A replica runs only when an event has put it in the shard's schedule list. Thousands may be
+ * scheduled at once, so they run in slices, between which the shard sends and receives heartbeats.
+ * Replicas that wait for cache or WAL space are in a second list, and are retried in rotation.
  *
  * When a heartbeat arrives from a node, only its arrival time is recorded. A follower looks up that
  * time when its election timer fires, which has the same effect as handling every heartbeat. It
@@ -18,6 +20,11 @@
  * clock drift, and cannot be told apart from preemption. */
 #define SLEPT_NS_MIN UINT64_C(10000000)
 
+enum {
+    STEPS_MAX = 512,         /* Replicas of one list that run before the event loop continues. */
+    FAILED_RETRIES_MAX = 32, /* Space is assumed to be exhausted after this many failed retries. */
+};
+
 /* -- Scheduling -- */
 
 void replica_schedule(struct replica *replica)
@@ -25,22 +32,61 @@ void replica_schedule(struct replica *replica)
     struct shard *shard = replica->partition->shard;
     ASSERT(replica->partition->is_replicated);
 
+    if (replica->is_blocked) {
+        replica->is_blocked = false;
+        list_remove(&replica->schedule_link);
+    }
     if (!list_is_linked(&replica->schedule_link)) {
         list_push_back(&shard->scheduled, &replica->schedule_link); /* MEM-4 */
     }
 }
 
+void replica_schedule_retry(struct replica *replica)
+{
+    ASSERT(replica_has_deferred(replica)); /* MEM-4 */
+
+    if (!list_is_linked(&replica->schedule_link)) {
+        replica->is_blocked = true;
+        list_push_back(&replica->partition->shard->blocked, &replica->schedule_link); /* MEM-4 */
+    }
+}
+
+/* Step the replicas that are in @list now, but at most STEPS_MAX. Stop early once @blocked_max of
+ * them still wait for space after their step. Returns whether STEPS_MAX was reached. */
+static bool step_replicas(struct list *list, uint32_t blocked_max)
+{
+    const struct list_node *last = list_last(list);
+    uint32_t blocked_count = 0;
+
+    for (uint32_t count = 0; count < STEPS_MAX; count++) {
+        struct list_node *node = list_pop_front(list);
+        if (!node) {
+            return false;
+        }
+        struct replica *replica = container_of(node, struct replica, schedule_link);
+        replica->is_blocked = false;
+        replica_step(replica);
+        blocked_count += replica->is_blocked;
+        if (node == last || blocked_count == blocked_max) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* The timer only wakes the event loop; shard_replicas_step() does the work. */
+static void step_timer_fire(struct io_timer *timer)
+{
+    (void)timer;
+}
+
 void shard_replicas_step(struct shard *shard)
 {
-    ASSERT(shard->scheduled.sentinel.next);
-
-    /* Step only the replicas queued so far. One that is waiting for space requeues itself, which
-     * would loop forever. */
-    const struct list_node *last = list_last(&shard->scheduled);
-    struct list_node *node = last ? list_pop_front(&shard->scheduled) : NULL;
-    while (node) {
-        replica_step(container_of(node, struct replica, schedule_link));
-        node = node != last ? list_pop_front(&shard->scheduled) : NULL;
+    bool has_more = step_replicas(&shard->blocked, FAILED_RETRIES_MAX);
+    has_more |= step_replicas(&shard->scheduled, UINT32_MAX);
+    if (has_more) {
+        shard->step_timer.fire = step_timer_fire;
+        io_timer_start(shard->loop, &shard->step_timer, io_now_mono_ns(shard->io));
     }
 }
 

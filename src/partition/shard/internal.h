@@ -96,6 +96,13 @@ struct shard_cleaner {
     struct shard_compaction_report report;
 };
 
+/* The replicas that wait to act on a consensus timeout; see partition/replica/turns.c. */
+struct turn_queue {
+    struct list first_tries;
+    struct list retries;
+    uint32_t taken_count;
+};
+
 struct shard {
     struct io *io;
     struct io_loop *loop;
@@ -145,8 +152,12 @@ struct shard {
 
     /* Output array of the consensus state machine, shared by all replicas; allocated lazily. */
     struct replica_effect *effects;
-    struct list scheduled;    /* Replicas that have events to process. */
-    struct throttle throttle; /* Throttles followers that are catching up. */
+    struct list scheduled;      /* Replicas that have events to process. */
+    struct list blocked;        /* Replicas that wait for cache or WAL space. */
+    struct io_timer step_timer; /* Wakes the event loop if not all replicas could run. */
+    struct throttle throttle;   /* Throttles followers that are catching up. */
+    struct turn_queue election_turns;
+    struct turn_queue leader_turns;
 
     struct deleted
         *deleted; /* Deleted logs in their grace period; see partition/cleanup/trash.h. */

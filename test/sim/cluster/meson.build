@@ -34,6 +34,9 @@ if dep_cmocka.found()
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('leaders', executable('test_leaders', 'client.c', 'test_leaders.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
+  test('many_partitions', executable('test_many_partitions', 'client.c', 'test_many_partitions.c',
+    dependencies: [cluster_sim_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
   test('costs', executable('test_costs', 'client.c', 'test_costs.c',
     c_args: '-DCOSTS_TABLE="@0@"'.format(meson.current_source_dir() / 'costs.txt'),
     dependencies: [cluster_sim_dep, case_dep]),
