@@ -11,7 +11,8 @@
  * bench/nodes.py starts the nodes and sets these variables:
  *
  *   PYRALOG_NODE=127.0.0.1:9192    the leader
- *   PYRALOG_LOG=<32 hex digits>    the log id
+ *   PYRALOG_LOG=<32 hex digits>    the log id of each partition, separated by commas
+ *   PYRALOG_SHARD_KEY=123          the shard key of partition 0
  *   PYRALOG_SYNC=always            the topic's sync policy, for the output
  *   PYRALOG_ACKS=all               or `leader`, to acknowledge from the leader's memory
  *   PYRALOG_PROCESSES=11,12,13     the process ids of the nodes
@@ -76,6 +77,8 @@ struct load {
 /* One connection. A request's correlation id is its index in sent_ns. */
 struct client {
     int fd;
+    struct log_id log;
+    uint32_t shard_key;
     size_t received_bytes; /* Bytes in the receive buffer. */
     uint64_t sent_ns[WINDOW_MAX];
     uint64_t due_ns;   /* When rate-limited: the scheduled time of the next batch. */
@@ -86,7 +89,6 @@ struct client {
 };
 
 struct run {
-    struct log_id log;
     struct bytes batch;
     bool is_synced; /* Acknowledgements must report a durable replica. */
     uint64_t pace_ns;
@@ -111,17 +113,23 @@ static const char *setting(const char *name)
     return value;
 }
 
-static struct log_id log_of(const char *digits)
+/* Choose the partition of @client, which is connection number @index. */
+static void choose_partition(struct client *client, uint32_t index)
 {
-    struct log_id log = {0};
-    if (strlen(digits) != 2 * sizeof log.value) {
-        bench_fail("PYRALOG_LOG: '%s' is not a valid log id", digits);
+    const char *list = setting("PYRALOG_LOG");
+    size_t stride = 2 * sizeof client->log.value + 1;
+    if ((strlen(list) + 1) % stride != 0) {
+        bench_fail("PYRALOG_LOG: '%s' is not a list of log ids", list);
     }
-    for (size_t at = 0; at < sizeof log.value; at++) {
+    /* Shards get connections and partitions in turn. Mix the order, so that half of the connections
+     * of a node with two shards use a partition of the other shard. */
+    uint32_t partition = (index ^ (index >> 1)) % (uint32_t)((strlen(list) + 1) / stride);
+    const char *digits = list + (partition * stride);
+    for (size_t at = 0; at < sizeof client->log.value; at++) {
         const char pair[] = {digits[2 * at], digits[2 * at + 1], '\0'};
-        log.value[at] = (uint8_t)strtoul(pair, NULL, HEX);
+        client->log.value[at] = (uint8_t)strtoul(pair, NULL, HEX);
     }
-    return log;
+    client->shard_key = (uint32_t)strtoul(setting("PYRALOG_SHARD_KEY"), NULL, 10) + partition;
 }
 
 /* Connect to @address, "127.0.0.1:9192". */
@@ -178,13 +186,15 @@ static void send_all(struct client *client)
  * responses are handled. */
 static void issue_request(struct run *run, struct client *client, uint64_t slot)
 {
-    struct wire_message message = {.version = WIRE_VERSION_MIN, .correlation = slot};
+    struct wire_message message = {.version = WIRE_VERSION_MIN,
+                                   .shard = client->shard_key,
+                                   .correlation = slot};
     client->sent_ns[slot] = bench_now_ns();
     if (run->is_reading) {
         int64_t first = run->offset_last > READ_RECORDS ? run->offset_last - READ_RECORDS : 0;
         message.kind = WIRE_FETCH;
         message.as.fetch =
-            (struct wire_fetch){.log = run->log,
+            (struct wire_fetch){.log = client->log,
                                 .offset = prng_between(&run->prng, first, run->offset_last),
                                 .bytes_max = 1,
                                 .level = LEVEL_LEADER};
@@ -193,7 +203,7 @@ static void issue_request(struct run *run, struct client *client, uint64_t slot)
     }
     message.kind = WIRE_PRODUCE;
     message.payload = run->batch;
-    message.as.produce = (struct wire_produce){.log = run->log,
+    message.as.produce = (struct wire_produce){.log = client->log,
                                                .acks = run->is_synced ? ACKS_ALL : ACKS_LEADER,
                                                .timeout_ms = TIMEOUT_MS,
                                                .token = -1,
@@ -363,7 +373,6 @@ static double load_run(const struct bench_options *options,
     run = (struct run){.is_reading = load.is_reading,
                        .offset_last = offset_last,
                        .prng = prng_of(1, 1),
-                       .log = log_of(setting("PYRALOG_LOG")),
                        .batch = batch_of(load.records),
                        .is_synced = strcmp(setting("PYRALOG_ACKS"), "all") == 0 && !load.is_early,
                        .pace_ns = load.pace_ns,
@@ -371,6 +380,7 @@ static double load_run(const struct bench_options *options,
                        .counted_from_ns = UINT64_MAX};
     for (uint32_t index = 0; index < load.clients; index++) {
         client_open(&run, index);
+        choose_partition(&run.clients[index], index);
         run.clients[index].due_ns = bench_now_ns() + load.pace_ns * index / load.clients;
         run.clients[index].is_idle = true;
         for (uint32_t slot = 0; slot < load.window && load.pace_ns == 0; slot++) {
@@ -495,7 +505,8 @@ static void many_bare(const char *name, const struct bench_options *options)
     bare_start(&bare, options);
     if (setenv("PYRALOG_NODE", bare.address, 1) != 0 ||
         setenv("PYRALOG_LOG", "00000000000000000000000000000000", 1) != 0 ||
-        setenv("PYRALOG_SYNC", "always", 1) != 0 || setenv("PYRALOG_ACKS", "all", 1) != 0) {
+        setenv("PYRALOG_SHARD_KEY", "0", 1) != 0 || setenv("PYRALOG_SYNC", "always", 1) != 0 ||
+        setenv("PYRALOG_ACKS", "all", 1) != 0) {
         bench_fail("setenv: %s", strerror(errno));
     }
     many(name, options);
@@ -506,6 +517,11 @@ static void batches(const char *name, const struct bench_options *options)
 {
     measure(name, options, (struct load){.clients = 1, .records = 100, .window = WINDOW},
             device_rate(options));
+}
+
+static void many_batches(const char *name, const struct bench_options *options)
+{
+    measure(name, options, (struct load){.clients = 16, .records = 100, .window = WINDOW}, 0);
 }
 
 /* Send 100,000 records/s: eight connections, each with one batch every 8 ms. */
@@ -653,6 +669,7 @@ int main(int argument_count, char **arguments)
         {"64 producers", many},
         {"64 producers, a bare server", many_bare},
         {"batches of 100, 8 in flight", batches},
+        {"16 producers, batches of 100", many_batches},
         {"batches of 1000, 8 in flight", large_batches},
         {"100,000 records/s by batches of 100", paced_batches},
         {"a burst of batches of 1000", burst},

@@ -7,6 +7,7 @@
 The nodes keep their files in a subdirectory that is removed afterward.
 """
 import contextlib
+import functools
 import json
 import os
 import shutil
@@ -20,6 +21,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "test" / "harnes
 import clients  # noqa: E402
 import collector  # noqa: E402
 import harness  # noqa: E402
+import wire  # noqa: E402
 
 TOPIC = "bench"
 RUN_IN_RECORDS = 8_000_000  # At 110 bytes each, these fill 13 WAL files.
@@ -45,9 +47,9 @@ def preset(name):
 
 
 @contextlib.contextmanager
-def up(count, build, directory, sync="always", config=None, more=None, is_table=False):
-    """Start @count nodes with the preset @config and the settings @more, and create a topic or table with one partition,
-        @count replicas and policy @sync. Yield the environment that identifies its leader and log."""
+def up(count, build, directory, sync="always", config=None, more=None, is_table=False, partitions=1):
+    """Start @count nodes with the preset @config and the settings @more, and create a topic or table with @count replicas
+        and policy @sync. Yield the environment that identifies its leader and logs. Several @partitions need a single node."""
     os.environ["PYRALOG_BUILD"] = str(build)
     place = Path(directory) / f"nodes-{os.getpid()}"
     settings = {**(preset(config) if config else {}), **(more or {})}
@@ -62,10 +64,13 @@ def up(count, build, directory, sync="always", config=None, more=None, is_table=
         if is_table:
             cluster.type("topic", "create", TOPIC, "--table", "--partitions=1", f"--sync={sync}").check_returncode()
         else:
-            clients.create_topic(cluster, TOPIC, 1, {"sync": SYNCS.index("as configured" if config else sync)})
+            clients.create_topic(cluster, TOPIC, partitions, {"sync": SYNCS.index("as configured" if config else sync)})
         row = harness.wait_for("the topic is led", lambda: led(cluster))
         policy = "batch" if settings.get("storage.segment_config.sync_on_write") is False else sync
-        yield environment_of(cluster, row, settings.get("topics.defaults.sync", policy), "all" if config or sync == "always" else "leader")
+        environment = environment_of(cluster, row, settings.get("topics.defaults.sync", policy), "all" if config or sync == "always" else "leader")
+        for number in range(1, partitions):
+            environment["PYRALOG_LOG"] += "," + harness.wait_for("the topic is led", functools.partial(led, cluster, number))["log"].hex()
+        yield environment
 
 
 @contextlib.contextmanager
@@ -103,17 +108,17 @@ def is_leader(system, port):
         return False
 
 
-def led(cluster):
+def led(cluster, number=0):
     """Return the partition's metadata once its listed leader really leads; bench_node does not retry."""
-    row = clients.find_partition(cluster, TOPIC, 0)
+    row = clients.find_partition(cluster, TOPIC, number)
     own = cluster.nodes[row["leader"]].status()["partitions"]
-    return row if any(one["topic"] == TOPIC and one["role"] == "leader" for one in own) else None
+    return row if any(one["topic"] == TOPIC and one["partition"] == number and one["role"] == "leader" for one in own) else None
 
 
 def environment_of(cluster, row, sync="always", acks="all"):
     """Return the environment that points bench_node at the partition @row."""
     return {"PYRALOG_NODE": str(cluster.nodes[row["leader"]].client), "PYRALOG_LOG": row["log"].hex(), "PYRALOG_SYNC": sync,
-            "PYRALOG_ACKS": acks, "PYRALOG_COPIES": str(len(cluster.nodes)),
+            "PYRALOG_ACKS": acks, "PYRALOG_SHARD_KEY": str(wire.crc32c(TOPIC.encode())), "PYRALOG_COPIES": str(len(cluster.nodes)),
             "PYRALOG_PROCESSES": ",".join(str(node.process.pid) for node in cluster.nodes.values() if node.process)}
 
 

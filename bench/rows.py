@@ -15,6 +15,9 @@ A row is a group of related entries; an entry is one result, with these fields:
     nodes         the number of real nodes to start (nodes.py)
     config        their preset in configs/
     settings      additional node settings; the peer then runs on nodes without them. "{collector}" is a trace collector's URL
+    peer_settings the peer runs on nodes with these settings instead
+    partitions    the number of partitions of the topic; defaults to 1
+    directory     where the nodes keep their data, overriding the command line
     is_warmed_up     warm the nodes up until all WAL files exist, and reuse them for all runs
     seconds       the measurement time, overriding the command line
     experiment    for rows K1 to K8: a method of Experiments in peers/kafka.py, and its arguments
@@ -201,6 +204,10 @@ ROWS = [
     entry("P12", "always, 1000 partitions, 40000 records/s, p50", "bench_partitions", "<=1.2"),
     served("P14", 1, "64 producers at half load, p99", "half load, p99", "ratio<=1"),
 ]
+ROWS += [entry("P15", f"one node in memory, two shards, {case}", "bench_node", aim, program_case=case, figure=case, nodes=1, partitions=16,
+               directory="/dev/shm", settings={"storage.shards": 2}, peer_settings={"storage.shards": 1}, peer=("bench_node", case),
+               against="one shard")
+         for case, aim in (("1 producer", "ratio>=1"), ("64 producers", "ratio>=1.5"), ("16 producers, batches of 100", "ratio>=1.5"))]
 ROWS += [entry("P7", case, "bench_keys") for case in KEYS]
 
 
