@@ -22,6 +22,7 @@ void shard_collect_stats(const struct shard *shard, struct stats_counters *count
     counters->wal.append_bytes = storage.append_bytes;
     counters->wal.flush_count = storage.flushes;
     counters->wal.flush_bytes = storage.flush_bytes;
+    counters->wal.bypassed_bytes = storage.bypassed_bytes;
     counters->wal.roll_count = storage.wal_files;
     counters->wal.active_bytes = storage.wal_bytes;
     counters->wal.waiting_ns = storage.waiting_ns;

@@ -14,14 +14,18 @@
 
 /* -- Plan -- */
 
-static bool must_roll(const struct segment_log *log, const struct segment *last, int64_t clock_ms)
+static bool must_roll(const struct segment_log *log,
+                      const struct segment *last,
+                      int64_t clock_ms,
+                      bool is_idle)
 {
     if (!last || last->state != SEGMENT_STATE_OPEN) {
         return true;
     }
     bool is_empty = last->info.end.position == 0;
     bool is_old = log->age_max_ms > 0 && clock_ms - last->info.start.clock_ms >= log->age_max_ms;
-    return !is_empty && (is_old || last->info.end.position >= log->bytes_max);
+    bool is_due = is_old || last->info.end.position >= log->bytes_max || log->bypass.is_closing;
+    return !is_empty && (is_due || is_idle) && !segment_bypass_is_pinned(log); /* SEG-18 */
 }
 
 /* Use direct I/O if the first batch is large and the log is not memory-mapped. */
@@ -70,11 +74,15 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         .bytes_max = log->bytes_max,
         .has_prepared = log->has_prepared,
     };
-    if (must_roll(log, last, clock_ms) || (part_count == 0 && last->info.end.position > 0)) {
+    if (segment_bypass_plan(log, job) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to append to '%s'", log->dir);
+    }
+    if (must_roll(log, last, clock_ms, part_count == 0)) {
         struct digest_entry end = segment_log_end_entry(log);
         job->info = segment_info_after(&log->log, &end, clock_ms);
         job->new_segment = segment_create(log->io, &job->info, SEGMENT_STATE_OPEN);
         if (!job->new_segment) {
+            io_free(log->io, job->skips);
             return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a segment");
         }
     } else {
@@ -82,11 +90,12 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         job->handle = file_cache_get(log->files, last, 0, true);
     }
     ASSERT(job->info.end.offset == segment_log_end_entry(log).offset);
-    if (is_direct(log, parts, part_count)) {
+    if (is_direct(log, parts, part_count) || (job->expects_bypass && !log->use_mmap)) {
         /* If no direct I/O buffer is available (NULL), the append uses buffered I/O. */
         job->buffer.data = file_cache_acquire_buffer(log->files);
         job->buffer.count = log->files->direct_buffer_bytes;
     }
+    log->bypass.is_append_compatible = job->expects_bypass && job->buffer.data && !job->new_segment;
     log->is_appending = true;
     return PYR_OK;
 }
@@ -180,7 +189,7 @@ static enum pyr_err add_part(struct segment_append *job,
     while (part.count > 0) {
         struct segment_batch batch;
         const char *why = segment_batch_peek(part.data, (int64_t)part.count, &batch);
-        if (!why && is_past_segment(job, &batch)) {
+        if (!why && is_past_segment(job, &batch) && job->info.end.position >= job->pinned_end) {
             job->is_full = true;
             *ret_is_done = true;
             return PYR_OK;
@@ -233,13 +242,19 @@ static enum pyr_err write_parts(struct segment_append *job)
     }
     writer.writes_log = true;
     writer.allocates = true;
+    writer.allocates_early = job->expects_bypass;
     writer.bytes_max = job->bytes_max;
     segment_writer_set_file(&writer, SEGMENT_KIND_LOG, job->handle->log);
     segment_writer_set_file(&writer, SEGMENT_KIND_DIGEST, job->handle->digest);
     struct io_file *direct = open_direct(job);
+    struct write_buffer *stream = segment_writer_stream(&writer);
     if (direct) {
-        segment_writer_set_direct(&writer, direct, job->buffer);
+        write_buffer_set_direct(stream, direct, job->buffer);
     }
+    if (direct && job->expects_bypass) {
+        write_buffer_pad(stream);
+    }
+    write_buffer_skip(stream, job->skips, job->skip_count);
     for (size_t index = 0; index < job->part_count && !is_done && err == PYR_OK; index++) {
         err = add_part(job, &writer, job->parts[index], &is_done);
     }
@@ -286,6 +301,7 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
         if (last && last->state == SEGMENT_STATE_OPEN) {
             segment_state_set(last, SEGMENT_STATE_FULL);
         }
+        segment_bypass_clear(log);
         segment_log_push(log, job->new_segment);
         log->dir_dirty = true;
         job->new_segment = NULL;
@@ -294,6 +310,7 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
     ASSERT(open->state == SEGMENT_STATE_OPEN);
     ASSERT(job->info.end.offset >= open->info.end.offset);
     open->info = job->info;
+    segment_bypass_advance(log, open->info.end.position);
     for (uint32_t index = 0; index < job->epoch_count; index++) {
         log->epochs[log->epoch_count++] = job->epochs[index];
         log->epochs_dirty = true;
@@ -326,6 +343,8 @@ enum pyr_err segment_append_apply(struct segment_log *log,
     }
     file_cache_release_buffer(log->files, job->buffer.data);
     job->buffer = (struct bytes_mut){.data = NULL};
+    io_free(log->io, job->skips);
+    job->skips = NULL;
     segment_handle_release(job->handle);
     job->handle = NULL;
     return job->err;

@@ -7,6 +7,18 @@
 
 #include "segment/log.h"
 
+/* The blocks of the active segment that bypassed the WAL; see segment/bypass.h. */
+struct segment_bypass {
+    struct write_skip *ranges; /* Ascending. Each belongs to batches that are not yet appended. */
+    size_t count;
+    size_t capacity;
+    uint32_t pinned_end; /* The end of those blocks, or of truncated ones; 0 if there are none. */
+    bool is_wanted;      /* A batch has tried to bypass the WAL since the last append began. */
+    bool is_append_compatible; /* The running append neither rolls nor dirties the page cache. */
+    bool is_unknown;           /* Recovery has not yet found the blocks; see `keeps_tail`. */
+    bool is_closing;           /* Roll as soon as the segment is no longer pinned. */
+};
+
 struct segment_log {
     struct io *io;
     struct file_cache *files;
@@ -30,6 +42,8 @@ struct segment_log {
     struct segment_end synced;
     /* Sequence number of the newest saved copy of the log's last, partly filled disk block. */
     uint32_t tail_sequence;
+
+    struct segment_bypass bypass;
 
     struct segment_epoch *epochs;
     size_t epoch_count;
@@ -69,6 +83,14 @@ struct digest_entry segment_log_end_entry(const struct segment_log *log);
 
 /** Return the index of the first segment that ends past @offset; the count if none does. */
 size_t segment_log_index_of(const struct segment_log *log, int64_t offset);
+
+/** Make space for @count more elements in the array *@rows, of which @used are in use. */
+MUST_CHECK enum pyr_err segment_array_grow(struct io *io,
+                                           void **rows,
+                                           size_t row_bytes,
+                                           size_t used,
+                                           size_t count,
+                                           size_t *capacity);
 
 /** Reserve capacity for @count more segments. */
 MUST_CHECK enum pyr_err segment_log_reserve(struct segment_log *log, size_t count);
@@ -124,6 +146,18 @@ MUST_CHECK enum pyr_err segment_log_check(const struct segment_log *log, struct 
 /** Mark the log as failed (SEG-6), unless @err is PYR_OK, PYR_ERR_DISK_FULL, PYR_ERR_NO_MEMORY or
  * PYR_ERR_INVALID. */
 void segment_log_record_error(struct segment_log *log, enum pyr_err err);
+
+/** Return whether the active segment must not be rolled (SEG-18). */
+bool segment_bypass_is_pinned(const struct segment_log *log);
+
+/** Tell the append @job about the blocks that bypassed the WAL. Fails only if out of memory. */
+MUST_CHECK enum pyr_err segment_bypass_plan(struct segment_log *log, struct segment_append *job);
+
+/** Forget the blocks that bypassed the WAL and end at or before the segment's new end @position. */
+void segment_bypass_advance(struct segment_log *log, uint32_t position);
+
+/** Forget all blocks that bypassed the WAL, because their segment is no longer the active one. */
+void segment_bypass_clear(struct segment_log *log);
 
 /** Copy the error of a job to the caller's @reterr (may be NULL). */
 static inline void segment_copy_error(struct pyr_error *reterr, const struct pyr_error *error)

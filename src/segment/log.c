@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "segment/log.h"
 
+#include <errno.h>
 #include <inttypes.h>
 
 #include "base/assert.h"
@@ -43,12 +44,12 @@ size_t segment_log_index_of(const struct segment_log *log, int64_t offset)
     return low;
 }
 
-static enum pyr_err grow(struct io *io,
-                         void **rows,
-                         size_t row_bytes,
-                         size_t used,
-                         size_t count,
-                         size_t *capacity)
+enum pyr_err segment_array_grow(struct io *io,
+                                void **rows,
+                                size_t row_bytes,
+                                size_t used,
+                                size_t count,
+                                size_t *capacity)
 {
     ASSERT(used <= *capacity);
     ASSERT(*rows || *capacity == 0);
@@ -77,8 +78,8 @@ enum pyr_err segment_log_reserve(struct segment_log *log, size_t count)
     ASSERT(count > 0);
 
     void *rows = log->rows;
-    enum pyr_err err =
-        grow(log->io, &rows, sizeof(struct segment *), log->count, count, &log->capacity);
+    enum pyr_err err = segment_array_grow(log->io, &rows, sizeof(struct segment *), log->count,
+                                          count, &log->capacity);
     log->rows = rows;
     return err;
 }
@@ -92,8 +93,8 @@ enum pyr_err segment_log_reserve_epochs(struct segment_log *log, size_t count)
         return PYR_ERR_TOO_LARGE;
     }
     void *rows = log->epochs;
-    enum pyr_err err = grow(log->io, &rows, sizeof(struct segment_epoch), log->epoch_count, count,
-                            &log->epoch_capacity);
+    enum pyr_err err = segment_array_grow(log->io, &rows, sizeof(struct segment_epoch),
+                                          log->epoch_count, count, &log->epoch_capacity);
     log->epochs = rows;
     return err;
 }
@@ -130,6 +131,9 @@ void segment_log_drop(struct segment_log *log, size_t first, size_t end)
     ASSERT(first <= end && end <= log->count);
     if (first == end) {
         return;
+    }
+    if (end == log->count) {
+        segment_bypass_clear(log);
     }
     for (size_t index = first; index < end; index++) {
         struct segment *segment = log->rows[index];
@@ -238,6 +242,7 @@ void segment_log_free(struct segment_log *log)
         file_cache_evict(log->files, segment);
         segment_destroy(log->io, segment);
     }
+    segment_bypass_clear(log);
     io_free(log->io, log->rows);
     io_free(log->io, log->epochs);
     io_free(log->io, log->pre_reset);
@@ -245,24 +250,35 @@ void segment_log_free(struct segment_log *log)
     io_free(log->io, log);
 }
 
-/* Trim the active segment's preallocated space. Best effort, because recovery also does it. */
-static void trim_active_segment(struct segment_log *log)
+enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_error *reterr)
 {
-    ASSERT(!log->has_failed);
-
-    const struct segment *last = segment_log_last(log);
-    if (!last || last->state != SEGMENT_STATE_OPEN ||
-        last->info.bytes_allocated <= last->info.end.position) {
-        return;
+    struct segment *last = segment_log_last(log);
+    log->bypass.is_unknown = false;
+    if (!last || last->state != SEGMENT_STATE_OPEN) {
+        return PYR_OK;
     }
-    char path[PATH_BYTES_MAX];
+    uint32_t end = last->info.end.position;
+    if (segment_bypass_is_pinned(log) && log->bypass.pinned_end > end) { /* SEG-18 */
+        end = log->bypass.pinned_end;
+    }
+    if (last->info.bytes_allocated <= end) {
+        return PYR_OK;
+    }
+    char path[PATH_BYTES_MAX] = "";
     struct io_file *file = NULL;
-    if (segment_path(path, log->dir, last->info.identity.offset_base, SEGMENT_KIND_LOG,
-                     SEGMENT_SUFFIX_NONE) &&
-        io_open(log->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file) == 0) {
-        (void)!io_truncate(log->io, file, last->info.end.position);
+    int number = segment_path(path, log->dir, last->info.identity.offset_base, SEGMENT_KIND_LOG,
+                              SEGMENT_SUFFIX_NONE)
+                     ? io_open(log->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file)
+                     : ENAMETOOLONG;
+    if (number == 0) {
+        number = io_truncate(log->io, file, end);
         io_close(log->io, file);
     }
+    if (number != 0) {
+        return err_set_errno(reterr, number, "truncate '%s'", path);
+    }
+    last->info.bytes_allocated = end;
+    return PYR_OK;
 }
 
 void segment_log_close(struct segment_log *log)
@@ -273,8 +289,8 @@ void segment_log_close(struct segment_log *log)
     ASSERT(!log->is_appending && !log->is_syncing && !log->is_preparing);
     ASSERT(!log->is_truncating && !log->is_removing && !log->is_compacting);
     ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
-    if (!log->has_failed) {
-        trim_active_segment(log);
+    if (!log->has_failed && !log->bypass.is_unknown) {
+        (void)!segment_log_trim(log, NULL); /* Recovery also does it. */
     }
     segment_log_free(log);
 }
@@ -354,6 +370,10 @@ int64_t segment_log_close_at(struct segment_log *log, int64_t offset)
 
     size_t index = segment_log_index_of(log, offset);
     if (index == log->count) {
+        return 0;
+    }
+    if (log->rows[index]->state == SEGMENT_STATE_OPEN && segment_bypass_is_pinned(log)) {
+        log->bypass.is_closing = true;
         return 0;
     }
     if (log->rows[index]->state == SEGMENT_STATE_OPEN) {
@@ -598,6 +618,7 @@ void segment_log_configure(struct segment_log *log,
     ASSERT(segment_bytes_max >= 0);
     ASSERT(segment_age_max_ms >= 0);
 
+    log->bypass.is_append_compatible = false; /* The running append has the old limits. */
     log->is_capped = segment_bytes_max > SEGMENT_BYTES_MAX;
     log->bytes_max =
         segment_bytes_max == 0 || log->is_capped ? SEGMENT_BYTES_MAX : segment_bytes_max;

@@ -33,6 +33,7 @@
 #include "io/io.h"
 #include "segment/file_cache.h"
 #include "segment/segment.h"
+#include "segment/write_buffer.h"
 
 struct segment_log;
 struct direct_reader;
@@ -88,6 +89,9 @@ struct recovery_point {
     /* Keep valid batches past the checkpointed end of the log. If false, they are truncated, and
      * WAL replay restores them. */
     bool may_scan;
+    /* Leave the bytes past the recovery point in the file, because WAL replay may need them
+     * (segment/bypass.h). The caller calls segment_log_trim() afterward. */
+    bool keeps_tail;
 };
 
 /* Recovery statistics. */
@@ -237,6 +241,9 @@ int64_t segment_log_bytes_max(const struct segment_log *log, bool *ret_is_capped
 /** Return the epoch table, in ascending order. It is valid until the log next changes. */
 const struct segment_epoch *segment_log_epochs(const struct segment_log *log, size_t *ret_count);
 
+/** Cut the preallocated or stale bytes off the active segment. Blocks. */
+MUST_CHECK enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_error *reterr);
+
 /* -- Append -- */
 
 /* An append job. Only `offset_end` and `bytes_taken` are public. */
@@ -250,9 +257,13 @@ struct segment_append {
     size_t part_count;
     int64_t clock_ms;
     int64_t bytes_max;
-    struct bytes_mut buffer; /* Write buffer for direct I/O; NULL if direct I/O is not used. */
-    bool has_prepared;       /* A preallocated file is available. */
-    bool is_full;            /* The segment is full; the next append must start a new one. */
+    struct bytes_mut buffer;  /* Write buffer for direct I/O; NULL if direct I/O is not used. */
+    bool has_prepared;        /* A preallocated file is available. */
+    bool is_full;             /* The segment is full; the next append must start a new one. */
+    uint32_t pinned_end;      /* The segment must not end before this position (SEG-18). */
+    bool expects_bypass;      /* Batches may bypass the WAL while the job runs. */
+    struct write_skip *skips; /* Blocks that bypassed the WAL. */
+    size_t skip_count;
     struct segment_epoch epochs[SEGMENT_APPEND_EPOCHS_MAX]; /* Epochs that start in this append. */
     uint32_t epoch_count;
     enum pyr_err err;

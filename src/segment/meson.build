@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 segment_lib = static_library('segment',
   'append.c',
+  'bypass.c',
   'chain.c',
   'compact.c',
   'file_cache.c',

@@ -323,13 +323,18 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
     if (err != PYR_OK || !file) {
         return err;
     }
-    int number = io_truncate(log->io, file, rebuild->info.end.position);
+    int64_t bytes = 0;
+    int number = recovery->recovery_point->keeps_tail ? io_bytes(log->io, file, &bytes) : 0;
+    if (number == 0 && bytes <= rebuild->info.end.position) {
+        bytes = rebuild->info.end.position;
+        number = io_truncate(log->io, file, bytes);
+    }
     io_close(log->io, file);
     if (number != 0) {
         return err_set_errno(recovery->reterr, number, "cannot truncate a segment of '%s'",
                              log->dir);
     }
-    rebuild->info.bytes_allocated = rebuild->info.end.position;
+    rebuild->info.bytes_allocated = bytes;
     report->bytes_truncated += rebuild->bytes_trailing;
     if (rebuild->bytes_trailing > 0 && report->truncate_reason[0] == '\0') {
         (void)snprintf(report->truncate_reason, sizeof report->truncate_reason,
@@ -883,6 +888,7 @@ static struct segment_log *make_log(const struct segment_log_options *options,
     log->use_mmap = options->use_mmap;
     log->guard = options->guard;
     log->offset_start = recovery_point->offset_start;
+    log->bypass.is_unknown = recovery_point->keeps_tail;
     return log;
 }
 

@@ -37,6 +37,19 @@ void write_buffer_set_direct(struct write_buffer *stream,
     stream->lead = (size_t)(stream->position % BLOCK_BYTES);
 }
 
+void write_buffer_pad(struct write_buffer *stream)
+{
+    ASSERT(stream->direct);
+
+    stream->is_padded = true;
+}
+
+void write_buffer_skip(struct write_buffer *stream, const struct write_skip *skips, size_t count)
+{
+    stream->skips = skips;
+    stream->skip_count = count;
+}
+
 /* Advance past @count written bytes, and start page cache writeback of each
  * SEGMENT_WRITE_BACK_BYTES range that they complete. */
 static int advance(struct write_buffer *stream, size_t count)
@@ -94,6 +107,25 @@ static int write_blocks(struct write_buffer *stream)
     return number;
 }
 
+static int write_padded(struct write_buffer *stream)
+{
+    size_t end = stream->lead + stream->count;
+    size_t bytes = (size_t)align_up(end, BLOCK_BYTES);
+    memset(stream->buffer + end, 0, bytes - end);
+    return io_write_whole(stream->io, stream->direct, (struct bytes){stream->buffer, bytes},
+                          stream->position - (int64_t)stream->lead, false);
+}
+
+/* Read the bytes of the first block that precede the stream's position. */
+static int read_lead(struct write_buffer *stream)
+{
+    size_t count = 0;
+    struct bytes_mut block = {stream->buffer, BLOCK_BYTES};
+    int number = io_read_whole(stream->io, stream->direct, block,
+                               stream->position - (int64_t)stream->lead, &count);
+    return number == 0 && count < stream->lead ? EIO : number;
+}
+
 int write_buffer_flush(struct write_buffer *stream)
 {
     ASSERT(stream->buffer || stream->count == 0);
@@ -102,9 +134,10 @@ int write_buffer_flush(struct write_buffer *stream)
     if (stream->count == 0) {
         return 0;
     }
-    int number = stream->direct ? write_blocks(stream)
-                                : write_range(stream, stream->file, stream->lead,
-                                              stream->lead + stream->count);
+    int number = stream->is_padded ? write_padded(stream)
+                 : stream->direct  ? write_blocks(stream)
+                                   : write_range(stream, stream->file, stream->lead,
+                                                 stream->lead + stream->count);
     if (number == 0) {
         number = advance(stream, stream->count);
         stream->count = 0;
@@ -127,6 +160,12 @@ static int put_direct(struct write_buffer *stream, struct bytes data)
 {
     ASSERT(stream->lead + stream->count < stream->buffer_bytes);
 
+    if (stream->is_padded && stream->count == 0 && stream->lead > 0) {
+        int number = read_lead(stream);
+        if (number != 0) {
+            return number;
+        }
+    }
     while (data.count > 0) {
         size_t space = stream->buffer_bytes - stream->lead - stream->count;
         size_t count = data.count < space ? data.count : space;
@@ -140,7 +179,7 @@ static int put_direct(struct write_buffer *stream, struct bytes data)
     return 0;
 }
 
-int write_buffer_put(struct write_buffer *stream, struct bytes data)
+static int put(struct write_buffer *stream, struct bytes data)
 {
     ASSERT(data.count > 0);
     ASSERT(stream->file);
@@ -168,6 +207,33 @@ int write_buffer_put(struct write_buffer *stream, struct bytes data)
     }
     copy_in(stream, data);
     return 0;
+}
+
+int write_buffer_put(struct write_buffer *stream, struct bytes data)
+{
+    int number = 0;
+    while (number == 0 && data.count > 0) {
+        int64_t at = stream->position + (int64_t)stream->count;
+        while (stream->skip_count > 0 && stream->skips->end <= at) {
+            stream->skips++;
+            stream->skip_count--;
+        }
+        if (stream->skip_count == 0) {
+            return put(stream, data);
+        }
+        bool is_skipped = at >= stream->skips->first;
+        size_t count = (size_t)((is_skipped ? stream->skips->end : stream->skips->first) - at);
+        count = count < data.count ? count : data.count;
+        if (is_skipped) { /* SEG-18 */
+            number = write_buffer_flush(stream);
+            stream->position += (int64_t)count;
+            stream->lead = 0; /* The next write starts where the skipped blocks end. */
+        } else {
+            number = put(stream, (struct bytes){data.data, count});
+        }
+        data = (struct bytes){data.data + count, data.count - count};
+    }
+    return number;
 }
 
 void write_buffer_deinit(struct write_buffer *stream)

@@ -7,14 +7,14 @@
  * WAL writes.
  *
  * Given a direct I/O descriptor, whole blocks bypass the page cache, which avoids the cost of
- * allocating pages. Partial blocks at either end are still buffered. The file must not be mapped
- * meanwhile.
+ * allocating pages. Partial blocks at either end are still buffered, unless the stream pads them.
+ * The file must not be mapped meanwhile.
  *
  * After a failed write, the contents of that range are unknown. A failed writeback returns EIO and
  * is permanent, like a failed fsync. Not thread-safe.
  *
  * Invariants:
- *   SEG-12  A write with direct I/O covers only whole disk blocks, none of which holds previously
+ *   SEG-12  A write with direct I/O covers only whole disk blocks, and changes no previously
  *           written data.
  *   SEG-16  Less than SEGMENT_WRITE_BACK_BYTES of written data is left without writeback.
  */
@@ -22,6 +22,12 @@
 #define SEGMENT_WRITE_BUFFER_H
 
 #include "io/io.h"
+
+/* Whole blocks of the file that already hold the data that the stream would write there. */
+struct write_skip {
+    uint32_t first;
+    uint32_t end;
+};
 
 /* All fields are private. */
 struct write_buffer {
@@ -34,6 +40,9 @@ struct write_buffer {
     size_t lead;      /* Unused bytes at the start of the buffer, for alignment. */
     size_t count;     /* Bytes buffered after `lead`. */
     int64_t position; /* File position of the buffered data. */
+    bool is_padded;   /* See write_buffer_pad(). */
+    const struct write_skip *skips;
+    size_t skip_count;
 };
 
 /** Initialize @stream for buffered writes to @file, starting at @position. */
@@ -47,6 +56,15 @@ void write_buffer_init(struct write_buffer *stream,
 void write_buffer_set_direct(struct write_buffer *stream,
                              struct io_file *direct,
                              struct bytes_mut buffer);
+
+/** Write partial blocks with direct I/O too, by reading the start of the first block and padding
+ * the last one with zeros. Use this if others write to the file with direct I/O meanwhile: a page
+ * can be larger than a block, and the kernel reports a dirty page under their write as an I/O
+ * error. */
+void write_buffer_pad(struct write_buffer *stream);
+
+/** Leave out the @count ascending @skips, which must stay valid until deinit. */
+void write_buffer_skip(struct write_buffer *stream, const struct write_skip *skips, size_t count);
 
 /** Append @data. Returns 0 or an errno value. */
 MUST_CHECK int write_buffer_put(struct write_buffer *stream, struct bytes data);

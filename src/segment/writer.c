@@ -91,24 +91,32 @@ static bool is_nearly_empty(const struct segment_writer *writer, int64_t bytes)
 static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
 {
     struct segment_info *shape = writer->info;
-    if (!writer->allocates || bytes <= shape->bytes_allocated || !writer->files[SEGMENT_KIND_LOG]) {
+    int64_t needed = bytes;
+    if (writer->allocates_early && !writer->allocate_failed) {
+        needed += bytes < SEGMENT_ALLOCATE_BYTES_MAX ? bytes : SEGMENT_ALLOCATE_BYTES_MAX;
+        needed = needed < writer->bytes_max ? needed : writer->bytes_max;
+        needed = needed > bytes ? needed : bytes;
+    }
+    if (!writer->allocates || needed <= shape->bytes_allocated ||
+        !writer->files[SEGMENT_KIND_LOG]) {
         return;
     }
-    if (is_nearly_empty(writer, bytes)) {
-        shape->bytes_allocated = bytes;
+    int64_t before = bytes > shape->bytes_allocated ? bytes : shape->bytes_allocated;
+    if (is_nearly_empty(writer, bytes) && !writer->allocates_early) {
+        shape->bytes_allocated = before;
         return;
     }
     int64_t step = shape->bytes_allocated;
     step = step < SEGMENT_ALLOCATE_BYTES_MIN ? SEGMENT_ALLOCATE_BYTES_MIN : step;
     step = step > SEGMENT_ALLOCATE_BYTES_MAX ? SEGMENT_ALLOCATE_BYTES_MAX : step;
-    int64_t want = bytes + step;
+    int64_t want = needed + step;
     want = want > writer->bytes_max ? writer->bytes_max : want;
     want = want < bytes ? bytes : want;
     if (!writer->allocate_failed) {
         writer->allocate_failed =
             io_allocate(writer->io, writer->files[SEGMENT_KIND_LOG], want) != 0;
     }
-    shape->bytes_allocated = writer->allocate_failed ? bytes : want;
+    shape->bytes_allocated = writer->allocate_failed ? before : want;
 }
 
 static enum pyr_err buffer_batch(struct segment_writer *writer,
@@ -258,16 +266,14 @@ void segment_writer_set_file(struct segment_writer *writer,
     writer->is_borrowed[kind] = true;
 }
 
-void segment_writer_set_direct(struct segment_writer *writer,
-                               struct io_file *direct,
-                               struct bytes_mut buffer)
+struct write_buffer *segment_writer_stream(struct segment_writer *writer)
 {
     ASSERT(writer->files[SEGMENT_KIND_LOG]);
     ASSERT(!writer->stream.file);
 
     write_buffer_init(&writer->stream, writer->io, writer->files[SEGMENT_KIND_LOG],
                       writer->info->end.position);
-    write_buffer_set_direct(&writer->stream, direct, buffer);
+    return &writer->stream;
 }
 
 enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct pyr_error *reterr)

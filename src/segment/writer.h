@@ -33,6 +33,7 @@ struct segment_writer {
     bool writes_log;      /* False to write only the indexes. */
     bool allocates;       /* Preallocate space in the .log. */
     bool allocate_failed; /* Preallocation failed and is not retried. */
+    bool allocates_early; /* Keep space allocated for batches that bypass the WAL. */
     int64_t bytes_max;
 };
 
@@ -51,11 +52,9 @@ void segment_writer_set_file(struct segment_writer *writer,
                              enum segment_kind kind,
                              struct io_file *file);
 
-/** Enable direct I/O (see write_buffer_set_direct). Call this after setting the .log file with
+/** Return the buffer of the .log, to set its options. Call this after setting the .log file with
  * segment_writer_set_file, and before adding any batch. */
-void segment_writer_set_direct(struct segment_writer *writer,
-                               struct io_file *direct,
-                               struct bytes_mut buffer);
+struct write_buffer *segment_writer_stream(struct segment_writer *writer);
 
 /** Create the segment's files, and write the header and first entry of its .digest file, which
  * stores running hashes of the batches. The .log file is not created if this writer writes only

@@ -201,6 +201,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
         .buffer_time_ns = node->cache_enabled ? (uint64_t)node->max_buffer_time_ms * NS_PER_MS : 0,
         .wal_file_bytes = (uint64_t)config->shard.wal_file_bytes,
         .wal_files_max = (uint32_t)config->shard.wal_files_max,
+        .bypass_bytes = (uint64_t)config->shard.wal_bypass_bytes,
         .segment_handles_max = segment_handles_max(server, shards),
         .scrub_bytes_per_s = scrub_bytes > shards ? scrub_bytes / shards : scrub_bytes,
         .compaction_bytes_per_s = ((uint64_t)node->compaction_bytes_per_s + shards - 1) / shards,

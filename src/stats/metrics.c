@@ -119,6 +119,8 @@ static const struct metric shard_table[] = {
     {"wal_flush_total", "flushes", BOTH(wal.flush_count), "WAL flushes (write and fsync)."},
     {"wal_flush_bytes_total", "flush_bytes", BOTH(wal.flush_bytes),
      "Bytes written by WAL flushes."},
+    {"wal_bypassed_bytes_total", "bypassed_bytes", BOTH(wal.bypassed_bytes),
+     "Bytes of large batches that were written straight to their segments instead of the WAL."},
     {"wal_fsync_duration_seconds", "flush_us", BOTH(wal.flush_ns),
      "Duration of one WAL write and fsync."},
     {"wal_segment_rotations_total", "wal_files_started", BOTH(wal.roll_count),

@@ -53,6 +53,7 @@ struct stats_wal {
     uint64_t append_bytes;
     uint64_t flush_count; /* Number of WAL flushes, each one write and one fsync. */
     uint64_t flush_bytes;
+    uint64_t bypassed_bytes;
     uint64_t roll_count;        /* WAL files started. */
     uint64_t active_bytes;      /* Size of the active WAL file. */
     uint64_t waiting_ns;        /* How long pending appends have waited. */

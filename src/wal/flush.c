@@ -211,6 +211,8 @@ static void flush_place(struct wal *wal, struct wal_flush *flush)
     flush->used = WAL_FLUSH_HEADER_BYTES;
     flush->entry_count = wal->repeat_count;
     flush->state_count = 0;
+    flush->bypass_count = 0;
+    flush->bypass_bytes = 0;
     flush->needs_durable = false;
     flush->is_due = false;
     flush->deadline_ns = IO_TIME_NEVER;
@@ -287,7 +289,8 @@ static bool gathering_has_space(const struct wal *wal, uint64_t bytes, enum wal_
     uint64_t left = space_left(wal, flush->file, flush->header.position, class);
     uint64_t space = flush->capacity < left ? flush->capacity : left;
     bool is_full = class == WAL_CLASS_STATE && flush->state_count == WAL_STATE_ENTRIES_MAX;
-    return flush->used + bytes <= space && !is_full;
+    return flush->used + flush->bypass_bytes + bytes <= space && !is_full &&
+           flush->bypass_count < WAL_BYPASS_WRITES_MAX;
 }
 
 enum pyr_err wal_flush_begin(struct wal *wal,
@@ -372,8 +375,9 @@ enum pyr_err wal_flush_append(struct wal *wal,
 {
     uint64_t bytes = wal_entry_bytes(entry);
     bool is_repeated = wal_kind_is_state(entry->kind);
-    if (!gathering_has_space(wal, bytes, class)) {
-        enum pyr_err err = gathering_open(wal, bytes, class, reterr);
+    uint64_t space = bytes + entry->blocks.data.count;
+    if (!gathering_has_space(wal, space, class)) {
+        enum pyr_err err = gathering_open(wal, space, class, reterr);
         if (err != PYR_OK) {
             return err;
         }
@@ -386,6 +390,9 @@ enum pyr_err wal_flush_append(struct wal *wal,
     }
     flush->used += (uint32_t)bytes;
     flush->entry_count++;
+    if (entry->blocks.file) {
+        wal_bypass_start(wal, flush, &entry->blocks);
+    }
     wal->entries_end = flush->header.position + flush->used;
     *ret_position = wal->entries_end;
     wal->counters.entries++;
@@ -554,7 +561,7 @@ void wal_flush_submit(struct wal *wal)
             wal_flush_close(wal);
         }
         struct wal_flush *flush = wal->queue_first;
-        if (!flush) {
+        if (!flush || (flush->bypass_running > 0 && !MUTANT(bypass_not_awaited))) { /* WAL-10 */
             break;
         }
         ASSERT(flush->state == WAL_FLUSH_STATE_QUEUED);

@@ -235,8 +235,8 @@ static uint8_t *put_reference(uint8_t *data, const struct wal_segment_ref *segme
     put_le64(data, (uint64_t)segment->segment_base);
     put_le64(data + 8, (uint64_t)segment->position);
     put_le32(data + 16, segment->count);
-    put_le32(data + 20, segment->crc);
-    put_le64(data + 24, 0);
+    put_le32(data + 20, 0);
+    put_le64(data + 24, (uint64_t)segment->offset_end);
     return data + WAL_SEGMENT_REF_BYTES;
 }
 
@@ -311,7 +311,7 @@ static void get_reference(struct wal_entry *entry)
         .segment_base = (int64_t)get_le64(data),
         .position = (int64_t)get_le64(data + 8),
         .count = get_le32(data + 16),
-        .crc = get_le32(data + 20),
+        .offset_end = (int64_t)get_le64(data + 24),
     };
     entry->parts[0].data += WAL_SEGMENT_REF_BYTES;
     entry->parts[0].count -= WAL_SEGMENT_REF_BYTES;

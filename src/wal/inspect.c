@@ -18,6 +18,8 @@ struct wal_inspect {
     bool is_run_readable;
     uint64_t run_highest; /* The highest run number (count of WAL starts) in any header so far. */
     struct wal_replay replay;
+    uint64_t rejected_sequence; /* See wal_inspect_reject(); 0 if there is none. */
+    struct pyr_error rejection;
     bool is_ended;
     bool is_rest_begun;
     struct wal_inspect_end end;
@@ -228,15 +230,23 @@ static void record_end(struct wal_inspect *inspect, enum pyr_err err, const stru
     }
 }
 
+void wal_inspect_reject(struct wal_inspect *inspect, uint64_t sequence, const char *reason)
+{
+    inspect->rejected_sequence = sequence;
+    (void)err_set(&inspect->rejection, PYR_ERR_CORRUPT, "%s", reason);
+}
+
 enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
                                const struct wal_flush_header **ret_header,
                                struct pyr_error *reterr)
 {
     ASSERT(inspect->files.is_read_only);
 
-    struct pyr_error error = {0};
+    struct pyr_error error = inspect->rejection;
     *ret_header = NULL;
-    enum pyr_err err = wal_replay_flush(&inspect->replay, ret_header, &error);
+    enum pyr_err err = inspect->replay.link.sequence + 1 == inspect->rejected_sequence
+                           ? PYR_ERR_CORRUPT
+                           : wal_replay_flush(&inspect->replay, ret_header, &error);
     if (err != PYR_OK && reterr) {
         *reterr = error;
     }

@@ -102,6 +102,10 @@ MUST_CHECK enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
                                           const struct wal_flush_header **ret_header,
                                           struct pyr_error *reterr);
 
+/** Make wal_inspect_flush() report the flush with @sequence as corrupt, for @reason. The caller
+ * uses this if data that the flush refers to is damaged. */
+void wal_inspect_reject(struct wal_inspect *inspect, uint64_t sequence, const char *reason);
+
 /** Read the next intact entry of the current WAL flush (one group-commit write), or return false if
  * there is none. Its payload is valid until the next WAL flush is read. */
 bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *ret_entry);

@@ -57,6 +57,11 @@ struct wal_flush {
     uint64_t deadline_ns; /* Submit by this time. */
     uint64_t start_ns;    /* Submission time, if latency is measured. */
     struct io_transfer transfer;
+    /* Writes of the blocks that the flush's indirect entries refer to; see bypass.c. */
+    struct io_transfer bypass[WAL_BYPASS_WRITES_MAX];
+    uint32_t bypass_count;
+    uint32_t bypass_running;
+    uint32_t bypass_bytes; /* The blocks take this much of the end of `data`. */
 };
 
 /* A copy of a WAL entry that records a log's truncation, reset or new epoch (Raft's currentTerm).
@@ -166,6 +171,7 @@ struct wal {
     /* The WAL position just past the last write that is closed to new entries. */
     uint64_t tail_end;
     uint32_t in_flight;
+    uint32_t bypass_running; /* The sum over all flushes. */
     /* True if the most recently closed WAL write has no new entries. It may hold repeated ones. */
     bool is_last_empty;
     /* Copies of the entries that change a log's state, such as truncations. The next WAL write
@@ -259,6 +265,11 @@ void wal_flush_submit(struct wal *wal);
 
 /** Fail the WAL because the operation @what on @file returned the errno value @error. */
 void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *what, int error);
+
+/* -- bypass.c -- */
+
+/** Copy @blocks into the buffer of @flush, which must have space, and start writing them. */
+void wal_bypass_start(struct wal *wal, struct wal_flush *flush, const struct wal_blocks *blocks);
 
 /* -- sync.c -- */
 

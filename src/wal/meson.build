@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 wal_lib = static_library('wal',
+  'bypass.c',
   'checkpoint.c',
   'files.c',
   'flush.c',

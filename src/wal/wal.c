@@ -265,6 +265,7 @@ enum pyr_err wal_append(struct wal *wal,
                         struct pyr_error *reterr)
 {
     ASSERT(entry->kind != WAL_ENTRY_CHECKPOINT);
+    ASSERT(!entry->blocks.file || need.kind == WAL_NEED_DURABLE_NOW);
 
     enum pyr_err err = append_check(wal, entry, reterr);
     if (err != PYR_OK) {
@@ -284,7 +285,7 @@ enum pyr_err wal_append(struct wal *wal,
         need.kind = WAL_NEED_DURABLE_NOW;
     }
     need_apply(wal->gathering, need);
-    if (wal->gathering->used >= wal->options.flush_bytes_target) {
+    if (wal->gathering->used + wal->gathering->bypass_bytes >= wal->options.flush_bytes_target) {
         wal_flush_close(wal);
         wal_flush_submit(wal);
     }
@@ -372,6 +373,11 @@ uint64_t wal_entry_bytes_max(const struct wal *wal)
     return wal->options.entry_bytes_max;
 }
 
+bool wal_can_bypass(const struct wal *wal, uint64_t bytes)
+{
+    return wal->files.is_direct && bytes + WAL_SEGMENT_REF_BYTES <= wal->options.entry_bytes_max;
+}
+
 const char *wal_describe(const struct wal *wal)
 {
     return wal->files.is_direct ? "direct, aligned, durable writes"
@@ -400,8 +406,8 @@ void wal_stop(struct wal *wal)
 
 bool wal_is_stopped(const struct wal *wal)
 {
-    bool is_drained = wal->in_flight == 0 && !wal->sync.is_running && !wal->is_preparing &&
-                      wal->checkpoint.state != WAL_CHECKPOINT_WRITING;
+    bool is_drained = wal->in_flight == 0 && wal->bypass_running == 0 && !wal->sync.is_running &&
+                      !wal->is_preparing && wal->checkpoint.state != WAL_CHECKPOINT_WRITING;
     return wal->state == WAL_STATE_CLOSED || (wal->state == WAL_STATE_FAILED && is_drained);
 }
 

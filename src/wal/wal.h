@@ -59,6 +59,7 @@
  *   WAL-9  Replay returns a gapless prefix of the appended entries. It never discards an entry that
  *          is recorded as durable, either by the checkpoint or by the durable_upto field in the
  *          header of a flush (a group-commit write to the WAL).
+ *   WAL-10  A flush is submitted only after the blocks that its entries refer to are durable.
  *
  * Threads: the loop's owner makes every call. Memory: allocated in wal_open(), except for a
  * checkpoint's copy of its body. Reference: docs/internals/wal.md, docs/reference/formats/wal.md.
@@ -73,6 +74,7 @@
 #include "base/log_id.h"
 
 struct io;
+struct io_file;
 struct io_loop;
 struct wal;
 
@@ -89,7 +91,7 @@ enum wal_state {
 /* Types of WAL entry. The values are part of the file format. */
 enum wal_entry_kind {
     WAL_ENTRY_APPEND = 1,          /* The bytes of a batch. */
-    WAL_ENTRY_APPEND_INDIRECT = 2, /* A reference to a batch stored in a segment. */
+    WAL_ENTRY_APPEND_INDIRECT = 2, /* Batches whose whole blocks are in a segment. */
     WAL_ENTRY_TRUNCATE = 3,        /* Truncates the log at `offset`. */
     WAL_ENTRY_PROMISE = 4,         /* The replica rejects leaders with an epoch below `epoch`. */
     /* Records that a checkpoint was written. The WAL appends this entry itself. */
@@ -109,12 +111,20 @@ static inline bool wal_kind_is_state(enum wal_entry_kind kind)
     return kind == WAL_ENTRY_TRUNCATE || kind == WAL_ENTRY_PROMISE || kind == WAL_ENTRY_RESTART;
 }
 
-/* The location of a batch that was written to a segment file instead of into its WAL entry. */
+/* The location of the batches of an indirect entry. Their whole disk blocks are in a segment file,
+ * and the bytes before and after those blocks are the entry's payload. */
 struct wal_segment_ref {
     int64_t segment_base; /* The segment's first offset, which names its file. */
-    int64_t position;     /* Byte position of the batch in the segment file. */
-    uint32_t count;       /* Length in bytes. */
-    uint32_t crc;         /* CRC32C of the referenced segment bytes, computed by the caller. */
+    int64_t position;     /* Byte position of the first batch in the segment file. */
+    uint32_t count;       /* Length in bytes, including the payload. */
+    int64_t offset_end;   /* The offset after the last batch. */
+};
+
+/* Whole blocks to write durably before the entry that refers to them. */
+struct wal_blocks {
+    struct io_file *file; /* Opened for direct I/O. The WAL closes it if the append succeeds. */
+    struct bytes data;    /* Borrowed. */
+    int64_t position;
 };
 
 /* An entry to append. Fields that its kind does not use are zero. */
@@ -134,6 +144,7 @@ struct wal_entry {
      * its own checksum. */
     uint32_t checked_bytes;
     struct wal_segment_ref segment; /* Indirect appends only. */
+    struct wal_blocks blocks;       /* Indirect appends only; not filled in by replay. */
 };
 
 /** Return the commit_lag field for an entry at @offset: one plus its distance from the high
@@ -253,8 +264,9 @@ struct wal_counters {
     uint64_t entries;
     uint64_t flushes;
     uint64_t flushes_empty;
-    uint64_t bytes_entries; /* Entries with their headers. */
-    uint64_t bytes_written; /* Total size of all WAL writes, including headers and padding. */
+    uint64_t bytes_entries;  /* Entries with their headers. */
+    uint64_t bytes_written;  /* Total size of all WAL writes, including headers and padding. */
+    uint64_t bytes_bypassed; /* Written to segments for indirect entries. */
     uint64_t syncs;
     uint64_t waits_spare;  /* Appends refused because no preallocated file was ready. */
     uint64_t waits_gather; /* Appends refused because all write buffers were in use. */
@@ -366,6 +378,9 @@ void wal_counters(const struct wal *wal, struct wal_counters *ret_counters);
 
 /** Return the largest payload that an entry may have. */
 uint64_t wal_entry_bytes_max(const struct wal *wal);
+
+/** Return whether an indirect entry may refer to @bytes of batches. */
+bool wal_can_bypass(const struct wal *wal, uint64_t bytes);
 
 /** Return a description of the write mode, for logs. The caller must not free it. */
 const char *wal_describe(const struct wal *wal);

@@ -273,6 +273,18 @@ def has_more_files(cluster):
     return lambda: append(cluster, 8 * KIB) and any(len(list(shard.glob("*.wal"))) > most for shard in node.data.glob("wal/*"))
 
 
+@key("storage.wal.bypass_bytes", 8 * KIB, beside={"storage.shards": 1})
+def bypasses_the_wal(cluster):
+    node = begin(cluster)
+
+    def has_bypassed():
+        append(cluster, 48, 8)
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.http.number, timeout=SECONDS_MAX)) as connection:
+            connection.request("GET", "/metrics")
+            return re.search(rb"(?m)^\w*wal_bypassed_bytes_total\S* [1-9]", connection.getresponse().read()) is not None
+    return has_bypassed
+
+
 @key("storage.wal.file_bytes", 2 * MIB)
 def has_larger_files(cluster):
     node = begin(cluster)  # WAL files start small and reach their full size under load.

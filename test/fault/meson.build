@@ -16,6 +16,10 @@ test('crash_log', executable('test_crash_log',
   'test_crash_log.c',
   dependencies: [shard_case_dep, cli_dep]), protocol: 'tap', suite: 'fault', timeout: 600)
 
+test('bypass', executable('test_bypass',
+  'test_bypass.c',
+  dependencies: [shard_case_dep, cli_dep]), protocol: 'tap', suite: 'fault', timeout: 600)
+
 test('replica', executable('test_replica',
   'replica_case.c',
   'test_replica.c',

@@ -173,6 +173,7 @@ static enum pyr_err open_shards(struct shard_fixture *fixture)
         .buffer_time_ns = fixture->buffer_time_ns > 0 ? fixture->buffer_time_ns : BUFFER_NS,
         .wal_file_bytes = 64 * UINT64_C(1024),
         .wal_files_max = fixture->wal_files_max > 0 ? fixture->wal_files_max : WAL_FILES,
+        .bypass_bytes = fixture->bypass_bytes,
         .direct_batch_bytes = 600, /* Exercises both buffered and direct segment writes. */
         .direct_buffer_bytes = 2 * BLOCK_BYTES,
         .scrub_bytes_per_s = fixture->scrub_bytes_per_s,
@@ -260,6 +261,25 @@ void shard_case_crash(struct shard_fixture *fixture)
 
 /* -- Workload -- */
 
+size_t shard_case_build(const struct shard_fixture *fixture,
+                        size_t index,
+                        int64_t offset,
+                        size_t count,
+                        struct bytes_mut space)
+{
+    uint8_t key;
+    uint8_t value[VALUE_BYTES_MAX];
+    struct builder builder;
+    builder_init(&builder, space);
+    for (size_t at = 0; at < count; at++) {
+        uint64_t number = (uint64_t)offset + at;
+        struct record record = record_make(fixture, index, number, fixture->salt, &key, value);
+        assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+    }
+    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    return builder_seal(&builder, &stamp).count;
+}
+
 /* Build a batch of the next @count records of log @index in @space, and append it. */
 static enum pyr_err append_batch(struct shard_fixture *fixture,
                                  size_t index,
@@ -267,17 +287,7 @@ static enum pyr_err append_batch(struct shard_fixture *fixture,
                                  struct bytes_mut space)
 {
     struct partition *log = fixture->logs[index];
-    uint8_t key;
-    uint8_t value[VALUE_BYTES_MAX];
-    struct builder builder;
-    builder_init(&builder, space);
-    for (size_t at = 0; at < count; at++) {
-        uint64_t number = (uint64_t)log->offset_end + at;
-        struct record record = record_make(fixture, index, number, fixture->salt, &key, value);
-        assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
-    }
-    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
-    size_t bytes = builder_seal(&builder, &stamp).count;
+    size_t bytes = shard_case_build(fixture, index, log->offset_end, count, space);
     int64_t offset = 0;
     enum pyr_err err = partition_append(log, bytes, 0, &offset, &fixture->error);
     if (err != PYR_OK) {

@@ -44,6 +44,7 @@ struct shard_fixture {
     uint64_t cache_bytes_max; /* 0 selects 256 KiB. */
     uint64_t buffer_time_ns;  /* 0 selects 5 ms. */
     uint32_t wal_files_max;   /* 0 selects 4. */
+    uint64_t bypass_bytes;    /* See struct shard_options. Off by default. */
     bool is_small;            /* Use small records and segments, for exhaustive corruption tests. */
     uint32_t mask;            /* Bitmask of the logs to open. */
     uint64_t salt;            /* Mixed into the records that this run appends. */
@@ -76,6 +77,13 @@ void shard_case_end(struct shard_fixture *fixture);
 
 /** Simulate a crash: free the fixture without writing anything more. */
 void shard_case_crash(struct shard_fixture *fixture);
+
+/** Build a batch of the @count records of log @index from @offset on in @space. Return its size. */
+size_t shard_case_build(const struct shard_fixture *fixture,
+                        size_t index,
+                        int64_t offset,
+                        size_t count,
+                        struct bytes_mut space);
 
 /** Append a batch of @count records to log @index, waiting while the queues are full. */
 MUST_CHECK enum pyr_err shard_case_append(struct shard_fixture *fixture,

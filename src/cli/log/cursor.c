@@ -240,7 +240,7 @@ static bool wal_next(struct cursor *cursor, struct cursor_batch *ret_batch)
         is_read = batch_decode(cursor, cursor->file.data, batch->position % wal->info.file_bytes,
                                ret_batch);
     } else {
-        struct bytes data = {log->checkpoint_batches.data, log->checkpoint_batches.count};
+        struct bytes data = {log->copied_batches.data, log->copied_batches.count};
         is_read = batch_decode(cursor, data, batch->position, ret_batch);
         ret_batch->path = wal->dir;
     }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/log/datadir.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -33,7 +34,7 @@ static void log_free(struct offline_log *log)
 {
     free(log->epochs);
     free(log->batches);
-    free(log->checkpoint_batches.data);
+    free(log->copied_batches.data);
 }
 
 static struct offline_log *log_add(struct offline *offline, const struct offline_log *log)
@@ -258,7 +259,7 @@ static enum pyr_err apply_flush(struct offline *offline,
         struct offline_log *log = offline_log_find(offline, NULL, &entry.entry.log);
         if (log && !log->is_deleted && !entry.is_repeat) { /* DEL-1 */
             log->shard = index;
-            err = offline_log_apply(log, &entry, reterr);
+            err = offline_log_apply(offline, log, header->sequence, &entry, reterr);
         }
     }
     return err;
@@ -278,6 +279,7 @@ static enum pyr_err read_shard_wal(struct offline *offline,
     if (err != PYR_OK) {
         return err;
     }
+    wal_inspect_reject(wal->inspect, wal->missing.sequence, wal->missing.reason);
     wal_inspect_info(wal->inspect, &wal->info);
     if (wal->info.shard != index ||
         memcmp(wal->info.storage_id, offline->dir.storage_id, WAL_STORAGE_ID_BYTES) != 0) {
@@ -311,20 +313,58 @@ static int log_compare(const void *left, const void *right)
     return strcmp(one->name, two->name);
 }
 
+/* Close the WALs and forget the logs. */
+static void offline_clear(struct offline *offline)
+{
+    for (uint32_t index = 0; index < offline->wal_count; index++) {
+        wal_inspect_close(offline->wals[index].inspect);
+        offline->wals[index] = (struct offline_wal){.missing = offline->wals[index].missing};
+    }
+    for (size_t index = 0; index < offline->log_count; index++) {
+        log_free(&offline->logs[index]);
+    }
+    offline->log_count = 0;
+    offline->quarantined = 0;
+}
+
+/* Record in each WAL its first flush that refers to a missing batch. Returns whether any does. */
+static bool find_missing_batches(struct offline *offline)
+{
+    bool is_found = false;
+    for (size_t index = 0; index < offline->log_count; index++) {
+        const struct offline_log *log = &offline->logs[index];
+        struct offline_missing *missing = &offline->wals[log->shard].missing;
+        if (log->missing_sequence != 0 &&
+            (missing->sequence == 0 || log->missing_sequence < missing->sequence)) {
+            is_found = true;
+            missing->sequence = log->missing_sequence;
+            (void)snprintf(missing->reason, sizeof missing->reason,
+                           "'%s/%s/%020" PRId64 ".log': the batch at offset %" PRId64
+                           " is damaged, and the WAL holds only a reference to it",
+                           offline->dir.path, log->name, log->missing_segment,
+                           offline_record_offset(log, log->offset_end));
+        }
+    }
+    return is_found;
+}
+
+/* A missing batch that bypassed the WAL counts as damage in the flush that refers to it. Whether a
+ * later entry truncates the batch is known only at the end, so the WALs are then read again. */
 static enum pyr_err offline_read(struct offline *offline, struct pyr_error *reterr)
 {
-    enum pyr_err err = scan_log_dirs(offline, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
     offline->wals = calloc(offline->dir.shards, sizeof *offline->wals);
     if (!offline->wals) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening the WALs");
     }
     offline->wal_count = offline->dir.is_new ? 0 : offline->dir.shards;
-    for (uint32_t index = 0; index < offline->wal_count && err == PYR_OK; index++) {
-        err = read_shard_wal(offline, index, reterr);
-    }
+    enum pyr_err err = PYR_OK;
+    do {
+        offline_clear(offline);
+        err = scan_log_dirs(offline, reterr);
+        for (uint32_t index = 0; index < offline->wal_count && err == PYR_OK; index++) {
+            err = read_shard_wal(offline, index, reterr);
+        }
+    } while (err == PYR_OK && find_missing_batches(offline));
     if (err == PYR_OK && offline->log_count > 0) {
         qsort(offline->logs, offline->log_count, sizeof *offline->logs, log_compare);
     }
@@ -384,12 +424,7 @@ enum pyr_err offline_open_batches(const char *path,
 
 void offline_close(struct offline *offline)
 {
-    for (uint32_t index = 0; index < offline->wal_count; index++) {
-        wal_inspect_close(offline->wals[index].inspect);
-    }
-    for (size_t index = 0; index < offline->log_count; index++) {
-        log_free(&offline->logs[index]);
-    }
+    offline_clear(offline);
     free(offline->wals);
     free(offline->logs);
     if (offline->dir.io) {

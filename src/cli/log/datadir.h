@@ -17,6 +17,7 @@
 
 #include "partition/datadir/checkpoint_format.h"
 #include "partition/datadir/datadir.h"
+#include "partition/log/bypass.h"
 #include "record/batch.h"
 #include "wal/inspect.h"
 
@@ -25,8 +26,14 @@
 struct offline_batch {
     int64_t offset;
     int64_t offset_end;
-    uint64_t position; /* Byte position in the WAL, or in the log's checkpoint_batches. */
+    uint64_t position; /* Byte position in the WAL, or in the log's copied_batches. */
     bool is_in_wal;
+};
+
+/* A batch that bypassed the WAL and cannot be read from its segment. */
+struct offline_missing {
+    uint64_t sequence; /* The WAL flush that refers to the batch; 0 if nothing is missing. */
+    char reason[PYR_ERROR_MESSAGE_MAX];
 };
 
 /* One log in the data directory. */
@@ -56,6 +63,9 @@ struct offline_log {
     /* The checkpoint covers this log's WAL entries up to this sequence number. */
     uint64_t entry_checkpointed;
     bool has_gap; /* Some of the log's WAL entries are missing. */
+    /* Unless 0, the WAL flush that refers to a missing batch at `offset_end`, and its segment. */
+    uint64_t missing_sequence;
+    int64_t missing_segment;
     bool is_replicated;
     /* For a replicated log, lists the batches after the checkpoint that either start a leader epoch
      * or are internal (non-user) entries. Each element's internal_count is the number of internal
@@ -66,13 +76,13 @@ struct offline_log {
     bool has_digest;
     uint64_t digest; /* Running digest at offset_segments. */
 
-    /* If true, replay fills `batches` and `checkpoint_batches`; otherwise they stay empty. */
+    /* If true, replay fills `batches` and `copied_batches`; otherwise they stay empty. */
     bool keeps_batches;
     struct offline_batch *batches; /* In offset order. */
     size_t batch_count;
     size_t batch_capacity;
-    /* A copy of the batches that the checkpoint stores for this log. */
-    struct bytes_mut checkpoint_batches;
+    /* A copy of this log's batches that are in the checkpoint or bypassed the WAL. */
+    struct bytes_mut copied_batches;
 };
 
 /* The result of reading one shard's WAL. */
@@ -81,6 +91,7 @@ struct offline_wal {
     struct wal_inspect_info info;
     struct wal_inspect_end end;
     char dir[PATH_BYTES_MAX];
+    struct offline_missing missing;
     uint64_t flushes;
     uint64_t entries;
     bool was_clean; /* The last WAL write marks a clean shutdown. */
@@ -150,9 +161,19 @@ MUST_CHECK enum pyr_err offline_log_init(struct offline_log *log,
  * synced segments (@log->offset_segments). */
 int64_t offline_record_offset(const struct offline_log *log, int64_t offset);
 
-/** Apply the next WAL @entry to @log. Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err offline_log_apply(struct offline_log *log,
-                                          const struct wal_inspect_entry *entry,
+/** Call bypass_read() for the indirect @entry of @log. */
+MUST_CHECK enum pyr_err offline_bypass_read(const struct offline *offline,
+                                            const struct offline_log *log,
+                                            const struct wal_entry *entry,
+                                            int64_t offset,
+                                            struct bypass_read *ret_read,
+                                            struct pyr_error *reterr);
+
+/** Apply the next WAL @entry, from the flush with @sequence, to @log. Damage is not an error. */
+MUST_CHECK enum pyr_err offline_log_apply(const struct offline *offline,
+                                          struct offline_log *log,
+                                          uint64_t sequence,
+                                          const struct wal_inspect_entry *view,
                                           struct pyr_error *reterr);
 
 #endif /* LOG_DATADIR_H */

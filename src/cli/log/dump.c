@@ -229,6 +229,25 @@ static const char *entry_kind_name(enum wal_entry_kind kind)
     return "unknown";
 }
 
+/* Print the records of the indirect entry @view of @log, if they are still in the segment. */
+static enum pyr_err indirect_dump(struct dump *dump,
+                                  const struct offline_log *log,
+                                  const struct wal_inspect_entry *view,
+                                  struct pyr_error *reterr)
+{
+    struct bypass_read read;
+    struct batch_header header;
+    enum pyr_err err = offline_bypass_read(dump->offline, log, &view->entry, 0, &read, reterr);
+    for (struct bytes rest = read.batches;
+         err == PYR_OK && batch_header_read(rest, &header, NULL) == PYR_OK;
+         rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes}) {
+        err = dump_batch(dump, log->name, "", (int64_t)view->position,
+                         (struct bytes){rest.data, header.bytes}, reterr);
+    }
+    io_free(dump->offline->io, read.memory);
+    return err;
+}
+
 /* Print the entry @view with the label @kind. */
 static enum pyr_err entry_dump(struct dump *dump,
                                const struct wal_inspect_entry *view,
@@ -246,6 +265,9 @@ static enum pyr_err entry_dump(struct dump *dump,
         return PYR_OK;
     }
     ASSERT(entry->parts[1].count == 0);
+    if (dump->options->shows_records && log && entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
+        return indirect_dump(dump, log, view, reterr);
+    }
     bool is_append = entry->kind == WAL_ENTRY_APPEND;
     if (dump->options->shows_records && (!is_append || view->is_repeat)) {
         return PYR_OK;

@@ -75,6 +75,12 @@ static void loss_count(struct loss *loss, const struct wal_inspect_entry *view)
         loss->truncates++;
         loss->offset_end = entry->offset < loss->offset_end ? entry->offset : loss->offset_end;
     }
+    if (entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
+        int64_t end = entry->segment.offset_end;
+        loss->batches++;
+        loss->records += (uint64_t)end - (uint64_t)entry->offset;
+        loss->offset_end = end > loss->offset_end ? end : loss->offset_end;
+    }
     if (entry->kind == WAL_ENTRY_APPEND &&
         batch_header_read(entry->parts[0], &header, NULL) == PYR_OK) {
         loss->batches++;

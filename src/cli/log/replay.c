@@ -92,22 +92,21 @@ static enum pyr_err batch_keep(struct offline_log *log,
     return PYR_OK;
 }
 
-/* Copy the @batches that the checkpoint stores for @log, so that the caller may free them. */
-static enum pyr_err checkpoint_batches_keep(struct offline_log *log,
-                                            struct bytes batches,
-                                            struct pyr_error *reterr)
+/* Add @batches to the copied batches of @log, so that the caller may free them. */
+static enum pyr_err batches_copy(struct offline_log *log,
+                                 struct bytes batches,
+                                 struct pyr_error *reterr)
 {
-    log->batch_count = 0;
     if (!log->keeps_batches || batches.count == 0) {
         return PYR_OK;
     }
-    uint8_t *copy = realloc(log->checkpoint_batches.data, batches.count);
+    size_t bytes = log->copied_batches.count;
+    uint8_t *copy = realloc(log->copied_batches.data, bytes + batches.count);
     if (!copy) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory indexing log '%s'", log->name);
     }
-    memcpy(copy, batches.data, batches.count);
-    log->checkpoint_batches.data = copy;
-    log->checkpoint_batches.count = batches.count;
+    memcpy(copy + bytes, batches.data, batches.count);
+    log->copied_batches = (struct bytes_mut){copy, bytes + batches.count};
     return PYR_OK;
 }
 
@@ -130,6 +129,40 @@ static enum pyr_err apply_replicated_append(struct offline_log *log,
     log->epoch = header->epoch;
     batch_count(log, header);
     return epoch_add(log, header->epoch, offset, batch_is_control(header), reterr);
+}
+
+/* Apply a WAL append to an unreplicated log. */
+static void apply_append(struct offline_log *log, const struct batch_header *header)
+{
+    ASSERT(!log->is_replicated);
+
+    bool is_covered = header->base_offset < log->offset_end && header->epoch <= log->epoch;
+    if (is_covered) {
+        return;
+    }
+    log->has_gap |= header->base_offset > log->offset_end;
+    log->offset_end = batch_offset_end(header);
+    log->epoch = header->epoch;
+    batch_count(log, header);
+}
+
+/* Append the batch with @header, and remember that it is found at @place. */
+static enum pyr_err apply_batch(struct offline_log *log,
+                                const struct batch_header *header,
+                                struct offline_batch place,
+                                struct pyr_error *reterr)
+{
+    uint64_t batches_before = log->wal_batches;
+    enum pyr_err err = PYR_OK;
+    if (log->is_replicated) {
+        err = apply_replicated_append(log, header, reterr);
+    } else {
+        apply_append(log, header);
+    }
+    place.offset = header->base_offset;
+    place.offset_end = log->offset_end;
+    return err == PYR_OK && log->wal_batches > batches_before ? batch_keep(log, place, reterr)
+                                                              : err;
 }
 
 static void apply_truncate(struct offline_log *log, int64_t offset)
@@ -170,7 +203,9 @@ enum pyr_err offline_log_init(struct offline_log *log,
     log->epoch_count = 0;
     log->has_digest = true;
     log->digest = state->digest;
-    enum pyr_err err = checkpoint_batches_keep(log, state->cached, reterr);
+    log->batch_count = 0;
+    log->copied_batches.count = 0;
+    enum pyr_err err = batches_copy(log, state->cached, reterr);
     if (err == PYR_OK && log->is_replicated && log->offset_end > 0) {
         /* Start the list of leader epochs with the epoch of the last record in the segment files.
          * That record is committed, so no truncation can remove this first list entry. */
@@ -186,13 +221,8 @@ enum pyr_err offline_log_init(struct offline_log *log,
             log->has_gap = true;
             return PYR_OK;
         }
-        err = apply_replicated_append(log, &header, reterr);
-        if (err == PYR_OK && log->offset_end > header.base_offset) {
-            const struct offline_batch batch = {.offset = header.base_offset,
-                                                .offset_end = log->offset_end,
-                                                .position = state->cached.count - batches.count};
-            err = batch_keep(log, batch, reterr);
-        }
+        const struct offline_batch place = {.position = state->cached.count - batches.count};
+        err = apply_batch(log, &header, place, reterr);
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
     }
     return err;
@@ -222,21 +252,43 @@ static enum pyr_err apply_reset(struct offline_log *log,
     return epoch_add(log, log->epoch, log->offset_end - 1, internal_count, reterr);
 }
 
-/* Apply a WAL append to an unreplicated log. */
-static void apply_append(struct offline_log *log,
-                         const struct wal_entry *entry,
-                         const struct batch_header *header)
+enum pyr_err offline_bypass_read(const struct offline *offline,
+                                 const struct offline_log *log,
+                                 const struct wal_entry *entry,
+                                 int64_t offset,
+                                 struct bypass_read *ret_read,
+                                 struct pyr_error *reterr)
 {
-    ASSERT(!log->is_replicated);
+    char dir[PATH_BYTES_MAX];
+    dir_path(&offline->dir, log->name, dir);
+    return bypass_read(offline->io, dir, entry, offset, ret_read, reterr);
+}
 
-    bool is_covered = entry->offset < log->offset_end && entry->epoch <= log->epoch;
-    if (is_covered) {
-        return;
+/* Apply the batches of an @entry that bypassed the WAL, from the flush with @sequence. */
+static enum pyr_err apply_indirect(const struct offline *offline,
+                                   struct offline_log *log,
+                                   uint64_t sequence,
+                                   const struct wal_entry *entry,
+                                   struct pyr_error *reterr)
+{
+    if (entry->segment.offset_end <= log->offset_end || entry->epoch < log->epoch) {
+        return PYR_OK;
     }
-    log->has_gap |= entry->offset > log->offset_end;
-    log->offset_end = batch_offset_end(header);
-    log->epoch = entry->epoch;
-    batch_count(log, header);
+    struct bypass_read read;
+    struct offline_batch place = {.position = log->copied_batches.count};
+    enum pyr_err err = offline_bypass_read(offline, log, entry, log->offset_end, &read, reterr);
+    err = err == PYR_OK ? batches_copy(log, read.batches, reterr) : err;
+    struct batch_header header;
+    for (struct bytes rest = read.batches;
+         err == PYR_OK && batch_header_read(rest, &header, NULL) == PYR_OK;
+         rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes}) {
+        err = apply_batch(log, &header, place, reterr);
+        place.position += header.bytes;
+    }
+    log->missing_sequence = read.is_complete ? 0 : sequence;
+    log->missing_segment = entry->segment.segment_base;
+    io_free(offline->io, read.memory);
+    return err;
 }
 
 /* Advance the high watermark from @entry. */
@@ -252,10 +304,13 @@ static void apply_commit(struct offline_log *log, const struct wal_entry *entry)
     }
 }
 
-static enum pyr_err entry_apply(struct offline_log *log,
-                                const struct wal_entry *entry,
-                                struct pyr_error *reterr)
+enum pyr_err offline_log_apply(const struct offline *offline,
+                               struct offline_log *log,
+                               uint64_t sequence,
+                               const struct wal_inspect_entry *view,
+                               struct pyr_error *reterr)
 {
+    const struct wal_entry *entry = &view->entry;
     log->has_gap |= entry->number > log->entry_number + 1;
     log->entry_number = entry->number > log->entry_number ? entry->number : log->entry_number;
     if (log->is_replicated && entry->number <= log->entry_checkpointed) {
@@ -263,41 +318,31 @@ static enum pyr_err entry_apply(struct offline_log *log,
     }
     apply_commit(log, entry);
     if (entry->kind == WAL_ENTRY_TRUNCATE) {
+        log->missing_sequence = entry->offset > log->offset_end ? log->missing_sequence : 0;
         if (log->is_replicated) {
             apply_truncate(log, entry->offset);
         } else if (entry->offset < log->offset_end) {
             log->offset_end = entry->offset;
         }
+        batches_truncate(log, log->offset_end);
         return PYR_OK;
     }
     if (entry->kind == WAL_ENTRY_RESTART) {
+        log->missing_sequence = 0;
         return apply_reset(log, entry, reterr);
+    }
+    if (log->missing_sequence != 0) {
+        return PYR_OK;
+    }
+    if (entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
+        return apply_indirect(offline, log, sequence, entry, reterr);
     }
     struct batch_header header;
     if (entry->kind != WAL_ENTRY_APPEND ||
         batch_header_read(entry->parts[0], &header, NULL) != PYR_OK) {
         return PYR_OK;
     }
-    if (log->is_replicated) {
-        return apply_replicated_append(log, &header, reterr);
-    }
-    apply_append(log, entry, &header);
-    return PYR_OK;
-}
-
-enum pyr_err offline_log_apply(struct offline_log *log,
-                               const struct wal_inspect_entry *entry,
-                               struct pyr_error *reterr)
-{
-    uint64_t batches_before = log->wal_batches;
-    enum pyr_err err = entry_apply(log, &entry->entry, reterr);
-    batches_truncate(log, log->offset_end);
-    if (err == PYR_OK && log->wal_batches > batches_before) {
-        const struct offline_batch batch = {.offset = entry->entry.offset,
-                                            .offset_end = log->offset_end,
-                                            .position = entry->position + WAL_ENTRY_HEADER_BYTES,
-                                            .is_in_wal = true};
-        err = batch_keep(log, batch, reterr);
-    }
-    return err;
+    const struct offline_batch place = {.position = view->position + WAL_ENTRY_HEADER_BYTES,
+                                        .is_in_wal = true};
+    return apply_batch(log, &header, place, reterr);
 }

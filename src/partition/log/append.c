@@ -14,6 +14,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "partition/log/bypass.h"
 #include "partition/log/internal.h"
 #include "partition/state/state.h"
 #include "record/batch.h"
@@ -108,6 +109,43 @@ struct wal_need append_durability(const struct partition *partition,
     return (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
 }
 
+enum pyr_err append_to_wal(struct partition *partition,
+                           struct bytes batches,
+                           const struct batch_header *first,
+                           int64_t offset_end,
+                           uint64_t since_ns,
+                           struct pyr_error *reterr)
+{
+    struct wal_entry entry = {.kind = WAL_ENTRY_APPEND,
+                              .log = partition->id,
+                              .offset = first->base_offset,
+                              .epoch = first->epoch,
+                              .number = partition->entry_number + 1,
+                              .parts = {batches},
+                              .checked_bytes = BATCH_HEADER_BYTES,
+                              .commit_lag = append_commit_lag(partition, first->base_offset)};
+    uint64_t position = 0;
+    enum pyr_err err = bypass_is_eligible(partition, batches.count)
+                           ? bypass_append(partition, entry, offset_end, &position, reterr)
+                           : PYR_ERR_UNSUPPORTED;
+    if (err == PYR_ERR_UNSUPPORTED && first->bytes < batches.count) {
+        return err;
+    }
+    if (err == PYR_ERR_UNSUPPORTED) {
+        err = wal_append(partition->shard->wal, &entry,
+                         append_durability(partition, entry.epoch, since_ns), &position, reterr);
+    }
+    if (err != PYR_OK) {
+        partition->appends_waited += err == PYR_ERR_BUSY;
+        shard_checkpoint_on_wal_full(partition->shard, err);
+        err_wrap(reterr, "log '%s'", partition->name);
+        return err;
+    }
+    partition->entry_number++;
+    partition->position_end = position;
+    return PYR_OK;
+}
+
 enum pyr_err partition_append(struct partition *partition,
                               size_t bytes,
                               uint64_t since_ns,
@@ -132,31 +170,16 @@ enum pyr_err partition_append(struct partition *partition,
     int64_t offset = partition->offset_end;
     int64_t offset_end = offset + header.last_offset_delta + 1;
     batch_set_offset_and_epoch(batch, offset, partition->epoch);
-    struct wal_entry entry = {
-        .kind = WAL_ENTRY_APPEND,
-        .log = partition->id,
-        .offset = offset,
-        .epoch = partition->epoch,
-        .number = partition->entry_number + 1,
-        .parts = {{batch.data, BATCH_HEADER_BYTES},
-                  {batch.data + BATCH_HEADER_BYTES, bytes - BATCH_HEADER_BYTES}},
-        .checked_bytes = BATCH_HEADER_BYTES,
-        .commit_lag = append_commit_lag(partition, offset)};
-    uint64_t position = 0;
-    err = wal_append(shard->wal, &entry, append_durability(partition, entry.epoch, since_ns),
-                     &position, reterr);
+    header.base_offset = offset;
+    header.epoch = partition->epoch;
+    err = append_to_wal(partition, (struct bytes){batch.data, bytes}, &header, offset_end, since_ns,
+                        reterr);
     if (err != PYR_OK) {
-        partition->appends_waited += err == PYR_ERR_BUSY;
-        shard_checkpoint_on_wal_full(shard, err);
-        err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
-
-    partition->entry_number++;
-    partition->position_end = position;
     partition->epoch_last = partition->epoch;
     cache_commit(&shard->cache, &partition->cached, bytes, offset, offset_end);
-    shard_pending_push(shard, partition, position, offset_end);
+    shard_pending_push(shard, partition, partition->position_end, offset_end);
     if (!partition->is_replicated) {
         /* A replicated log is written to segments only after commit. */
         shard_dirty(shard, partition);
@@ -164,7 +187,6 @@ enum pyr_err partition_append(struct partition *partition,
     partition->appends++;
     partition->appends_bytes += bytes;
     if (partition->state) {
-        header.base_offset = offset;
         partition_state_append(partition->state, (struct bytes){batch.data, bytes}, &header);
     }
     partition_commit_appended(partition, offset_end);

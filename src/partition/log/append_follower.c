@@ -7,7 +7,8 @@
  * log end. Its epoch must be at least that of the previous batch, and at most the follower's
  * current epoch (PAR-8).
  *
- * Each batch gets its own WAL entry, so if space runs out, the earlier batches remain appended.
+ * Each batch gets its own WAL entry, so if space runs out, the earlier batches remain appended. As
+ * an exception, a follower that is catching up lets a run of small batches bypass the WAL together.
  *
  * Keep this in step with append.c.
  */
@@ -15,6 +16,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "partition/log/bypass.h"
 #include "partition/log/internal.h"
 #include "partition/state/clock_record.h"
 #include "partition/state/state.h"
@@ -87,72 +89,118 @@ enum pyr_err partition_check_leader_batches(const struct partition *partition,
     return PYR_OK;
 }
 
-/* Append the validated @batch to the cache and the WAL. */
-static enum pyr_err append_batch(struct partition *partition,
-                                 struct bytes batch,
-                                 const struct batch_header *header,
-                                 uint64_t since_ns,
-                                 struct pyr_error *reterr)
+/* Return the size of the leading @batches that can share a WAL entry with the @first, and store
+ * their end in *@ret_offset_end. They must be committed, because a truncation inside the run would
+ * rewrite a block that is the only copy of earlier batches. The run ends before a control batch,
+ * which may roll the segment. */
+static size_t run_bytes(const struct partition *partition,
+                        struct bytes batches,
+                        const struct batch_header *first,
+                        int64_t *ret_offset_end)
 {
-    ASSERT(header->base_offset == partition->offset_end);
-    ASSERT(header->epoch <= partition->epoch); /* PAR-8 */
-    ASSERT(header->bytes == batch.count);
+    size_t bytes = 0;
+    struct batch_header header;
+    *ret_offset_end = first->base_offset;
+    while (bytes < batches.count) {
+        struct bytes rest = {batches.data + bytes, batches.count - bytes};
+        if (batch_header_read(rest, &header, NULL) != PYR_OK || header.bytes > rest.count ||
+            header.base_offset != *ret_offset_end || header.epoch != first->epoch ||
+            batch_is_control(&header) || batch_offset_end(&header) > partition->offset_awaited ||
+            bytes + header.bytes > WAL_FLUSH_BYTES_TARGET_DEFAULT) {
+            break;
+        }
+        bytes += header.bytes;
+        *ret_offset_end = batch_offset_end(&header);
+    }
+    return bytes;
+}
+
+/* Add the batch at the start of the reserved cache space @space to the log. Returns its size. */
+static size_t commit_batch(struct partition *partition, struct bytes space)
+{
+    struct cache *cache = &partition->shard->cache;
+    struct batch_header header;
+    size_t space_bytes = 0;
+    int64_t clock_ms = 0;
+    enum pyr_err err = batch_header_read(space, &header, NULL);
+    ASSERT(err == PYR_OK);
+    if (!cache_is_reserved(&partition->cached)) {
+        const uint8_t *next =
+            cache_reserve(cache, &partition->cached, header.bytes, &space_bytes, &err);
+        ASSERT(next == space.data); /* The space was reserved for the whole run. */
+    }
+    const struct bytes batch = {space.data, header.bytes};
+    cache_commit(cache, &partition->cached, batch.count, header.base_offset,
+                 batch_offset_end(&header));
+    if (clock_read(batch, &header, &clock_ms)) {
+        clock_follow(partition, clock_ms);
+    }
+    partition->appends++;
+    partition->appends_bytes += batch.count;
+    if (partition->state) {
+        partition_state_append(partition->state, batch, &header);
+    }
+    partition_commit_appended(partition, batch_offset_end(&header));
+    return batch.count;
+}
+
+/* Append the validated @batches to the cache, with one WAL entry. See append_to_wal(). */
+static enum pyr_err append_batches(struct partition *partition,
+                                   struct bytes batches,
+                                   const struct batch_header *first,
+                                   int64_t offset_end,
+                                   uint64_t since_ns,
+                                   struct pyr_error *reterr)
+{
+    ASSERT(first->base_offset == partition->offset_end);
+    ASSERT(first->epoch <= partition->epoch); /* PAR-8 */
 
     struct shard *shard = partition->shard;
     size_t space_bytes = 0;
     enum pyr_err err =
-        uncommitted_check(partition, batch.count, UNCOMMITTED_FOLLOWER_SLACK, reterr);
+        uncommitted_check(partition, batches.count, UNCOMMITTED_FOLLOWER_SLACK, reterr);
     if (err != PYR_OK) {
         return err;
     }
     uint8_t *space =
-        cache_reserve(&shard->cache, &partition->cached, batch.count, &space_bytes, &err);
+        cache_reserve(&shard->cache, &partition->cached, batches.count, &space_bytes, &err);
     if (!space) {
         partition->appends_waited++;
         shard_flush_request(shard);
         return err_set(reterr, err, "log '%s': the write cache is full", partition->name);
     }
-    memcpy(space, batch.data, batch.count);
-    const struct wal_entry entry = {
-        .kind = WAL_ENTRY_APPEND,
-        .log = partition->id,
-        .offset = header->base_offset,
-        .epoch = header->epoch,
-        .number = partition->entry_number + 1,
-        .parts = {{space, BATCH_HEADER_BYTES},
-                  {space + BATCH_HEADER_BYTES, batch.count - BATCH_HEADER_BYTES}},
-        .checked_bytes = BATCH_HEADER_BYTES,
-        .commit_lag = append_commit_lag(partition, header->base_offset)};
-    uint64_t position = 0;
-    err = wal_append(shard->wal, &entry, append_durability(partition, header->epoch, since_ns),
-                     &position, reterr);
+    err = append_to_wal(partition, batches, first, offset_end, since_ns, reterr);
     if (err != PYR_OK) {
         partition_unreserve(partition);
-        partition->appends_waited += err == PYR_ERR_BUSY;
-        shard_checkpoint_on_wal_full(shard, err);
-        err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
-    int64_t offset_end = batch_offset_end(header);
-    int64_t clock_ms = 0;
-    partition->entry_number++;
-    partition->position_end = position;
-    partition->epoch_last = header->epoch;
-    if (header->epoch == partition->epoch) {
+    memcpy(space, batches.data, batches.count);
+    partition->epoch_last = first->epoch;
+    if (first->epoch == partition->epoch) {
         uncommitted_release_turn(partition);
     }
-    cache_commit(&shard->cache, &partition->cached, batch.count, header->base_offset, offset_end);
-    if (clock_read(batch, header, &clock_ms)) {
-        clock_follow(partition, clock_ms);
+    shard_pending_push(shard, partition, partition->position_end, offset_end);
+    for (size_t done = 0; done < batches.count;) {
+        done += commit_batch(partition, (struct bytes){space + done, batches.count - done});
     }
-    shard_pending_push(shard, partition, position, offset_end);
-    partition->appends++;
-    partition->appends_bytes += batch.count;
-    if (partition->state) {
-        partition_state_append(partition->state, batch, header);
-    }
-    partition_commit_appended(partition, offset_end);
     return PYR_OK;
+}
+
+/* Try to append a run of the leading @batches so that it bypasses the WAL. Returns its size, or 0
+ * if nothing was appended. */
+static size_t append_run(struct partition *partition, struct bytes batches, uint64_t since_ns)
+{
+    struct batch_header first;
+    int64_t offset_end = 0;
+    if (partition->offset_end >= partition->offset_awaited ||
+        check_next_batch(partition, batches, &first, NULL) != PYR_OK) {
+        return 0;
+    }
+    batches.count = run_bytes(partition, batches, &first, &offset_end);
+    bool is_appended =
+        batches.count > first.bytes && bypass_is_eligible(partition, batches.count) &&
+        append_batches(partition, batches, &first, offset_end, since_ns, NULL) == PYR_OK;
+    return is_appended ? batches.count : 0;
 }
 
 enum pyr_err partition_append_follower(struct partition *partition,
@@ -174,6 +222,7 @@ enum pyr_err partition_append_follower(struct partition *partition,
         err = err_set(reterr, PYR_ERR_DISK_FULL, "log '%s': %s", partition->name,
                       shard->disk_full_reason);
     }
+    bool tries_run = true;
     while (err == PYR_OK && *ret_bytes < batches.count) {
         struct bytes rest = {batches.data + *ret_bytes, batches.count - *ret_bytes};
         struct batch_header header;
@@ -182,10 +231,18 @@ enum pyr_err partition_append_follower(struct partition *partition,
             return err_set(reterr, PYR_ERR_BUSY, "%d appends are waiting for the WAL; retry",
                            SHARD_PENDING_MAX);
         }
+        size_t run = tries_run ? append_run(partition, rest, since_ns) : 0;
+        tries_run = run > 0;
+        if (run > 0) {
+            *ret_bytes += run;
+            continue;
+        }
         err = check_next_batch(partition, rest, &header, reterr);
         if (err == PYR_OK) {
             struct bytes batch = {rest.data, header.bytes};
-            err = append_batch(partition, batch, &header, since_ns, reterr);
+            err = append_batches(partition, batch, &header, batch_offset_end(&header), since_ns,
+                                 reterr);
+            tries_run = batch_is_control(&header);
         }
         *ret_bytes += err == PYR_OK ? header.bytes : 0;
     }

@@ -53,6 +53,16 @@ struct wal_need append_durability(const struct partition *partition,
                                   int32_t epoch,
                                   uint64_t since_ns);
 
+/** Add one WAL entry for @batches, which arrived at @since_ns (0 means now), start with the header
+ * @first and end at @offset_end. Several batches can share an entry only if they bypass the WAL;
+ * otherwise the result is PYR_ERR_UNSUPPORTED. Other errors are those of wal_append(). */
+MUST_CHECK enum pyr_err append_to_wal(struct partition *partition,
+                                      struct bytes batches,
+                                      const struct batch_header *first,
+                                      int64_t offset_end,
+                                      uint64_t since_ns,
+                                      struct pyr_error *reterr);
+
 /** Append a WAL entry that records a truncation or a promise to reject older leader epochs, and add
  * it to the shard's queue of entries that are not yet durable. @offset_end is the log end after the
  * entry. On PYR_ERR_BUSY, PYR_ERR_DISK_FULL or PYR_ERR_FAILED nothing has changed. */

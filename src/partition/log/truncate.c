@@ -18,8 +18,10 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "partition/log/bypass.h"
 #include "partition/log/internal.h"
 #include "partition/state/state.h"
+#include "segment/bypass.h"
 
 /* Return the epoch of the log's last batch, from the cache or else the segments. */
 static int32_t epoch_before_end(const struct partition *partition)
@@ -167,6 +169,9 @@ enum pyr_err partition_truncate(struct partition *partition,
         pending_clip(partition, offset);
     }
     truncate_cache(partition, offset);
+    if (segment_bypass_truncate(partition->segments, bypass_position(partition))) {
+        partition->bypass_pending = shard->position_end;
+    }
     lost_tail_on_truncate(partition, offset);
     if (partition->state) {
         partition_state_truncate(partition->state, offset);

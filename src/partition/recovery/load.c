@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "io/full_io.h"
 #include "partition/cleanup/internal.h"
 #include "partition/log/internal.h"
@@ -111,6 +112,7 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .is_reset = is_restarted,
         .has_end_digest = state->offset_end > 0 && !partition->lost_tail,
         .may_repair = state->is_replicated,
+        .keeps_tail = shard->is_recovering && !MUTANT(bypass_cut_at_startup),
         .quarantines_tail = partition->lost_tail != NULL,
         .digest = state->digest,
         .epoch = state->epoch_last,

@@ -18,6 +18,9 @@
  * removes only cached batches. A WAL entry that emptied the log and restarted it at a later offset
  * is applied again (partition/log/reset.c).
  *
+ * Batches that bypassed the WAL are read from past the recovery point (partition/log/bypass.h), so
+ * the active segment's file is shortened only after step 2.
+ *
  * Step 3 quarantines directories with data that neither the checkpoint nor the WAL mentions
  * (FLD-3).
  *
@@ -34,11 +37,13 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "partition/cleanup/trash.h"
+#include "partition/log/bypass.h"
 #include "partition/log/internal.h"
 #include "partition/recovery/load.h"
 #include "partition/replica/internal.h"
 #include "partition/state/clock_record.h"
 #include "record/batch.h"
+#include "segment/bypass.h"
 
 /* -- The cache -- */
 
@@ -292,6 +297,7 @@ static enum pyr_err recover_truncate(struct partition *partition,
     if (partition->is_replicated) {
         lost_tail_on_truncate(partition, offset);
     }
+    partition->is_bypass_missing &= offset > partition->offset_end;
     if (offset >= partition->offset_end) {
         return PYR_OK;
     }
@@ -301,6 +307,8 @@ static enum pyr_err recover_truncate(struct partition *partition,
          * offset. */
         bool is_below = offset < partition->offset_committed;
         truncate_cache(partition, is_below ? partition->offset_committed : offset);
+        (void)segment_bypass_truncate(partition->segments, bypass_position(partition));
+        segment_bypass_settle(partition->segments);
         return PYR_OK;
     }
     enum pyr_err err = flush_now(shard, partition, reterr);
@@ -366,7 +374,7 @@ static enum pyr_err recover_append(struct partition *partition,
     }
     bool is_past = partition->is_replicated &&
                    (entry->offset < partition->offset_end || entry->epoch < partition->epoch_last);
-    if (is_past) {
+    if (is_past || partition->is_bypass_missing) {
         return PYR_OK;
     }
     if (entry->offset > partition->offset_end && partition->lost_tail) {
@@ -390,6 +398,54 @@ static enum pyr_err recover_append(struct partition *partition,
     }
     partition->epoch_replayed = entry->epoch;
     return recover_cache(partition, entry, reterr);
+}
+
+/* Replay the batches of an @entry that bypassed the WAL. They are missing if a later entry
+ * truncates them and other batches have taken their place, so that is an error only at the end of
+ * replay. */
+static enum pyr_err recover_indirect(struct partition *partition,
+                                     const struct wal_entry *entry,
+                                     struct shard_report *report,
+                                     struct pyr_error *reterr)
+{
+    const struct wal_segment_ref *ref = &entry->segment;
+    if (partition->lost_tail && entry->offset < ref->offset_end) {
+        lost_tail_on_append(partition, entry->epoch, entry->offset, ref->offset_end);
+    }
+    if (partition->lost_tail || partition->is_bypass_missing ||
+        ref->offset_end <= partition->offset_end || entry->epoch < partition->epoch_last) {
+        return PYR_OK;
+    }
+    char dir[PATH_BYTES_MAX];
+    struct bypass_read read;
+    dir_path(partition->shard->dir, partition->name, dir);
+    enum pyr_err err =
+        bypass_read(partition->shard->io, dir, entry, partition->offset_end, &read, reterr);
+    bool is_in_place = ref->segment_base == segment_log_end(partition->segments).segment &&
+                       read.position == bypass_position(partition);
+    if (err == PYR_OK && segment_bypass_reserve(partition->segments) != PYR_OK) {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': out of memory while replaying the WAL",
+                      partition->name);
+    }
+    if (err == PYR_OK && is_in_place) {
+        segment_bypass_add(partition->segments, ref->position,
+                           (size_t)(read.position - ref->position) + read.batches.count);
+    }
+    for (struct bytes rest = read.batches; err == PYR_OK && is_in_place && rest.count > 0;) {
+        struct batch_header header;
+        err = batch_header_read(rest, &header, reterr);
+        ASSERT(err == PYR_OK); /* bypass_read() has validated the batch. */
+        const struct wal_entry batch = {.offset = header.base_offset,
+                                        .epoch = header.epoch,
+                                        .parts = {{rest.data, header.bytes}}};
+        report->batches++;
+        report->records += (uint64_t)header.record_count;
+        err = recover_append(partition, &batch, reterr);
+        rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
+    }
+    partition->is_bypass_missing = !read.is_complete || !is_in_place;
+    io_free(partition->shard->io, read.memory);
+    return err;
 }
 
 /* Advance the commit offset of a replicated log to the value recorded in @entry. */
@@ -446,6 +502,7 @@ static enum pyr_err recover_entry(struct shard *shard,
         return PYR_OK;
     }
     if (entry->entry.kind == WAL_ENTRY_RESTART) {
+        partition->is_bypass_missing = false;
         return reset_replay(partition, &entry->entry, reterr);
     }
     recover_commit(partition, &entry->entry);
@@ -457,9 +514,7 @@ static enum pyr_err recover_entry(struct shard *shard,
     case WAL_ENTRY_TRUNCATE:
         return recover_truncate(partition, entry->entry.offset, reterr);
     case WAL_ENTRY_APPEND_INDIRECT:
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "this version does not support WAL entries that refer to a batch stored in "
-                       "a segment");
+        return recover_indirect(partition, &entry->entry, report, reterr);
     case WAL_ENTRY_COMMIT: /* recover_commit() has already applied the entry's commit offset. */
         peer_acks_store(partition, entry->entry.parts[0]);
         break;
@@ -484,6 +539,26 @@ void recovery_add_cache_headroom(struct shard *shard)
     if (shard->cache.bytes_max > bytes_max) {
         shard->cache.bytes_max = shard->cache.bytes + bytes_max;
     }
+}
+
+/* Check that no batch that bypassed the WAL is missing, and only then shorten the segment files. */
+static enum pyr_err recover_segment_ends(struct shard *shard, struct pyr_error *reterr)
+{
+    for (const struct partition *at = shard->partitions; at; at = at->next) {
+        if (at->is_bypass_missing) {
+            return err_set(reterr, PYR_ERR_CORRUPT,
+                           "'%s/%s/%020" PRId64 ".log': the batch at byte %" PRId64
+                           " is damaged, and the WAL holds only a reference to it; run 'pyralog "
+                           "log repair'",
+                           shard->dir->path, at->name, segment_log_end(at->segments).segment,
+                           bypass_position(at));
+        }
+    }
+    enum pyr_err err = PYR_OK;
+    for (struct partition *at = shard->partitions; at && err == PYR_OK; at = at->next) {
+        err = segment_log_trim(at->segments, reterr);
+    }
+    return err;
 }
 
 static enum pyr_err recover_wal(struct shard *shard,
@@ -534,6 +609,7 @@ enum pyr_err recovery_run(struct shard *shard,
 {
     ASSERT(shard->partition_count == 0);
 
+    shard->is_recovering = true;
     enum pyr_err err = deleted_find(shard, report, reterr);
     if (err == PYR_OK) {
         err = recover_checkpoint(shard, report, reterr);
@@ -545,7 +621,11 @@ enum pyr_err recovery_run(struct shard *shard,
         err = recover_wal(shard, report, reterr);
     }
     if (err == PYR_OK) {
+        err = recover_segment_ends(shard, reterr);
+    }
+    if (err == PYR_OK) {
         err = orphans_quarantine_rest(shard, report, reterr);
     }
+    shard->is_recovering = false;
     return err;
 }

@@ -29,15 +29,17 @@ void shard_checkpoint_request(struct shard *shard)
     shard->is_checkpoint_requested = true;
 }
 
-/* Return whether a checkpoint was requested or the WAL is more than half full. */
+/* Return whether a checkpoint was requested or the WAL is more than half full. Bytes that bypassed
+ * the WAL count too, because recovery reads them. */
 static bool checkpoint_is_due(const struct shard *shard)
 {
-    if (shard->is_checkpoint_requested) {
+    if (shard->is_checkpoint_requested || shard->bypass_missed_bytes >= BYPASS_CHECKPOINT_BYTES) {
         return true;
     }
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
-    return 2 * usage.files_used > usage.files_max && usage.files_used > 1;
+    uint64_t files = usage.files_used + shard->bypassed_bytes / usage.file_bytes;
+    return 2 * files > usage.files_max && files > 1;
 }
 
 static void checkpoint_start(struct shard *shard)
@@ -45,6 +47,8 @@ static void checkpoint_start(struct shard *shard)
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
 
     shard->is_checkpoint_requested = false;
+    shard->bypassed_bytes = 0;
+    shard->bypass_missed_bytes = 0;
     /* The checkpoint can cover the whole WAL: anything after the shard's last append was written by
      * the WAL for its own use and changes no log. */
     struct wal_usage usage;
@@ -278,6 +282,7 @@ enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut *ret_bo
         checkpoint_entry_fill(partition, &state);
         partition->start_written = state.offset_start;
         partition->recovery_segment_written = state.segment_base;
+        partition->recovery_offset_written = state.offset_end;
         partition->purge_written = state.purged_to;
         partition->is_previous_end_written = partition->is_previous_end_unsaved;
         partition->relaxed_ack.is_written = partition->relaxed_ack.is_wanted;
@@ -322,6 +327,7 @@ static void retention_checkpoint_done(struct shard *shard)
 {
     for (struct partition *at = shard->partitions; at; at = at->next) {
         at->recovery_segment_durable = at->recovery_segment_written;
+        at->recovery_offset_durable = at->recovery_offset_written;
         at->purge_durable = at->purge_written;
         at->is_previous_end_unsaved = at->is_previous_end_unsaved && !at->is_previous_end_written;
         at->relaxed_ack.is_saved = at->relaxed_ack.is_written;

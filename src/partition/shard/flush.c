@@ -16,6 +16,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "base/time_units.h"
 #include "partition/shard/internal.h"
 #include "partition/state/clock_record.h"
@@ -144,13 +145,23 @@ static size_t batches_within(struct bytes span, size_t bytes_max)
     return bytes;
 }
 
+/* Return the offset up to which @partition can be written to its segments right now (PAR-13). */
+static int64_t write_end(const struct partition *partition)
+{
+    int64_t end = flush_end(partition);
+    if (partition->bypass_pending != 0 && !MUTANT(bypass_flushed_early)) {
+        end = partition->offset_durable < end ? partition->offset_durable : end;
+    }
+    return end > partition->offset_written ? end : partition->offset_written;
+}
+
 /* Return the batches of @chunk that are ready to be written to a segment. */
 static struct bytes span_of(const struct partition *partition, const struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
     ASSERT(chunk->log == &partition->cached);
 
-    int64_t end = flush_end(partition);
+    int64_t end = write_end(partition);
     size_t bytes_end = chunk->bytes_used;
     if (chunk->offset_end > end) {
         /* Only the first unflushed chunk can be partly flushed. */
@@ -300,7 +311,7 @@ static bool plan_write(struct partition *partition, struct work *work)
 
 bool flush_plan_append(struct partition *partition, struct work *work)
 {
-    if (partition->works[WORK_APPEND] || partition->offset_written == flush_end(partition)) {
+    if (partition->works[WORK_APPEND] || partition->offset_written == write_end(partition)) {
         return false;
     }
     parts_acquire(partition, &work->parts);
@@ -601,7 +612,8 @@ static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
     struct partition *partition = shard->dirty_first;
     while (partition) {
         bool is_due = flush_is_due(shard, partition, now_ns);
-        if (is_due && !partition->works[WORK_APPEND]) {
+        if (is_due && !partition->works[WORK_APPEND] &&
+            partition->offset_written < write_end(partition)) {
             return partition;
         }
         if (!is_due && !partition->is_large) {

@@ -145,6 +145,10 @@ struct shard {
     uint64_t checkpoint_retry_ns;
     bool is_checkpoint_requested;
     uint64_t checkpoints;
+    /* Since the last checkpoint began: the bytes that bypassed the WAL, and those that would have
+     * if there had been a checkpoint (PAR-12). */
+    uint64_t bypassed_bytes;
+    uint64_t bypass_missed_bytes;
 
     struct shard_cleaner cleaner;
     struct shard_scrub scrub;
@@ -191,6 +195,7 @@ struct shard {
     uint64_t slept_ns;
     uint64_t woke_ns; /* When a suspend was last detected, or 0. */
 
+    bool is_recovering;
     bool is_stopping;
     struct pyr_error failure; /* Why the shard failed; the code is PYR_OK while it is healthy. */
     char describe[192];

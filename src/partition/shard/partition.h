@@ -160,6 +160,12 @@ struct partition {
     uint64_t entry_checkpointed;
     uint64_t position_end; /* WAL position after this log's last append since startup. */
 
+    /* WAL position after the last entry that bypassed the WAL or truncated such batches, while that
+     * entry is not durable; otherwise 0 (PAR-13). */
+    uint64_t bypass_pending;
+    /* During recovery: the batch at `offset_end` bypassed the WAL and cannot be read. */
+    bool is_bypass_missing;
+
     /* The log periodically stores the current time, and retention measures age by these stored
      * times (log/clock.c). This is the newest one. */
     int64_t clock_ms;
@@ -195,6 +201,10 @@ struct partition {
     /* Base offset of the segment in which crash recovery would start, according to the newest
      * durable checkpoint. */
     int64_t recovery_segment_durable;
+    /* The recovery point in the newest checkpoint, and in the newest durable one. Both are 0 until
+     * the first checkpoint since the log was opened. */
+    int64_t recovery_offset_written;
+    int64_t recovery_offset_durable;
     uint64_t compaction_due_ns;   /* When the log began to wait for a compaction, or 0. */
     int64_t compaction_failed_ms; /* When a compaction last failed, by clock_now_ms(), or 0. */
     /* Bytes of the running compaction already charged to the compaction rate limit. */

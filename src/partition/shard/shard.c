@@ -13,6 +13,7 @@
 #include "base/histogram.h"
 #include "partition/shard/internal.h"
 #include "record/batch.h"
+#include "segment/bypass.h"
 
 /* -- The queue of unsynced WAL entries -- */
 
@@ -72,6 +73,10 @@ void pending_pop_durable(struct shard *shard)
             row->partition->last_sync =
                 (struct partition_sync){start_ns - row->since_ns, now_ns - start_ns, now_ns};
         }
+        if (row->position == row->partition->bypass_pending) {
+            row->partition->bypass_pending = 0;
+            segment_bypass_settle(row->partition->segments);
+        }
         row->partition->pending_count--;
         row->partition->epoch_durable = row->promised_epoch;
         partition_commit_durable(row->partition, row->offset_end);
@@ -95,6 +100,7 @@ void shard_count(const struct shard *shard, struct shard_counters *ret_counters)
         .append_bytes = counters.bytes_entries,
         .flushes = counters.flushes,
         .flush_bytes = counters.bytes_written,
+        .bypassed_bytes = counters.bytes_bypassed,
         .wal_files = counters.files_created + counters.files_recycled,
         .wal_bytes = counters.bytes_active,
         .cache_bytes = shard->cache.bytes,

@@ -35,6 +35,7 @@ struct shard_options {
     uint64_t wal_file_bytes;  /* 0: the default. */
     uint32_t wal_files_max;   /* 0: the default. */
     uint32_t wal_depth;       /* WAL writes in flight; 0: the default. */
+    uint64_t bypass_bytes;    /* Batches of this size bypass the WAL (log/bypass.h); 0: none do. */
     /* A segment write whose first batch is at least this large uses direct I/O. Here and in the
      * next field, 0 selects the default. */
     uint32_t direct_batch_bytes;
@@ -69,6 +70,7 @@ struct shard_counters {
     uint64_t append_bytes;
     uint64_t flushes; /* WAL writes. */
     uint64_t flush_bytes;
+    uint64_t bypassed_bytes;
     uint64_t wal_files; /* WAL files started. */
     uint64_t wal_bytes; /* Bytes in the active WAL file. */
     uint64_t cache_bytes;

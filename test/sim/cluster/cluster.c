@@ -179,6 +179,7 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
                                                      .buffer_time_ns = NS_PER_S,
                                                      .wal_file_bytes = cache_bytes / 16,
                                                      .wal_files_max = 16,
+                                                     .bypass_bytes = BLOCK_BYTES,
                                                      .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
                                                      .scrub_interval_ns = scrub_ns,
                                                      .delete_grace_ns = node->node.delete_grace_ns},

@@ -102,12 +102,16 @@ static void records_draw(struct fuzz_options *options)
     }
     options->writers = 2 + (uint32_t)prng_below(&prng, WRITERS_MAX - 1);
     options->write_think_ns = (40 + prng_below(&prng, 200)) * NS_PER_MS;
-    options->value_bytes = (uint32_t)prng_between(&prng, VALUE_BYTES_MAX / 4, VALUE_BYTES_MAX);
+    options->value_bytes = (uint32_t)prng_between(&prng, VALUE_BYTES_USUAL / 4, VALUE_BYTES_USUAL);
     options->segment_bytes = (4 + prng_below(&prng, 5)) * KIB;
     options->tombstone_ms = is_chosen(&prng, 7) ? 200 + prng_below(&prng, 3000) : 0;
     if (options->metadata_segment_bytes == 0) { /* Let topics live longer. */
         options->think_ns = (1000 + prng_below(&prng, 4000)) * NS_PER_MS;
         options->metadata_segment_bytes = options->segment_bytes;
+    }
+    if (is_chosen(&prng, 2)) { /* Batches are large enough to bypass the WAL. */
+        options->value_bytes = VALUE_BYTES_MAX;
+        options->segment_bytes *= 64;
     }
 }
 

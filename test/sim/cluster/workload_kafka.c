@@ -55,7 +55,7 @@ static void send_batch(struct kafka_writer *writer)
         stream->sent += 1 + (uint32_t)below(writer, BATCH_RECORDS_MAX);
         writer->batch_ends[writer->batch_count++] = stream->sent;
     }
-    uint8_t memory[(BATCH_RECORDS_MAX + 1) * VALUE_BYTES_MAX];
+    static uint8_t memory[(BATCH_RECORDS_MAX + 1) * VALUE_BYTES_MAX];
     uint32_t first = index > 0 ? writer->batch_ends[index - 1] : stream->acknowledged;
     struct kafka_produce_request_partition partition = {
         stream->partition, records_batch(writer->fuzz, stream, first, writer->batch_ends[index],

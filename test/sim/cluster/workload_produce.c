@@ -104,7 +104,7 @@ static void writer_send(struct fuzz *fuzz, struct fuzz_writer *writer)
     struct fuzz_stream *stream = writer->stream;
     struct wire_topic_name name = {{(const uint8_t *)writer->name, strlen(writer->name)}};
     struct wire_message request = {.shard = stream ? stream->key : 0};
-    uint8_t memory[(BATCH_RECORDS_MAX + 1) * VALUE_BYTES_MAX];
+    static uint8_t memory[(BATCH_RECORDS_MAX + 1) * VALUE_BYTES_MAX];
     switch (writer->task) {
     case WRITER_LOOKUP:
         request.kind = WIRE_METADATA;

@@ -223,6 +223,19 @@ static void policy_draw(uint64_t seed, struct world_options *options)
     }
 }
 
+/* One seed in ten has batches that are large enough to bypass the WAL. */
+static void large_batches_draw(uint64_t seed, struct world_options *options)
+{
+    struct prng prng = prng_of(seed, 13);
+    if (is_chosen(&prng, 1) && options->sync_ns == 0) {
+        options->records_max = 4;
+        options->value_bytes_max = 4096;
+        options->cache_bytes = 256 * KIB;
+        options->segment_bytes *= 16;
+        options->retention_bytes *= 16;
+    }
+}
+
 void world_options_draw(uint64_t seed, struct world_options *ret_options)
 {
     struct prng prng = prng_of(seed, 0);
@@ -239,6 +252,7 @@ void world_options_draw(uint64_t seed, struct world_options *ret_options)
     mishaps_draw(seed, ret_options);
     expiry_draw(seed, ret_options);
     policy_draw(seed, ret_options);
+    large_batches_draw(seed, ret_options);
 }
 
 const char *world_fault_name(enum world_fault fault)

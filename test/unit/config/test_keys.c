@@ -85,6 +85,8 @@ static const struct expected_key expected_keys[] = {
     {"storage.wal.file_bytes", AT(shard.wal_file_bytes), "\"64MiB\"", "64KiB", "1GiB", GIB, "61440",
      "1077936128"},
     {"storage.wal.files_max", AT(shard.wal_files_max), "16", "2", "1024", 1024, "1", "1025"},
+    {"storage.wal.bypass_bytes", AT(shard.wal_bypass_bytes), "\"64KiB\"", "0", "16MiB", 16 << 20,
+     "8191", "16777217"},
     {"storage.compaction.bytes_per_s", AT(node.compaction_bytes_per_s), "\"0B\"", "0", "1TiB",
      INT64_C(1) << 40, "1023", "1099511627777"},
     {"storage.scrub.bytes_per_s", AT(node.scrub_bytes_per_s), "\"4MiB\"", "0", "1TiB",

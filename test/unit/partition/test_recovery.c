@@ -193,20 +193,20 @@ TEST(recovery, refuses_entries_of_a_log_whose_directory_is_missing)
     sim_disk_destroy(disk);
 }
 
-/* Skipping an unsupported entry would leave a gap. */
-TEST(recovery, refuses_an_indirect_append)
+TEST(recovery, refuses_a_reference_to_nothing)
 {
     struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
     CHECK_INT(open_store(&life, disk, 0), PYR_OK);
     append_each(&life, 1);
     struct wal_entry entry = entry_above(life.logs[0], WAL_ENTRY_APPEND_INDIRECT, 1);
+    entry.segment.offset_end = entry.offset + 1;
     write_entry_and_crash(&life, &entry);
 
     enum pyr_err err = open_store(&life, disk, 0);
 
-    CHECK_INT(err, PYR_ERR_UNSUPPORTED);
-    CHECK(strstr(life.error.message, "refer to a batch stored in a segment") != NULL);
+    CHECK_INT(err, PYR_ERR_CORRUPT);
+    CHECK(strstr(life.error.message, "the WAL holds only a reference") != NULL);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }

@@ -324,7 +324,7 @@ TEST(flush, carries_a_reference_to_segment_bytes)
         .kind = WAL_ENTRY_APPEND_INDIRECT,
         .offset = 77,
         .parts[0] = bytes_of_text("tail"),
-        .segment = {.segment_base = 70, .position = 4096, .count = 123456, .crc = 0xdeadbeef},
+        .segment = {.segment_base = 70, .position = 4096, .count = 123456, .offset_end = 99},
     };
     uint64_t position = 0;
     CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, &c.error), PYR_OK);
@@ -340,7 +340,7 @@ TEST(flush, carries_a_reference_to_segment_bytes)
     CHECK_INT(got->entry.segment.segment_base, 70);
     CHECK_INT(got->entry.segment.position, 4096);
     CHECK_INT(got->entry.segment.count, 123456);
-    CHECK_INT(got->entry.segment.crc, 0xdeadbeef);
+    CHECK_INT(got->entry.segment.offset_end, 99);
     CHECK_INT(got->entry.parts[0].count, 4);
     CHECK_BYTES(got->entry.parts[0].data, "tail", 4);
     wal_destroy(wal);

@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "partition/log/bypass.h"
+
+#include <errno.h>
+
+#include "base/mutant.h"
+#include "io/full_io.h"
+#include "partition/log/internal.h"
+#include "segment/bypass.h"
+
+/* -- Appending -- */
+
+bool bypass_is_eligible(const struct partition *partition, size_t bytes)
+{
+    const struct shard *shard = partition->shard;
+    uint64_t bytes_min = shard->options.bypass_bytes;
+    return bytes_min > 0 && bytes >= bytes_min &&
+           partition->options.policy == PARTITION_POLICY_ALWAYS && partition->options.is_cached &&
+           wal_can_bypass(shard->wal, bytes);
+}
+
+int64_t bypass_position(const struct partition *partition)
+{
+    return segment_log_end(partition->segments).bytes + (int64_t)partition->cached.bytes_unwritten;
+}
+
+/* Return whether a durable checkpoint has its recovery point in the active segment (PAR-12). If
+ * not, bring the next checkpoint forward, unless the segment is nearly full. */
+static bool has_recovery_point(struct partition *partition, size_t bytes)
+{
+    if (partition->recovery_offset_durable > segment_log_end(partition->segments).segment ||
+        MUTANT(bypass_without_checkpoint)) {
+        return true;
+    }
+    if (segment_bypass_space(partition->segments) >= 4 * BYPASS_CHECKPOINT_BYTES &&
+        partition->shard->checkpoint_state == SHARD_CHECKPOINT_IDLE) {
+        partition->shard->bypass_missed_bytes += bytes;
+    }
+    return false;
+}
+
+enum pyr_err bypass_append(struct partition *partition,
+                           struct wal_entry entry,
+                           int64_t offset_end,
+                           uint64_t *ret_position,
+                           struct pyr_error *reterr)
+{
+    const struct bytes batches = entry.parts[0];
+    const struct bypass_run run = {.position = bypass_position(partition),
+                                   .bytes = batches.count,
+                                   .offset_end = offset_end,
+                                   .clock_ms = partition->clock_ms};
+    size_t head = segment_bypass_head(run.position);
+    size_t blocks = segment_bypass_blocks(run.position, run.bytes);
+    if (blocks == 0 || !has_recovery_point(partition, run.bytes)) {
+        return PYR_ERR_UNSUPPORTED;
+    }
+    struct io_file *file = segment_bypass_open(partition->segments, &run);
+    if (!file) {
+        return PYR_ERR_UNSUPPORTED;
+    }
+    entry.kind = WAL_ENTRY_APPEND_INDIRECT;
+    entry.segment = (struct wal_segment_ref){segment_log_end(partition->segments).segment,
+                                             run.position, (uint32_t)run.bytes, offset_end};
+    entry.blocks =
+        (struct wal_blocks){file, {batches.data + head, blocks}, run.position + (int64_t)head};
+    entry.parts[0] = (struct bytes){batches.data, head};
+    entry.parts[1] = (struct bytes){batches.data + head + blocks, run.bytes - head - blocks};
+    struct shard *shard = partition->shard;
+    enum pyr_err err = wal_append(shard->wal, &entry, (struct wal_need){WAL_NEED_DURABLE_NOW, 0},
+                                  ret_position, reterr);
+    if (err != PYR_OK) {
+        io_close(shard->io, file);
+        return err;
+    }
+    segment_bypass_add(partition->segments, run.position, run.bytes);
+    partition->bypass_pending = *ret_position;
+    shard->bypassed_bytes += blocks;
+    return PYR_OK;
+}
+
+/* -- Reading back -- */
+
+/* Assemble the batches of @entry in @data. Blocks that are missing from the file stay zero. */
+static enum pyr_err assemble(struct io *io,
+                             const char *dir,
+                             const struct wal_entry *entry,
+                             uint8_t *data,
+                             struct pyr_error *reterr)
+{
+    const struct wal_segment_ref *ref = &entry->segment;
+    size_t head = segment_bypass_head(ref->position);
+    size_t blocks = segment_bypass_blocks(ref->position, ref->count);
+    memcpy(data, entry->parts[0].data, head);
+    memcpy(data + head + blocks, entry->parts[0].data + head, ref->count - head - blocks);
+
+    char path[PATH_BYTES_MAX] = "";
+    struct io_file *file = NULL;
+    size_t count = 0;
+    int number = segment_path(path, dir, ref->segment_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)
+                     ? io_open(io, path, IO_OPEN_READ, &file)
+                     : ENAMETOOLONG;
+    if (number == 0) {
+        number = io_read_whole(io, file, (struct bytes_mut){data + head, blocks},
+                               ref->position + (int64_t)head, &count);
+        io_close(io, file);
+    }
+    return number == 0 || number == ENOENT ? PYR_OK
+                                           : err_set_errno(reterr, number, "read '%s'", path);
+}
+
+static bool is_well_formed(const struct wal_entry *entry)
+{
+    const struct wal_segment_ref *ref = &entry->segment;
+    if (ref->segment_base < 0 || ref->position < 0 || ref->count > BATCH_BYTES_MAX ||
+        ref->position > SEGMENT_BYTES_MAX - ref->count) {
+        return false;
+    }
+    size_t blocks = segment_bypass_blocks(ref->position, ref->count);
+    return blocks > 0 && entry->parts[0].count == ref->count - blocks;
+}
+
+enum pyr_err bypass_read(struct io *io,
+                         const char *dir,
+                         const struct wal_entry *entry,
+                         int64_t offset,
+                         struct bypass_read *ret_read,
+                         struct pyr_error *reterr)
+{
+    const struct wal_segment_ref *ref = &entry->segment;
+    *ret_read = (struct bypass_read){.position = ref->position};
+    if (!is_well_formed(entry)) {
+        return PYR_OK;
+    }
+    uint8_t *data = io_alloc(io, ref->count, 1);
+    if (!data) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to read a batch of '%s'", dir);
+    }
+    ret_read->memory = data;
+    enum pyr_err err = assemble(io, dir, entry, data, reterr);
+    size_t first = 0;
+    size_t end = 0;
+    int64_t next = entry->offset;
+    while (err == PYR_OK && end < ref->count) {
+        /* A batch's checksum covers neither its offset nor its epoch. */
+        struct bytes rest = {data + end, ref->count - end};
+        struct batch_header header;
+        if (batch_header_read(rest, &header, NULL) != PYR_OK || header.bytes > rest.count ||
+            header.base_offset != next || header.epoch != entry->epoch) {
+            break;
+        }
+        if (next >= offset && !MUTANT(bypass_unverified) &&
+            batch_verify((struct bytes){rest.data, header.bytes}, &header, NULL) != PYR_OK) {
+            break;
+        }
+        end += header.bytes;
+        first = next < offset ? end : first;
+        next = batch_offset_end(&header);
+    }
+    ret_read->batches = (struct bytes){data + first, end - first};
+    ret_read->position += (int64_t)first;
+    ret_read->is_complete = end == ref->count;
+    return err;
+}

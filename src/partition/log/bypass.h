@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * WAL bypass: large batches are written once, to their segment, instead of twice.
+ *
+ * The position that a batch will have in the active segment is known when it is appended. Its whole
+ * disk blocks are written there at once, and its WAL entry holds only a reference to them and the
+ * partial blocks at either end:
+ *
+ *   segment   | earlier batches |    |########|########|########|   |
+ *   WAL entry         reference  head                            tail
+ *
+ * Everything else treats the batch as one that is in the WAL. It stays in the cache until it is
+ * committed and flushed, and the blocks lie beyond the segment's end until then. Recovery reads
+ * them back while it replays the entry. A follower that is catching up does the same with a run of
+ * small batches. See docs/internals/decisions/0049-large-batches-bypass-the-wal.md.
+ *
+ * Invariants:
+ *   PAR-12  Batches bypass the WAL only in the segment that holds the durable recovery point,
+ *           because recovery deletes all later segments.
+ *   PAR-13  While a bypass or its truncation is not durable, only durable batches are flushed.
+ */
+#ifndef LOG_BYPASS_H
+#define LOG_BYPASS_H
+
+#include "wal/wal.h"
+
+struct partition;
+
+/** Add the batches of the append @entry, which end at @offset_end and follow the log end in the
+ * cache, to the WAL so that they bypass it. @entry has them in one piece, in parts[0]. Returns
+ * PYR_ERR_UNSUPPORTED if they must be appended as usual; other errors are those of wal_append(). */
+MUST_CHECK enum pyr_err bypass_append(struct partition *partition,
+                                      struct wal_entry entry,
+                                      int64_t offset_end,
+                                      uint64_t *ret_position,
+                                      struct pyr_error *reterr);
+
+/** Return whether @bytes of batches are worth a call of bypass_append(). */
+bool bypass_is_eligible(const struct partition *partition, size_t bytes);
+
+/** Return the position in the active segment at which the next appended batch will be. */
+int64_t bypass_position(const struct partition *partition);
+
+/* The batches of an indirect WAL entry. */
+struct bypass_read {
+    uint8_t *memory;      /* The caller frees it with io_free(). */
+    struct bytes batches; /* The intact ones, up to the first that is damaged or overwritten. */
+    int64_t position;     /* Where `batches` start in the segment. */
+    bool is_complete;     /* No batch is missing. */
+};
+
+/** Read the batches of the indirect @entry that start at or after @offset, from the log directory
+ * @dir. Missing batches are not an error, because a later entry may truncate them. Blocks. */
+MUST_CHECK enum pyr_err bypass_read(struct io *io,
+                                    const char *dir,
+                                    const struct wal_entry *entry,
+                                    int64_t offset,
+                                    struct bypass_read *ret_read,
+                                    struct pyr_error *reterr);
+
+#endif /* LOG_BYPASS_H */

@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Writes the blocks that an indirect entry refers to, before the flush that holds the entry.
+ *
+ * The blocks are copied to the far end of the flush's buffer, so they share its memory limit and
+ * its lifetime. Their write starts at once, and the flush is not submitted until it has completed
+ * (WAL-10).
+ */
+#include "base/assert.h"
+#include "base/mutant.h"
+#include "wal/internal.h"
+
+static void blocks_complete(struct io_transfer *transfer)
+{
+    struct wal_flush *flush = transfer->ctx;
+    struct wal *wal = flush->wal;
+    ASSERT(flush->bypass_running > 0);
+
+    flush->bypass_running--;
+    wal->bypass_running--;
+    io_close(wal->io, transfer->file);
+    if (transfer->error != 0) {
+        struct pyr_error reason = {0};
+        (void)err_set_errno(&reason, transfer->error,
+                            "write a batch directly to its segment, for the WAL in '%s'", wal->dir);
+        reason.code = PYR_ERR_IO;
+        wal_fail(wal, &reason);
+    }
+    wal_poll(wal);
+}
+
+void wal_bypass_start(struct wal *wal, struct wal_flush *flush, const struct wal_blocks *blocks)
+{
+    ASSERT(blocks->data.count % BLOCK_BYTES == 0 && blocks->position % BLOCK_BYTES == 0);
+    ASSERT(flush->used + flush->bypass_bytes + blocks->data.count <= flush->capacity);
+    ASSERT(flush->bypass_count < WAL_BYPASS_WRITES_MAX);
+
+    flush->bypass_bytes += (uint32_t)blocks->data.count;
+    struct io_transfer *transfer = &flush->bypass[flush->bypass_count++];
+    *transfer = (struct io_transfer){
+        .kind = IO_OP_WRITE,
+        .is_durable = !MUTANT(bypass_not_synced),
+        .file = blocks->file,
+        .data = flush->data + flush->capacity - flush->bypass_bytes,
+        .count = blocks->data.count,
+        .position = blocks->position,
+        .complete = blocks_complete,
+        .ctx = flush,
+    };
+    memcpy(transfer->data, blocks->data.data, blocks->data.count);
+    flush->bypass_running++;
+    wal->bypass_running++;
+    wal->counters.bytes_bypassed += blocks->data.count;
+    io_transfer_start(wal->loop, transfer);
+}

@@ -1,0 +1,372 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests batches that bypass the WAL: partition/log/bypass.c, segment/bypass.c and wal/bypass.c.
+ * The replicated log has no replica. The test plays the leader, so that it can truncate and commit
+ * at any moment.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/prng.h"
+#include "cli/log/datadir.h"
+#include "fault/shard_case.h"
+#include "lib/case.h"
+#include "partition/log/bypass.h"
+#include "partition/shard/internal.h"
+
+enum {
+    LARGE = 50, /* Records; about 15 KiB. */
+    SMALL = 3,
+    BATCHES_MAX = 1024,
+    STEPS = 160,
+    SEGMENT_BYTES = 512 << 10,
+    TICKS_MAX = 10000,
+};
+
+#define SEGMENT_PATH "/data/log-0/00000000000000000000.log"
+
+struct rig {
+    struct shard_fixture fixture;
+    struct partition *log;
+    struct partition_options options;
+    int64_t ends[BATCHES_MAX]; /* The end offsets of the batches that this run has appended. */
+    size_t count;
+    int64_t floor; /* The log must reach this offset after a crash. */
+};
+
+static enum pyr_err rig_open(struct rig *rig,
+                             struct sim_disk *disk,
+                             bool is_replicated,
+                             uint64_t seed)
+{
+    *rig = (struct rig){.options = {.policy = PARTITION_POLICY_ALWAYS,
+                                    .is_cached = true,
+                                    .is_replicated = is_replicated,
+                                    .id = {.value = {7}},
+                                    .segment_bytes = SEGMENT_BYTES}};
+    struct shard_fixture *fixture = &rig->fixture;
+    shard_case_init(fixture, disk, seed);
+    fixture->mask = 0;
+    fixture->bypass_bytes = 2 * BLOCK_BYTES;
+    fixture->cache_bytes_max = 4 * MIB;
+    fixture->wal_files_max = 16;
+    enum pyr_err err = shard_case_open(fixture);
+    while (err == PYR_OK &&
+           (err = shard_partition_open(fixture->shard, "log-0", &rig->options, &rig->log,
+                                       &fixture->error)) == PYR_ERR_BUSY) {
+        shard_case_tick(fixture);
+        err = PYR_OK;
+    }
+    fixture->logs[0] = rig->log;
+    return err;
+}
+
+/* Run the event loop once, and tell the recording what is now acknowledged. */
+static void tick(struct rig *rig)
+{
+    shard_case_tick(&rig->fixture);
+    rig->floor = rig->log->offset_durable;
+    sim_record_mark(rig->fixture.disk, (uint64_t)rig->floor);
+}
+
+/* Append @batches batches of @records each. Several arrive as committed, in one message. */
+static void append(struct rig *rig, size_t records, size_t batches)
+{
+    static uint8_t memory[128 << 10];
+    struct partition *log = rig->log;
+    struct bytes rest = {memory, 0};
+    int64_t offset = log->offset_end;
+    for (size_t index = 0; index < batches; index++, offset += (int64_t)records) {
+        struct bytes_mut space = {memory + rest.count, sizeof memory - rest.count};
+        space.count = shard_case_build(&rig->fixture, 0, offset, records, space);
+        batch_set_offset_and_epoch(space, offset, log->epoch);
+        rest.count += space.count;
+        CHECK(rig->count < BATCHES_MAX);
+        rig->ends[rig->count++] = offset + (int64_t)records;
+    }
+    log->offset_awaited = batches > 1 ? offset : 0;
+    for (int turn = 0; log->offset_end < offset; turn++) {
+        size_t taken = 0;
+        enum pyr_err err = log->is_replicated
+                               ? partition_append_follower(log, rest, 0, &taken, NULL)
+                               : shard_case_append(&rig->fixture, 0, records);
+        CHECK((err == PYR_OK || err == PYR_ERR_BUSY) && turn < TICKS_MAX);
+        rest = (struct bytes){rest.data + taken, rest.count - taken};
+        if (err != PYR_OK) {
+            tick(rig);
+        }
+    }
+}
+
+static void commit(struct rig *rig, int64_t offset)
+{
+    if (rig->log->is_replicated) {
+        CHECK_INT(partition_commit_to(rig->log, offset, NULL), PYR_OK);
+    }
+}
+
+/* Remove the last @count batches, as far as they are uncommitted, and start a new epoch. */
+static void truncate_batches(struct rig *rig, size_t count)
+{
+    while (count-- > 0 && rig->count > 1 &&
+           rig->ends[rig->count - 2] >= rig->log->offset_committed) {
+        rig->count--;
+    }
+    int64_t offset = rig->ends[rig->count - 1];
+    sim_record_mark(rig->fixture.disk, (uint64_t)(offset < rig->floor ? offset : rig->floor));
+    while (partition_promise(rig->log, rig->log->epoch + 1, NULL) == PYR_ERR_BUSY ||
+           partition_truncate(rig->log, offset, NULL) == PYR_ERR_BUSY) {
+        shard_case_tick(&rig->fixture);
+    }
+    CHECK_INT(rig->log->offset_end, offset);
+}
+
+static void save(struct rig *rig)
+{
+    commit(rig, rig->log->offset_end);
+    CHECK_INT(shard_save(rig->fixture.shard, NULL), PYR_OK);
+}
+
+static uint64_t bypassed(const struct rig *rig)
+{
+    struct wal_counters counters;
+    wal_counters(rig->fixture.shard->wal, &counters);
+    return counters.bytes_bypassed;
+}
+
+/* Open a new log, and prepare it so that the next large batch bypasses the WAL. */
+static void rig_prepare(struct rig *rig, struct sim_disk *disk, bool is_replicated)
+{
+    CHECK_INT(rig_open(rig, disk, is_replicated, 1), PYR_OK);
+    for (int round = 0; round < 2; round++) {
+        append(rig, LARGE, 1);
+        save(rig);
+    }
+}
+
+static void set_segment_bytes(struct rig *rig, uint64_t bytes)
+{
+    rig->options.segment_bytes = bytes;
+    partition_update_options(rig->log, &rig->options);
+}
+
+static void random_step(struct rig *rig, struct prng *prng)
+{
+    uint64_t choice = prng_below(prng, 100);
+    if (choice < 45) {
+        append(rig, LARGE - 20 + prng_below(prng, 40), 1);
+    } else if (choice < 55) {
+        append(rig, SMALL, 1);
+    } else if (choice < 63) {
+        append(rig, SMALL, 20);
+        commit(rig, rig->log->offset_end - (int64_t)prng_below(prng, 20) * SMALL);
+        tick(rig);
+        commit(rig, rig->log->offset_end);
+    } else if (choice < 80) {
+        commit(rig, rig->ends[rig->count - 1 - prng_below(prng, rig->count < 4 ? rig->count : 4)]);
+        shard_flush_request(rig->fixture.shard);
+    } else if (choice < 90 && rig->log->is_replicated) {
+        truncate_batches(rig, 1 + prng_below(prng, 3));
+    } else if (choice >= 90 && choice < 96) {
+        shard_checkpoint_request(rig->fixture.shard);
+    } else if (choice >= 96) {
+        set_segment_bytes(rig, choice == 99 ? SEGMENT_BYTES / 16 : SEGMENT_BYTES);
+    }
+    for (uint64_t turns = prng_below(prng, 4); turns > 0; turns--) {
+        tick(rig);
+    }
+}
+
+/* Return the end of the log according to the offline tools, or -1 if they report damage. */
+static int64_t offline_end(struct sim_disk *disk, bool repairs)
+{
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
+    struct offline offline;
+    CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, NULL), PYR_OK);
+    const struct offline_log *log = offline_log_find(&offline, "log-0", NULL);
+    int64_t end = offline.wals[0].end.is_corrupt || log->has_gap ? -1 : log->offset_end;
+    if (repairs) {
+        CHECK_INT(wal_inspect_repair(offline.wals[0].inspect, NULL), PYR_OK);
+    }
+    offline_close(&offline);
+    sim_destroy(sim);
+    return end;
+}
+
+/* Recover @image and verify it. Then flush the recovered batches into small segments, and return
+ * what a crash in the middle of that leaves. */
+static struct sim_disk *check_image(struct sim_disk *image,
+                                    bool is_replicated,
+                                    int64_t *floor,
+                                    uint64_t seed)
+{
+    static struct rig rig;
+    int64_t end = offline_end(image, false);
+    if (rig_open(&rig, image, is_replicated, seed) != PYR_OK) {
+        fail_msg("%s", rig.fixture.error.message);
+    }
+    CHECK_INT(rig.log->offset_end, end);
+    CHECK(end >= *floor);
+    *floor = end;
+    set_segment_bytes(&rig, SEGMENT_BYTES / 16);
+    commit(&rig, seed % 2 == 0 ? end : (rig.log->offset_committed + end) / 2);
+    shard_checkpoint_request(rig.fixture.shard);
+    for (uint64_t turn = 0; turn < seed % 7; turn++) {
+        shard_case_tick(&rig.fixture);
+    }
+    struct sim_disk *next = sim_disk_crash(image, SIM_CRASH_RANDOM, seed);
+    save(&rig);
+    shard_case_end(&rig.fixture);
+    CHECK_INT(rig_open(&rig, image, is_replicated, seed), PYR_OK); /* Now from the segments. */
+    CHECK_INT(rig.log->offset_committed, end);
+    CHECK(shard_case_check(&rig.fixture, 0, false));
+    shard_case_end(&rig.fixture);
+    return next;
+}
+
+/* PAR-12, PAR-13, SEG-18, WAL-10 */
+TEST(bypass, power_loss_at_any_point_loses_nothing_durable)
+{
+    static struct rig rig;
+    uint64_t images = 0;
+    for (uint64_t seed = 1; seed <= 6; seed++) {
+        struct sim_disk *disk = sim_disk_create();
+        struct prng prng = prng_of(seed, 0);
+        bool is_replicated = seed % 3 != 0;
+        rig_prepare(&rig, disk, is_replicated);
+        sim_record_start(disk);
+        tick(&rig);
+        for (int step = 0; step < STEPS; step++) {
+            random_step(&rig, &prng);
+        }
+        sim_record_stop(disk);
+        CHECK(bypassed(&rig) > 50 * KIB);
+        shard_case_crash(&rig.fixture);
+        CHECK_INT(rig.fixture.allocations_live, 0);
+        size_t events = sim_record_count(disk);
+        for (size_t event = 1; event < events;
+             event += 1 + prng_below(&prng, 1000 / case_scale(100)), images++) {
+            uint64_t mark = 0;
+            struct sim_disk *image = sim_record_image(disk, event, SIM_CRASH_RANDOM, images, &mark);
+            int64_t floor = (int64_t)mark;
+            struct sim_disk *second = check_image(image, is_replicated, &floor, images);
+            sim_disk_destroy(check_image(second, is_replicated, &floor, images));
+            sim_disk_destroy(second);
+            sim_disk_destroy(image);
+        }
+        sim_disk_destroy(disk);
+    }
+    (void)printf("# %" PRIu64 " images\n", images);
+}
+
+/* Append 20 times @batches batches of @records, and return the bytes written per 100 appended. */
+static uint64_t written_percent(bool is_replicated, size_t records, size_t batches)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare(&rig, disk, is_replicated);
+    set_segment_bytes(&rig, 8 * MIB);
+    uint64_t written = 0;
+    uint64_t appended = 0;
+    for (int round = 0; round < 30; round++) {
+        if (round == 10) { /* The WAL has grown, and the segment has space allocated. */
+            save(&rig);
+            written = sim_write_bytes(rig.fixture.sim);
+            appended = rig.log->appends_bytes;
+        }
+        append(&rig, records, batches);
+        CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+        commit(&rig, rig.log->offset_end);
+        shard_flush_request(rig.fixture.shard);
+    }
+    save(&rig);
+    written = sim_write_bytes(rig.fixture.sim) - written;
+    appended = rig.log->appends_bytes - appended;
+    shard_case_end(&rig.fixture);
+    sim_disk_destroy(disk);
+    (void)printf("# %" PRIu64 " bytes written for %" PRIu64 "\n", written, appended);
+    return 100 * written / appended;
+}
+
+TEST(bypass, large_batches_and_catching_up_are_written_once)
+{
+    CHECK(written_percent(false, 100, 1) < 170);
+    CHECK(written_percent(true, 100, 1) < 170);
+    CHECK(written_percent(true, 5, 20) < 170);
+}
+
+TEST(bypass, damaged_batch_is_refused_until_the_wal_is_repaired)
+{
+    static struct rig rig;
+    for (int is_replicated = 0; is_replicated < 2; is_replicated++) {
+        struct sim_disk *disk = sim_disk_create();
+        rig_prepare(&rig, disk, is_replicated);
+        int64_t offset = rig.log->offset_end;
+        int64_t position = bypass_position(rig.log);
+        append(&rig, LARGE, 1);
+        append(&rig, LARGE, 1);
+        CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+        shard_case_crash(&rig.fixture);
+        CHECK(sim_disk_flip(disk, SEGMENT_PATH, position + 2 * BLOCK_BYTES, 3));
+
+        for (int attempt = 0; attempt < 2; attempt++) {
+            CHECK_INT(rig_open(&rig, disk, is_replicated, 2), PYR_ERR_CORRUPT);
+            CHECK(strstr(rig.fixture.error.message, SEGMENT_PATH));
+            CHECK(strstr(rig.fixture.error.message, "pyralog log repair"));
+            shard_case_end(&rig.fixture);
+        }
+        /* A failed recovery destroys nothing. */
+        struct sim_disk *restored = sim_disk_copy(disk);
+        CHECK(sim_disk_flip(restored, SEGMENT_PATH, position + 2 * BLOCK_BYTES, 3));
+        CHECK_INT(offline_end(restored, false), offset + LARGE + LARGE);
+        sim_disk_destroy(restored);
+
+        CHECK_INT(offline_end(disk, true), -1);
+        CHECK_INT(rig_open(&rig, disk, is_replicated, 3), PYR_OK);
+        CHECK_INT(rig.log->offset_end, offset);
+        CHECK(shard_case_check(&rig.fixture, 0, false));
+        shard_case_end(&rig.fixture);
+        sim_disk_destroy(disk);
+    }
+}
+
+TEST(bypass, failed_write_is_not_acknowledged)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare(&rig, disk, false);
+    int64_t offset = rig.log->offset_end;
+    sim_fault_add(rig.fixture.sim, &(struct sim_fault){.kind = SIM_WRITE, .name = SEGMENT_PATH});
+    append(&rig, LARGE, 1);
+
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_ERR_FAILED);
+    CHECK_INT(rig.log->offset_committed, offset);
+    shard_case_end(&rig.fixture);
+    CHECK_INT(rig.fixture.allocations_live, 0);
+    CHECK_INT(offline_end(disk, false), offset);
+    sim_disk_destroy(disk);
+}
+
+/* The other replicas can commit a batch before this one has written it. */
+TEST(bypass, slow_write_delays_the_wal_and_the_flush)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare(&rig, disk, true);
+    int64_t offset = rig.log->offset_end;
+    sim_fault_add(rig.fixture.sim, &(struct sim_fault){.kind = SIM_WRITE,
+                                                       .name = SEGMENT_PATH,
+                                                       .effect = SIM_SLOW,
+                                                       .delay_ns = 100000000});
+    append(&rig, LARGE, 1);
+    commit(&rig, rig.log->offset_end);
+    for (int turn = 0; turn < 50; turn++) {
+        tick(&rig);
+    }
+    CHECK_INT(rig.log->offset_durable, offset); /* WAL-10 */
+    CHECK_INT(rig.log->offset_written, offset); /* PAR-13 */
+    save(&rig);
+    CHECK_INT(rig.log->offset_synced, offset + LARGE);
+    shard_case_end(&rig.fixture);
+    sim_disk_destroy(disk);
+}
