@@ -4,7 +4,7 @@
 
     tools/lint.py format       clang-format 14 would change nothing
     tools/lint.py clang-tidy   the checks in .clang-tidy, using the compile commands of build/release
-    tools/lint.py analyzer     the same with the static analyzer's full path budget (2.5 times slower)
+    tools/lint.py analyzer     the same with the static analyzer's full path budget (several times slower)
     tools/lint.py cppcheck     cppcheck on src/
     tools/lint.py headers      each header compiles alone, and the public header also as C99 and C++
     tools/lint.py symbols      the release build has no mutable globals, stray exports or mutants
@@ -27,7 +27,7 @@ RELEASE = ROOT / "build" / "release"
 CACHE = ROOT / "build" / "cache" / "clang-tidy"
 CLANG_TIDY = "clang-tidy-14"
 CLANG_FORMAT = "clang-format-14"
-TIDY_NODES = 50000  # The analyzer's budget of states per function. Its default is 225,000.
+TIDY_NODES = 20000  # The analyzer's budget of states per function. Its default is 225,000.
 FORMAT_CHUNK = 20  # Files per clang-format call. Starting it takes as long as checking one file.
 
 

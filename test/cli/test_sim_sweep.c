@@ -11,7 +11,7 @@
 
 enum { SEEDS = 2200 }; /* At least 2,000 of these inject enough faults to count. */
 
-/* The default suite stops here to save time. The part seeds-more of `--deep` runs the rest. */
+/* The default suite stops here to save time. The part seeds-more of `--long` runs the rest. */
 enum { SEEDS_BY_DEFAULT = 1000 };
 
 /* Each seed injects different faults. */
