@@ -302,8 +302,13 @@
  * Exceeds TRANSPORT_IDLE_MS_DEFAULT, so the peer can notice that the id's old holder is dead. */
 #define SERVER_DUPLICATE_ID_MS 8000
 
-/* Threads per node for blocking disk jobs, such as reading, writing and creating segments. */
+/* Threads per node for blocking disk jobs, such as reading, writing and creating segments: one
+ * per shard, and this many more. */
 #define SERVER_JOB_THREADS 4
+
+/* By default, the write cache has this much per core, unless that is less than CACHE_BYTES_DEFAULT
+ * or more than an eighth of the memory. */
+#define SERVER_CACHE_BYTES_PER_CORE (64 * MIB)
 
 /* Concurrent HTTP connections, and the memory of each for request headers. Bodies are counted
  * separately. */

@@ -145,7 +145,7 @@
 #define IO_WORKERS_MAX 4
 
 /* Background job threads. The work is disk-bound, so this does not scale with cores. */
-#define IO_JOB_THREADS_MAX 16
+#define IO_JOB_THREADS_MAX 64
 
 /* Maximum capacity of a mailbox. */
 #define IO_MAILBOX_MSGS_MAX (1 << 20)

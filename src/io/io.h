@@ -291,7 +291,8 @@ struct io_job {
     void (*run)(struct io_job *job);
     void (*done)(struct io_job *job);
     void *ctx;
-    bool is_bulk; /* Bulk jobs together get at most half of the pool's threads. */
+    bool is_bulk;   /* Bulk jobs together get at most half of the pool's threads. */
+    bool is_urgent; /* A request waits for this job, so it goes before others; see io/job_pool.h. */
     struct io_loop *loop;
     struct io_job *next; /* This field and the next are private to the job pool. */
     uint64_t queued_ns;

@@ -7,12 +7,12 @@
 #include "io/loop.h"
 #include "io/system.h"
 
-/* Dequeue the oldest job that may start now, or return NULL. Bulk jobs are skipped while
+/* Remove the oldest job of @queue that may start now, or return NULL. Bulk jobs are skipped while
  * bulk_count_max of them are running. */
-static struct io_job *pool_dequeue(struct job_pool *pool)
+static struct io_job *queue_take(struct job_pool *pool, struct job_queue *queue)
 {
     struct io_job *before = NULL;
-    struct io_job **link = &pool->first;
+    struct io_job **link = &queue->first;
     while (*link && (*link)->is_bulk && pool->bulk_count == pool->bulk_count_max) {
         before = *link;
         link = &before->next;
@@ -20,23 +20,39 @@ static struct io_job *pool_dequeue(struct job_pool *pool)
     struct io_job *job = *link;
     if (job) {
         *link = job->next;
-        pool->last = job->next ? pool->last : before;
+        queue->last = job->next ? queue->last : before;
         pool->bulk_count += job->is_bulk;
+        pool->background_count += !job->is_urgent;
         job->next = NULL;
     }
     return job;
 }
 
-/* Wait for a job, or return NULL when the pool stops. @was_bulk says whether this thread's previous
- * job had `is_bulk` set; such jobs may occupy at most half of the pool's threads. */
-static struct io_job *pool_take(struct job_pool *pool, bool was_bulk)
+static struct io_job *pool_dequeue(struct job_pool *pool)
+{
+    /* Bulk jobs do not count here, because they may run for long. */
+    bool is_starved = pool->background_count == pool->bulk_count;
+    struct io_job *job = is_starved ? queue_take(pool, &pool->background) : NULL;
+    job = job ? job : queue_take(pool, &pool->urgent);
+    if (!job && pool->background_count < pool->background_count_max) {
+        job = queue_take(pool, &pool->background);
+    }
+    return job;
+}
+
+/* Wait for a job, or return NULL when the pool stops. @last is a copy of the thread's last job. */
+static struct io_job *pool_take(struct job_pool *pool, const struct io_job *last)
 {
     io_mutex_lock(&pool->lock);
-    pool->bulk_count -= was_bulk;
+    pool->bulk_count -= last->is_bulk;
+    pool->background_count -= !last->is_urgent;
     struct io_job *job = pool_dequeue(pool);
     while (!job && !pool->is_stopping) {
         io_mutex_wait(&pool->lock, &pool->arrived, IO_TIME_NEVER);
         job = pool_dequeue(pool);
+    }
+    if (job && job->is_urgent && pool->background.first) {
+        (void)pthread_cond_signal(&pool->arrived); /* This thread may have made way for that job. */
     }
     io_mutex_unlock(&pool->lock);
     return job;
@@ -47,9 +63,9 @@ static void *pool_run(void *ctx)
     struct job_pool *pool = ctx;
 
     kernel_set_time_slice(false); /* Let request-handling threads preempt long jobs. */
-    bool is_bulk = false;
-    for (struct io_job *job = pool_take(pool, false); job; job = pool_take(pool, is_bulk)) {
-        is_bulk = job->is_bulk;
+    struct io_job last = {.is_urgent = true};
+    for (struct io_job *job = pool_take(pool, &last); job; job = pool_take(pool, &last)) {
+        last = (struct io_job){.is_bulk = job->is_bulk, .is_urgent = job->is_urgent};
         usage_dequeue(job->loop->io, USAGE_SITE_JOB_QUEUE, job->queued_ns);
         job->run(job);
         loop_job_finished(job->loop, job);
@@ -61,7 +77,8 @@ int pool_start(struct job_pool *pool, struct io *io, uint32_t thread_count)
 {
     ASSERT(thread_count <= IO_JOB_THREADS_MAX);
 
-    *pool = (struct job_pool){.bulk_count_max = thread_count > 1 ? thread_count / 2 : 1};
+    *pool = (struct job_pool){.bulk_count_max = thread_count > 1 ? thread_count / 2 : 1,
+                              .background_count_max = thread_count - thread_count / 4};
     io_mutex_init(&pool->lock, io, USAGE_SITE_JOB_POOL);
     (void)pthread_cond_init(&pool->arrived, NULL);
     for (uint32_t index = 0; index < thread_count; index++) {
@@ -86,7 +103,7 @@ void pool_stop(struct job_pool *pool)
     for (uint32_t index = 0; index < pool->thread_count; index++) {
         (void)pthread_join(pool->threads[index], NULL);
     }
-    ASSERT(!pool->first); /* IO-1: no job is dropped. */
+    ASSERT(!pool->urgent.first && !pool->background.first); /* IO-1: no job is dropped. */
     (void)pthread_cond_destroy(&pool->arrived);
     io_mutex_deinit(&pool->lock);
 }
@@ -95,17 +112,15 @@ void pool_push(struct job_pool *pool, struct io_job *job)
 {
     ASSERT(pool->thread_count > 0);
     ASSERT(job->run);
+    ASSERT(!job->is_bulk || !job->is_urgent);
 
     job->next = NULL;
     job->queued_ns = io_now_mono_ns(job->loop->io);
     io_mutex_lock(&pool->lock);
     ASSERT(!pool->is_stopping);
-    if (pool->last) {
-        pool->last->next = job;
-    } else {
-        pool->first = job;
-    }
-    pool->last = job;
+    struct job_queue *queue = job->is_urgent ? &pool->urgent : &pool->background;
+    *(queue->last ? &queue->last->next : &queue->first) = job;
+    queue->last = job;
     (void)pthread_cond_signal(&pool->arrived);
     io_mutex_unlock(&pool->lock);
 }

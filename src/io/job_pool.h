@@ -2,7 +2,9 @@
 /*
  * The thread pool that runs background jobs.
  *
- * Jobs are taken from one FIFO queue. A pool thread calls job->run(), then the job's loop calls
+ * Urgent jobs start before the others, which get at most three quarters of the threads, so that a
+ * read does not wait behind fsyncs. They in turn keep one thread, so that reads cannot starve them.
+ * Within each class, jobs start in order. A pool thread calls job->run(), then the job's loop calls
  * job->done(). Pool threads block all signals. The pool is stopped only after all loops are
  * drained, so its queue is empty by then.
  *
@@ -17,11 +19,19 @@
 #include "io/io.h"
 #include "io/mutex.h"
 
+/* Jobs that no thread has taken, oldest first. */
+struct job_queue {
+    struct io_job *first;
+    struct io_job *last;
+};
+
 struct job_pool {
     struct io_mutex lock; /* Guards all below. */
     pthread_cond_t arrived;
-    struct io_job *first; /* Jobs that no thread has taken, oldest first. */
-    struct io_job *last;
+    struct job_queue urgent;
+    struct job_queue background;
+    uint32_t background_count; /* Running jobs that are not urgent. */
+    uint32_t background_count_max;
     bool is_stopping;
     uint32_t thread_count;
     uint32_t bulk_count; /* Running jobs that have is_bulk set. */

@@ -37,6 +37,9 @@ uint64_t host_raise_files(void);
  * that remain after @connections and the node's reserve, and at least SHARD_SEGMENT_HANDLES_MAX. */
 uint32_t host_segments_open_max(const struct host *host, uint64_t connections, uint32_t shards);
 
+/** Return the default size of the write cache on @host. */
+uint64_t host_cache_bytes(const struct host *host);
+
 /** Return this process's resident memory without mapped files, or 0 if it is unknown. */
 uint64_t host_anonymous_bytes(void);
 

@@ -213,10 +213,10 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
 }
 
 /* Return the number of shards (threads that each own some of the logs) for a new data directory. */
-static uint32_t shards_wanted(const struct server *server)
+static uint32_t shards_wanted(const struct server_options *options)
 {
-    int64_t configured = server->options.config->node.shards;
-    uint32_t cores = server->options.host.cores;
+    int64_t configured = options->config->node.shards;
+    uint32_t cores = options->host.cores;
     if (configured > 0) {
         return (uint32_t)configured;
     }
@@ -233,7 +233,7 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
                                                  .helps_while_waiting = true};
     const struct dir_options dir_options = {.path = config->data_dir,
                                             .must_exist = config->must_exist,
-                                            .shards = shards_wanted(server)};
+                                            .shards = shards_wanted(&server->options)};
     int error = io_loop_create(server->io, &loop_options, &server->loop);
     if (error != 0) {
         return err_set_errno(reterr, error, "create an event loop");
@@ -705,8 +705,10 @@ enum pyr_err server_start(const struct server_options *options,
                           struct pyr_error *reterr)
 {
     struct io *io = NULL;
-    const struct io_options io_options = {.backend = (enum io_backend)options->config->node.backend,
-                                          .job_threads = SERVER_JOB_THREADS};
+    uint32_t threads = SERVER_JOB_THREADS + shards_wanted(options);
+    const struct io_options io_options = {
+        .backend = (enum io_backend)options->config->node.backend,
+        .job_threads = threads < IO_JOB_THREADS_MAX ? threads : IO_JOB_THREADS_MAX};
     ASSERT(options->failed);
     /* Set the scheduler time slice before any thread starts, so that nng's threads inherit it. */
     kernel_set_time_slice(true);

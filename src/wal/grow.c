@@ -115,7 +115,8 @@ void wal_growth_start(struct wal *wal)
      * once. No file can therefore be recycled while its headers are being updated with its new
      * size. */
     wal->is_preparing = true;
-    wal->prepare_job = (struct io_job){.run = step_run, .done = step_done, .ctx = wal};
+    wal->prepare_job =
+        (struct io_job){.run = step_run, .done = step_done, .ctx = wal, .is_urgent = true};
     io_job_start(wal->loop, &wal->prepare_job);
 }
 

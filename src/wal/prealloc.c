@@ -123,8 +123,10 @@ void wal_prealloc_start(struct wal *wal)
     wal->prepare.zeros = wal->zeros;
     wal->prepare.block = wal->zeros + wal_zero_bytes(&wal->identity);
     wal->is_preparing = true;
-    wal->prepare_job =
-        (struct io_job){.run = prepare_run, .done = prepare_done, .ctx = &wal->prepare};
+    wal->prepare_job = (struct io_job){.run = prepare_run,
+                                       .done = prepare_done,
+                                       .ctx = &wal->prepare,
+                                       .is_urgent = true};
     io_job_start(wal->loop, &wal->prepare_job);
 }
 

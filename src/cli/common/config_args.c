@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/common/config_args.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "server/resources.h"
 
 static int print_problems(const struct args_command *command, const struct settings *settings)
 {
@@ -31,7 +33,12 @@ int config_args_load(const struct args_command *command,
 {
     struct settings *settings = NULL;
     struct pyr_error error;
-    struct settings_sources sources = {.file = file,
+    const struct host host = host_detect("");
+    char cache[64];
+    (void)snprintf(cache, sizeof cache, "storage.cache_config.max_size=%" PRIu64,
+                   host_cache_bytes(&host));
+    struct settings_sources sources = {.defaults = (const char *const[]){cache, NULL},
+                                       .file = file,
                                        .environment = (const char *const *)environ,
                                        .assignments = assignments->texts,
                                        .assignment_count = assignments->count};

@@ -188,7 +188,10 @@ static void lookups_continue(struct io_job *job)
         if (!lookups->hosted) {
             lookup_begin(broker, (struct find_offset_op *)queue_pop(&lookups->waiting));
         } else if (time_search_next(&lookups->search)) {
-            *job = (struct io_job){.run = lookup_scan, .done = lookups_continue, .ctx = broker};
+            *job = (struct io_job){.run = lookup_scan,
+                                   .done = lookups_continue,
+                                   .ctx = broker,
+                                   .is_urgent = true};
             io_job_start(broker->loop, job);
             return;
         } else {

@@ -110,7 +110,8 @@ void validator_step(struct broker_shard *broker)
          * batch while the job reads it. */
         validator->hosted = hosted;
         validator->produce = (struct produce_op *)queue_pop(&hosted->awaiting_space);
-        validator->job = (struct io_job){.run = job_run, .done = job_done, .ctx = validator};
+        validator->job =
+            (struct io_job){.run = job_run, .done = job_done, .ctx = validator, .is_urgent = true};
         hosted->pending_reads++;
         io_job_start(broker->loop, &validator->job);
     }

@@ -98,7 +98,8 @@ void log_read_start(struct log_read *read, struct io_loop *loop)
 {
     ASSERT(read->done);
 
-    read->job = (struct io_job){.run = read_job_run, .done = read_job_done, .ctx = read};
+    read->job =
+        (struct io_job){.run = read_job_run, .done = read_job_done, .ctx = read, .is_urgent = true};
     io_job_start(loop, &read->job);
 }
 

@@ -166,10 +166,10 @@ static void wait_for_release(struct io_job *job)
 {
     atomic_int *started = job->ctx;
     int count = atomic_load(started);
-    if (count >= 0 && atomic_compare_exchange_strong(started, &count, count + 1)) {
-        while (atomic_load(started) > 0) {
-            (void)usleep(100);
-        }
+    while (count >= 0 && !atomic_compare_exchange_strong(started, &count, count + 1)) {
+    }
+    while (atomic_load(started) > 0) {
+        (void)usleep(100);
     }
 }
 
@@ -196,6 +196,34 @@ TEST(pool, keeps_a_thread_free_of_bulk_jobs)
 
     CHECK_INT(atomic_load(&started), -1);
     fixture_destroy(&fixture);
+}
+
+/* If all four threads took a background job, the urgent one would never run. */
+TEST(pool, keeps_a_thread_for_urgent_jobs)
+{
+    struct io *io = NULL;
+    struct io_loop *loop = NULL;
+    atomic_int started = 0;
+    struct io_job jobs[6];
+    CHECK_INT(io_create(&(struct io_options){.job_threads = 4}, &io, NULL), PYR_OK);
+    CHECK_INT(io_loop_create(io, &(struct io_loop_options){.ops_max = 4}, &loop), 0);
+
+    for (size_t index = 0; index < 6; index++) {
+        jobs[index] = (struct io_job){.run = index < 5 ? wait_for_release : release_waiters,
+                                      .done = ignore_done,
+                                      .ctx = &started,
+                                      .is_urgent = index == 5};
+        io_job_start(loop, &jobs[index]);
+        while (index == 4 && atomic_load(&started) < 3) {
+            (void)usleep(1000);
+        }
+        (void)usleep(index == 4 ? 20000 : 0);
+    }
+    backend_drain(loop);
+
+    CHECK_INT(atomic_load(&started), -1);
+    io_loop_destroy(loop);
+    io_destroy(io);
 }
 
 /* Library threads must not receive the host program's signals. */
