@@ -204,6 +204,10 @@ ROWS = [
     entry("P12", "always, 1000 partitions, 40000 records/s, p50", "bench_partitions", "<=1.2"),
     served("P14", 1, "64 producers at half load, p99", "half load, p99", "ratio<=1"),
 ]
+ROWS += [entry("P15", f"one node in memory, two shards, {case}", "bench_node", aim, program_case=case, figure=case, nodes=1, partitions=16,
+               directory="/dev/shm", settings={"storage.shards": 2}, peer_settings={"storage.shards": 1}, peer=("bench_node", case),
+               against="one shard")
+         for case, aim in (("1 producer", "ratio>=1"), ("64 producers", "ratio>=1.5"), ("16 producers, batches of 100", "ratio>=1.5"))]
 ROWS += [entry("P7", case, "bench_keys") for case in KEYS]
 
 
