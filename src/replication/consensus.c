@@ -312,6 +312,7 @@ static void on_time(struct consensus *consensus, const struct consensus_event *e
         return;
     }
     if (consensus->is_checking_rollback) {
+        consensus->start_grace_ns = event->grace_ns;
         rollback_check_tick(consensus, now_ns);
         if (consensus->is_checking_rollback || !peers_is_sole_voter(consensus)) {
             return;

@@ -179,7 +179,8 @@ struct consensus_event {
      * none. */
     uint64_t flush_age_ns;
     /* For CONSENSUS_EVENT_TIME: how much longer than an election timeout a leader may be without a
-     * quorum before it steps down. This does not extend its lease. */
+     * quorum before it steps down. This does not extend its lease. It is not 0 on a shard with
+     * so many logs that timeouts are handled late, which the rollback check allows for too. */
     uint64_t grace_ns;
     /* For CONSENSUS_EVENT_TIME: the local disk has been full for longer than an election
      * timeout. */
@@ -349,6 +350,7 @@ struct consensus {
     struct quorum_position highest_peer_log;
     /* When this replica, at startup, first asked its peers whether its disk has lost data. */
     uint64_t started_ns;
+    uint64_t start_grace_ns; /* The `grace_ns` of the last timeout during that check. */
     /* At startup, a replica asks its peers whether its disk has lost data that it once
      * acknowledged. True once any peer has responded. */
     bool has_peer_response;

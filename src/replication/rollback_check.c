@@ -129,10 +129,20 @@ static bool has_quorum(const struct consensus *consensus)
     return quorum_enough_responded(&set, consensus->responses);
 }
 
+/* On a crowded shard, a replica can wait for many timeouts until it may repeat its queries. Return
+ * how much of the current wait must not count as time in which peers failed to respond. */
+static uint64_t stalled_ns(const struct consensus *consensus, uint64_t now_ns)
+{
+    uint64_t counted_end_ns = consensus->deadline_ns + consensus->timeout_ns;
+    return consensus->start_grace_ns > 0 && now_ns > counted_end_ns ? now_ns - counted_end_ns : 0;
+}
+
 /* Return whether the startup check for lost disk data has enough responses or has timed out. */
 static bool can_finish(const struct consensus *consensus, uint64_t now_ns)
 {
-    uint64_t waited_ns = consensus->started_ns > 0 ? now_ns - consensus->started_ns : 0;
+    uint64_t waited_ns = consensus->started_ns > 0
+                             ? now_ns - stalled_ns(consensus, now_ns) - consensus->started_ns
+                             : 0;
     ASSERT(now_ns >= consensus->started_ns);
     ASSERT(consensus->is_checking_rollback);
 
@@ -190,7 +200,8 @@ bool rollback_check_blocks_election(const struct consensus *consensus,
 
     bool has_just_started =
         consensus->started_ns > 0 &&
-        now_ns - consensus->started_ns < LONGEST_LOG_WAIT_TIMEOUTS * consensus->timeout_ns;
+        now_ns - consensus->started_ns <
+            LONGEST_LOG_WAIT_TIMEOUTS * (consensus->timeout_ns + consensus->start_grace_ns);
     bool is_behind = has_just_started &&
                      quorum_position_compare(consensus->highest_peer_log, log) > 0 &&
                      !MUTANT(elects_without_furthest);
@@ -244,7 +255,11 @@ void rollback_check_tick(struct consensus *consensus, uint64_t now_ns)
     ASSERT(consensus->is_checking_rollback);
     ASSERT(consensus->role == CONSENSUS_FOLLOWER);
 
-    consensus->started_ns = consensus->started_ns > 0 ? consensus->started_ns : now_ns;
+    consensus->started_ns =
+        consensus->started_ns > 0 ? consensus->started_ns + stalled_ns(consensus, now_ns) : now_ns;
+    if (stalled_ns(consensus, now_ns) > 0) {
+        consensus->deadline_ns = now_ns;
+    }
     finish_if_possible(consensus, now_ns);
     for (int32_t voter = 0; consensus->is_checking_rollback && voter < consensus->set.member_count;
          voter++) {

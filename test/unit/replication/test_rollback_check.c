@@ -299,6 +299,39 @@ TEST(rollback_check, reserves_votes_for_the_longest_log)
     CHECK(fixture.effects[0].message.as.vote_response.is_granted);
 }
 
+static void time_out_on_a_crowded_shard(struct fixture *fixture, uint64_t after_ns)
+{
+    fixture->now_ns += after_ns;
+    consensus_step(&fixture->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
+                                                                  .now_ns = fixture->now_ns,
+                                                                  .grace_ns = 4 * TIMEOUT_NS});
+}
+
+TEST(rollback_check, does_not_count_the_wait_for_a_turn)
+{
+    static struct fixture fixture;
+    fixture_init(&fixture);
+    time_out_on_a_crowded_shard(&fixture, 0);
+    struct consensus_message further = {
+        .kind = CONSENSUS_GET_LOG_END_RESPONSE,
+        .as.log_end = {.boot_id = RUN, .log = {epoch_at(2), LONGER}}};
+    deliver(&fixture, 0, &further);
+
+    for (int round = 0; round < 4; round++) {
+        CHECK(fixture.consensus.is_checking_rollback);
+        time_out_on_a_crowded_shard(&fixture, 20 * TIMEOUT_NS);
+    }
+    CHECK(!fixture.consensus.is_checking_rollback);
+
+    /* The peer with the longer log is waiting for its turn too. */
+    const struct consensus_message vote = {.kind = CONSENSUS_PREVOTE,
+                                           .epoch = epoch_of(3, (struct node_id){3}),
+                                           .as.vote_request.log = {epoch_at(2), END}};
+    fixture.now_ns += 40 * TIMEOUT_NS;
+    deliver(&fixture, 2, &vote);
+    CHECK(!fixture.effects[0].message.as.vote_response.is_granted);
+}
+
 /* Deliver the startup CONFIG event for @next. With @is_ending, it also lists the previous
  * voters. */
 static void apply_config(struct fixture *fixture, const struct quorum_config *next, bool is_ending)
