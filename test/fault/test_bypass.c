@@ -47,7 +47,7 @@ static enum pyr_err rig_open(struct rig *rig,
     struct shard_fixture *fixture = &rig->fixture;
     shard_case_init(fixture, disk, seed);
     fixture->mask = 0;
-    fixture->bypass_bytes = 2 * BLOCK_BYTES;
+    fixture->bypass_bytes = 8 * KIB;
     fixture->cache_bytes_max = 4 * MIB;
     fixture->wal_files_max = 16;
     enum pyr_err err = shard_case_open(fixture);
@@ -307,7 +307,7 @@ TEST(bypass, damaged_batch_is_refused_until_the_wal_is_repaired)
         append(&rig, LARGE, 1);
         CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
         shard_case_crash(&rig.fixture);
-        CHECK(sim_disk_flip(disk, SEGMENT_PATH, position + 2 * BLOCK_BYTES, 3));
+        CHECK(sim_disk_flip(disk, SEGMENT_PATH, position + 8 * KIB, 3));
 
         for (int attempt = 0; attempt < 2; attempt++) {
             CHECK_INT(rig_open(&rig, disk, is_replicated, 2), PYR_ERR_CORRUPT);
@@ -317,7 +317,7 @@ TEST(bypass, damaged_batch_is_refused_until_the_wal_is_repaired)
         }
         /* A failed recovery destroys nothing. */
         struct sim_disk *restored = sim_disk_copy(disk);
-        CHECK(sim_disk_flip(restored, SEGMENT_PATH, position + 2 * BLOCK_BYTES, 3));
+        CHECK(sim_disk_flip(restored, SEGMENT_PATH, position + 8 * KIB, 3));
         CHECK_INT(offline_end(restored, false), offset + LARGE + LARGE);
         sim_disk_destroy(restored);
 

@@ -106,7 +106,8 @@ static enum pyr_err batches_copy(struct offline_log *log,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory indexing log '%s'", log->name);
     }
     memcpy(copy + bytes, batches.data, batches.count);
-    log->copied_batches = (struct bytes_mut){copy, bytes + batches.count};
+    log->copied_batches.data = copy;
+    log->copied_batches.count += batches.count;
     return PYR_OK;
 }
 
