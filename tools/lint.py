@@ -135,7 +135,9 @@ def check_clang_tidy(tap, nodes=TIDY_NODES):
         if cache_entry.exists():
             return cache_entry.read_text()
         status, output = run([CLANG_TIDY, "-p", RELEASE, "--quiet", *checks,
-                              "--extra-arg=-Wno-unknown-warning-option", path])
+                              "--extra-arg=-Wno-unknown-warning-option",
+                              # Replaces bugprone-reserved-identifier, the slowest of all checks.
+                              "--extra-arg=-Wreserved-identifier", path])
         lines = [line for line in output.splitlines()
                  if not re.match(r"\d+ warnings? (generated|treated)|Suppressed|Use -header", line)]
         problem = "" if status == 0 else "\n".join(lines) or f"exit status {status}"

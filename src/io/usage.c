@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "io/usage.h"
 
-#include <fnmatch.h>
 #include <inttypes.h>
 
 #include "base/time_units.h"
@@ -134,29 +133,27 @@ void usage_dequeue(struct io *io, enum usage_site site, uint64_t since_ns)
 
 enum usage_file usage_file_of(const char *path)
 {
-    /* A file keeps its kind when it is renamed, so the temporary names are matched too. */
+    /* The first text that the file's name contains decides. A file keeps its kind when it is
+     * renamed, so the temporary names are matched too. */
     static const struct {
-        const char *pattern;
+        const char *text;
         enum usage_file file;
     } kinds[] = {
-        {"*.wal", USAGE_FILE_WAL},
-        {"*[0-9].new", USAGE_FILE_WAL},
-        {"*.log*", USAGE_FILE_SEGMENT},
-        {"next.prepared", USAGE_FILE_SEGMENT},
-        {"*index*", USAGE_FILE_INDEX},
-        {"*.digest*", USAGE_FILE_INDEX},
-        {"table*", USAGE_FILE_SNAPSHOT},
-        {"replica.state*", USAGE_FILE_SNAPSHOT},
-        {"checkpoint*", USAGE_FILE_CHECKPOINT},
+        {".log", USAGE_FILE_SEGMENT},          {"next.prepared", USAGE_FILE_SEGMENT},
+        {"index", USAGE_FILE_INDEX},           {".digest", USAGE_FILE_INDEX},
+        {"table", USAGE_FILE_SNAPSHOT},        {"replica.state", USAGE_FILE_SNAPSHOT},
+        {"checkpoint", USAGE_FILE_CHECKPOINT}, {".wal", USAGE_FILE_WAL},
     };
 
     const char *slash = strrchr(path, '/');
+    const char *name = slash ? slash + 1 : path;
     for (size_t index = 0; index < sizeof kinds / sizeof *kinds; index++) {
-        if (fnmatch(kinds[index].pattern, slash ? slash + 1 : path, 0) == 0) {
+        if (strstr(name, kinds[index].text)) {
             return kinds[index].file;
         }
     }
-    return USAGE_FILE_OTHER;
+    bool is_new_wal_file = strcmp(name + strspn(name, "0123456789"), ".new") == 0;
+    return is_new_wal_file ? USAGE_FILE_WAL : USAGE_FILE_OTHER;
 }
 
 int usage_count_op(struct io *io,
