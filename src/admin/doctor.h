@@ -16,7 +16,7 @@
 
 #include "admin/snapshot.h"
 
-enum { DOCTOR_NODES_MAX = 64, DOCTOR_SECONDS_MAX = 60 };
+enum { DOCTOR_NODES_MAX = CONFIG_NODES_MAX, DOCTOR_SECONDS_MAX = 60 };
 
 struct doctor_node {
     int32_t id;                          /* 0 if unknown. */

@@ -326,7 +326,7 @@ static bool build_view(struct view *view)
 {
     const struct wire_metadata_response *response = view->response;
     size_t partitions = 1;
-    size_t replicas = CONFIG_NODES_MAX;
+    size_t replicas = response->node_count + (size_t)1; /* For the metadata log, and never 0. */
     ASSERT(view->partition_count == 0);
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *topic = &response->topics[index];
@@ -381,7 +381,7 @@ static bool add_request(struct requests *requests,
 {
     ASSERT(requests->count <= requests->capacity);
     if (requests->count == requests->capacity) {
-        size_t capacity = 2 * requests->capacity + CONFIG_NODES_MAX;
+        size_t capacity = 2 * requests->capacity + 1;
         struct request *rows = realloc(requests->rows, capacity * sizeof *rows);
         if (!rows) {
             return false;

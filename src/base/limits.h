@@ -185,8 +185,8 @@
 #define CONFIG_TEXT_BYTES_MAX 256
 #define CONFIG_TEXTS_MAX      8
 
-/* Nodes that can bootstrap a cluster; more can join later. */
-#define CONFIG_NODES_MAX 16
+/* Nodes in a cluster. Allocate per-node state by the actual count, not by this limit. */
+#define CONFIG_NODES_MAX 256
 
 /* Default ports. Each further node on the same machine adds PORT_STEP to them. */
 #define PORT_KAFKA   9092
@@ -322,10 +322,10 @@
 
 /* -- Nodes -- */
 
-/* Maximum number of seed nodes. */
-#define CLUSTER_SEED_NODES_MAX 16
+/* The nodes with the lowest ids form a new cluster, at most this many. The others join it. */
+#define CLUSTER_FOUNDERS_MAX 16
 
-/* Voters of the metadata log. Five tolerate two failures; other nodes are learners. */
+/* Voters of the metadata log. Five tolerate two failures. */
 #define METADATA_VOTERS_MAX 5
 
 /* A shard stops reading requests while REQUESTS_MAX are pending. Long polls (fetch, group join,

@@ -59,7 +59,7 @@ struct config_target config_init(struct config_loaded *loaded)
         .origins = loaded->origins,
         .file_name = "",
     };
-    loaded->config = (struct config){0};
+    memset(&loaded->config, 0, sizeof loaded->config);
     config_defaults(&target);
     return target;
 }

@@ -18,39 +18,49 @@ size_t config_nodes_find(const struct config_nodes *nodes, int64_t id)
     return index;
 }
 
-bool config_nodes_add(struct config_nodes *nodes, int64_t id, struct bytes address)
+struct config_nodes_draft {
+    struct config_nodes *nodes; /* NULL while the list is only checked. */
+    size_t count;
+    size_t address_count;
+    bool is_listed[EPOCH_NODES];
+};
+
+bool config_nodes_add(struct config_nodes_draft *draft, int64_t id, struct bytes address)
 {
-    bool is_new = config_nodes_find(nodes, id) == nodes->count;
-    if (!is_new || id < any_node.min || id > any_node.max || nodes->count == CONFIG_NODES_MAX ||
-        address.count >= CONFIG_TEXT_BYTES_MAX) {
+    if (id < any_node.min || id > any_node.max || draft->is_listed[id] ||
+        draft->count == CONFIG_NODES_MAX || address.count >= CONFIG_TEXT_BYTES_MAX) {
         return false;
     }
-    struct config_peer *node = &nodes->nodes[nodes->count++];
-    *node = (struct config_peer){.id = id};
-    if (address.count > 0) {
-        memcpy(node->address, address.data, address.count);
+    draft->is_listed[id] = true;
+    draft->count++;
+    draft->address_count += address.count > 0;
+    if (draft->nodes) {
+        struct config_peer *node = &draft->nodes->nodes[draft->nodes->count++];
+        *node = (struct config_peer){.id = id};
+        if (address.count > 0) {
+            memcpy(node->address, address.data, address.count);
+        }
     }
     return true;
 }
 
-bool config_set_nodes(const struct config_key *key, void *values, const struct config_nodes *nodes)
+bool config_set_nodes(const struct config_key *key,
+                      void *values,
+                      config_nodes_reader read,
+                      const void *source)
 {
-    ASSERT(nodes->count <= CONFIG_NODES_MAX);
-    if (key->type != CONFIG_TYPE_NODES) {
+    struct config_nodes_draft draft = {0};
+    if (key->type != CONFIG_TYPE_NODES || !read(source, &draft) ||
+        (draft.address_count > 0 && draft.address_count < draft.count)) {
         return false;
     }
-    for (size_t index = 1; index < nodes->count; index++) {
-        bool has_address = nodes->nodes[index].address[0] != '\0';
-        if (has_address != (nodes->nodes[0].address[0] != '\0')) {
-            return false;
-        }
-    }
-    memcpy((char *)values + key->offset, nodes, sizeof *nodes);
-    return true;
+    draft = (struct config_nodes_draft){.nodes = (void *)((char *)values + key->offset)};
+    draft.nodes->count = 0;
+    return read(source, &draft);
 }
 
 /* Parse and add one node, "1" or "1=host:port". */
-static bool parse_node(struct config_nodes *nodes, struct bytes word)
+static bool parse_node(struct config_nodes_draft *draft, struct bytes word)
 {
     char buffer[CONFIG_NUMBER_BYTES_MAX];
     const uint8_t *equals = word.count > 0 ? memchr(word.data, '=', word.count) : NULL;
@@ -63,22 +73,27 @@ static bool parse_node(struct config_nodes *nodes, struct bytes word)
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
     strbuf_put_bytes(&text, digits);
     return parse_number(buffer, any_node, &id, NULL) == PYR_OK &&
-           config_nodes_add(nodes, id, address);
+           config_nodes_add(draft, id, address);
 }
 
-bool config_parse_nodes(const struct config_key *key, void *values, const char *text)
+static bool parse_list(const void *source, struct config_nodes_draft *draft)
 {
-    struct config_nodes nodes = {.count = 0};
+    const char *text = source;
     while (*text != '\0') {
         size_t count = strcspn(text, ",");
         bool is_last = text[count] == '\0';
-        bool is_added = parse_node(&nodes, (struct bytes){(const uint8_t *)text, count});
+        bool is_added = parse_node(draft, (struct bytes){(const uint8_t *)text, count});
         if (!is_added || (!is_last && text[count + 1] == '\0')) {
             return false; /* Trailing comma. */
         }
         text += count + (is_last ? 0 : 1);
     }
-    return config_set_nodes(key, values, &nodes);
+    return true;
+}
+
+bool config_parse_nodes(const struct config_key *key, void *values, const char *text)
+{
+    return config_set_nodes(key, values, parse_list, text);
 }
 
 void config_put_nodes(const struct config_nodes *nodes, struct strbuf *text)

@@ -11,16 +11,26 @@
 
 #include "config/keys.h"
 
+/* A list that is being read. */
+struct config_nodes_draft;
+
+/** Call config_nodes_add for each node that @source lists. Return false if @source is invalid. */
+typedef bool (*config_nodes_reader)(const void *source, struct config_nodes_draft *draft);
+
 /** Add node @id with a copy of @address (may be empty). Return false if @id is invalid or a
  * duplicate, the address is too long, or the list is full. */
-bool config_nodes_add(struct config_nodes *nodes, int64_t id, struct bytes address);
+bool config_nodes_add(struct config_nodes_draft *draft, int64_t id, struct bytes address);
 
 /** Return the index of the node @id in @nodes, or `count` if it is not there. */
 size_t config_nodes_find(const struct config_nodes *nodes, int64_t id);
 
-/** Set @key to @nodes. Return false if @key is not a node list, or if only some nodes have
+/** Set @key to the nodes that @read finds in @source. It is called twice, first only to check them.
+ * Return false and change nothing if it fails, @key is not a node list, or only some nodes have
  * addresses. */
-bool config_set_nodes(const struct config_key *key, void *values, const struct config_nodes *nodes);
+bool config_set_nodes(const struct config_key *key,
+                      void *values,
+                      config_nodes_reader read,
+                      const void *source);
 
 /** Set @key from @text, either "1,2,3" or "1=host:port,...". Return false if it is invalid. */
 bool config_parse_nodes(const struct config_key *key, void *values, const char *text);

@@ -133,8 +133,8 @@ static bool set_list(const struct config_key *key, void *values, const cJSON *it
     return config_set_texts(key, values, &list);
 }
 
-/* Add @item, a number or {"id": ..., "address": ...}, to @nodes. */
-static bool add_node(struct config_nodes *nodes, const cJSON *item)
+/* Add @item, a number or {"id": ..., "address": ...}, to @draft. */
+static bool add_node(struct config_nodes_draft *draft, const cJSON *item)
 {
     const cJSON *id = cJSON_IsObject(item) ? cJSON_GetObjectItemCaseSensitive(item, "id") : item;
     struct bytes address = {NULL, 0};
@@ -148,20 +148,20 @@ static bool add_node(struct config_nodes *nodes, const cJSON *item)
     }
     /* Node ids are small enough for cJSON's doubles to be exact. */
     return cJSON_IsNumber(id) && id->valuedouble == id->valueint &&
-           config_nodes_add(nodes, id->valueint, address);
+           config_nodes_add(draft, id->valueint, address);
 }
 
-static bool set_nodes(const struct config_key *key, void *values, const cJSON *item)
+static bool read_nodes(const void *source, struct config_nodes_draft *draft)
 {
+    const cJSON *item = source;
     ASSERT(cJSON_IsArray(item));
 
-    struct config_nodes nodes = {.count = 0};
     for (const cJSON *element = item->child; element; element = element->next) {
-        if (!add_node(&nodes, element)) {
+        if (!add_node(draft, element)) {
             return false;
         }
     }
-    return config_set_nodes(key, values, &nodes);
+    return true;
 }
 
 static bool set_value(const struct config_key *key,
@@ -179,7 +179,7 @@ static bool set_value(const struct config_key *key,
         ASSERT(cJSON_IsString(item)); /* CFG-4 */
         return config_set_string(key, values, item->valuestring);
     case CONFIG_KIND_LIST:
-        return key->type == CONFIG_TYPE_NODES ? set_nodes(key, values, item)
+        return key->type == CONFIG_TYPE_NODES ? config_set_nodes(key, values, read_nodes, item)
                                               : set_list(key, values, item);
     case CONFIG_KIND_OBJECT:
     case CONFIG_KIND_NULL:

@@ -28,8 +28,7 @@ static void fill_addresses(struct config_node *node)
     bool is_alone = nodes->count == 0;
     bool has_addresses = !is_alone && nodes->nodes[0].address[0] != '\0';
     if (is_alone) {
-        bool is_added = config_nodes_add(nodes, node->node_id, (struct bytes){NULL, 0});
-        ASSERT(is_added);
+        nodes->nodes[nodes->count++] = (struct config_peer){.id = node->node_id};
     }
     size_t own = config_nodes_find(nodes, node->node_id);
     ASSERT(own < nodes->count);

@@ -126,7 +126,7 @@ void config_value_default(const struct config_key *key, void *values)
     } else if (key->type == CONFIG_TYPE_TEXTS) {
         *(struct config_texts *)field_of(key, values) = (struct config_texts){0};
     } else if (key->type == CONFIG_TYPE_NODES) {
-        *(struct config_nodes *)field_of(key, values) = (struct config_nodes){0};
+        ((struct config_nodes *)field_of(key, values))->count = 0;
     } else {
         is_set = config_set_string(key, values, key->default_text);
     }

@@ -14,9 +14,9 @@ enum { PAUSE_US = 100000, TIMEOUT_MS = 2000, QUARTER_SAMPLES_MIN = 2 };
 
 static void sample_memory(struct soak *soak, size_t slot)
 {
-    uint64_t bytes[CONFIG_NODES_MAX] = {0};
+    uint64_t bytes[TARGET_WATCHED_MAX] = {0};
     soak->scan.target->ops->memory(soak->scan.target, soak->nodes, bytes);
-    for (size_t node = 0; node < CONFIG_NODES_MAX; node++) {
+    for (size_t node = 0; node < TARGET_WATCHED_MAX; node++) {
         soak->memory[node][slot] = bytes[node];
     }
     soak->sample_count = slot + 1;
@@ -128,7 +128,7 @@ void soak_finish(struct soak *soak, const struct load_totals *appends)
               soak->latencies[0], count);
     trend_add(soak, (struct soak_trend){.name = "p99 latency", .percent_max = 100},
               soak->latencies[1], count);
-    for (size_t node = 0; node == 0 || (node < CONFIG_NODES_MAX && soak->nodes[node]); node++) {
+    for (size_t node = 0; node == 0 || (node < TARGET_WATCHED_MAX && soak->nodes[node]); node++) {
         struct soak_trend trend = {.name = "memory", .is_memory = true, .percent_max = 10};
         if (soak->nodes[node]) {
             (void)snprintf(trend.name, sizeof trend.name, "memory of node %d", soak->nodes[node]);

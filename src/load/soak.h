@@ -32,11 +32,11 @@ struct soak {
     struct verify_report verify; /* Covers the records that were read during the run. */
     struct load_stats *stats;
     pthread_t thread;
-    int32_t nodes[CONFIG_NODES_MAX];
-    uint64_t memory[CONFIG_NODES_MAX][SOAK_SAMPLES_MAX]; /* 0: no response. */
-    uint64_t latencies[2][LOAD_SAMPLES_MAX];             /* p50 and p99. */
+    int32_t nodes[TARGET_WATCHED_MAX];
+    uint64_t memory[TARGET_WATCHED_MAX][SOAK_SAMPLES_MAX]; /* 0: no response. */
+    uint64_t latencies[2][LOAD_SAMPLES_MAX];               /* p50 and p99. */
     size_t sample_count;
-    struct soak_trend trends[2 + CONFIG_NODES_MAX];
+    struct soak_trend trends[2 + TARGET_WATCHED_MAX];
     size_t trend_count;
 };
 

@@ -13,6 +13,9 @@
 
 #include "load/options.h"
 
+/* A soak test watches the memory of this many nodes of a cluster, those with the lowest ids. */
+enum { TARGET_WATCHED_MAX = 16 };
+
 /* Describes the store or cluster under test, for the report. */
 struct target_description {
     char place[256]; /* The target's location and storage settings. */
@@ -101,8 +104,8 @@ struct target_ops {
     void (*reader_close)(struct target_reader *reader);
 
     /** Set @bytes[i] to the anonymous memory of node @nodes[i] outside its write cache, if it
-     * responds. Both have CONFIG_NODES_MAX entries. If @nodes is all zeros, it is first set to the
-     * cluster's nodes. An embedded store sets only @bytes[0], for this process. */
+     * responds. Both have TARGET_WATCHED_MAX entries. If @nodes is all zeros, it is first set to
+     * the cluster's nodes. An embedded store sets only @bytes[0], for this process. */
     void (*memory)(struct load_target *target, int32_t *nodes, uint64_t *bytes);
 };
 

@@ -386,13 +386,13 @@ static void cluster_memory(struct load_target *target, int32_t *nodes, uint64_t 
         const struct wire_metadata_response *list = &call.response.as.metadata_response;
         bool is_ok =
             connect_get_metadata(reach, cluster_of(target)->options->topic, &call, NULL) == PYR_OK;
-        for (uint32_t index = 0; is_ok && index < list->node_count && index < CONFIG_NODES_MAX;
+        for (uint32_t index = 0; is_ok && index < list->node_count && index < TARGET_WATCHED_MAX;
              index++) {
             nodes[index] = list->nodes[index].node.value;
         }
         client_call_release(reach->client, &call);
     }
-    for (uint32_t index = 0; index < CONFIG_NODES_MAX && nodes[index]; index++) {
+    for (uint32_t index = 0; index < TARGET_WATCHED_MAX && nodes[index]; index++) {
         bytes[index] = node_memory(reach->client, nodes[index]);
     }
 }

@@ -118,12 +118,30 @@ size_t broker_handshake(const struct broker_node *node, struct bytes_mut out)
 
 struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node)
 {
-    for (uint32_t index = 0; index < broker->peer_count; index++) {
-        if (node_id_equal(broker->peers[index].member.node, node)) {
-            return &broker->peers[index];
-        }
+    uint32_t number = epoch_node_is_valid(node) ? broker->peer_numbers[node.value] : 0;
+    return number > 0 ? &broker->peers[number - 1] : NULL;
+}
+
+/* Add a zeroed entry for @node to the peers. Return NULL if there are too many, or memory is
+ * short. */
+static struct peer *add_peer(struct broker_shard *broker, struct node_id node)
+{
+    ASSERT_STATIC(CONFIG_NODES_MAX - 1 <= UINT8_MAX, "peer_numbers can count all other nodes");
+
+    uint32_t count = broker->peer_count;
+    bool has_space = count < CONFIG_NODES_MAX - 1 && (!broker->leaders || leaders_add_peer(broker));
+    struct peer *peers =
+        has_space ? io_alloc(broker->io, (count + 1) * sizeof *peers, _Alignof(struct peer)) : NULL;
+    if (!peers) {
+        return NULL;
     }
-    return NULL;
+    if (count > 0) {
+        memcpy(peers, broker->peers, count * sizeof *peers);
+    }
+    io_free(broker->io, broker->peers);
+    broker->peers = peers;
+    broker->peer_numbers[node.value] = (uint8_t)++broker->peer_count;
+    return &peers[count];
 }
 
 static void on_handshake(struct broker_shard *broker, const struct wire_message *message)
@@ -132,23 +150,21 @@ static void on_handshake(struct broker_shard *broker, const struct wire_message 
     const struct frame_sender *sender = &message->sender;
     uint8_t version = wire_version_common(hello->version_min, hello->version_max);
     bool is_good = version > 0 && hello->shard_count > 0 && hello->shard_count <= DIR_SHARDS_MAX &&
-                   sender->node.value > 0 && !node_id_equal(sender->node, broker->node->self.node);
+                   epoch_node_is_valid(sender->node) &&
+                   !node_id_equal(sender->node, broker->node->self.node);
     struct peer *peer = broker_find_peer(broker, sender->node);
-    if (!is_good || (!peer && broker->peer_count == CLUSTER_SEED_NODES_MAX)) {
+    if (is_good && peer && peer->boot_id == sender->boot_id) {
+        return; /* The peer has not restarted; this is another connection from the same process. */
+    }
+    peer = is_good && !peer ? add_peer(broker, sender->node) : peer;
+    if (!is_good || !peer) {
         broker_log(broker, "handshake_rejected",
                    "rejected handshake from node %d: it is invalid, no protocol version matches, "
-                   "or this node has too many peers",
+                   "or this node has too many peers or too little memory",
                    sender->node.value);
         return;
     }
-    if (peer && peer->boot_id == sender->boot_id) {
-        return; /* The peer has not restarted; this is another connection from the same process. */
-    }
-    if (peer) {
-        heartbeat_remove_peer(broker, peer);
-    } else {
-        peer = &broker->peers[broker->peer_count++];
-    }
+    heartbeat_remove_peer(broker, peer);
     *peer = (struct peer){.member = {.node = sender->node, .storage = sender->storage},
                           .incarnation = sender->incarnation,
                           .boot_id = sender->boot_id,
@@ -422,6 +438,7 @@ void broker_close(struct broker_shard *broker)
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         heartbeat_remove_peer(broker, &broker->peers[number]);
     }
+    io_free(broker->io, broker->peers);
     io_free(broker->io, broker->scratch);
     io_free(broker->io, broker->rows);
     io_free(broker->io, broker->compress_workspace.data);

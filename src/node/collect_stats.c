@@ -211,8 +211,9 @@ static void collect_cluster(struct broker_shard *broker, struct stats_cluster *c
                                .link_count = broker->peer_count};
     for (uint32_t index = 0; index < broker->peer_count; index++) {
         const struct peer *peer = &broker->peers[index];
-        cluster->links[index] = (struct stats_link){(uint32_t)peer->member.node.value,
-                                                    peer_is_alive(peer), peer->round_trip_ns};
+        uint64_t trip_ns = peer->round_trip_ns < UINT32_MAX ? peer->round_trip_ns : UINT32_MAX;
+        cluster->links[index] = (struct stats_link){(uint16_t)peer->member.node.value,
+                                                    peer_is_alive(peer), (uint32_t)trip_ns};
         cluster->live_nodes += view_node_is_alive(view, peer->member.node);
     }
     if (broker->node->identity->state != IDENTITY_FORMED) {

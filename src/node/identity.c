@@ -31,7 +31,7 @@ enum {
     HEAD_BYTES = COUNT_POSITION + 4,
     VOTER_BYTES = 4 + STORAGE_ID_BYTES,
     CRC_BYTES = 4,
-    FILE_BYTES_MAX = HEAD_BYTES + (CLUSTER_SEED_NODES_MAX * VOTER_BYTES) + CRC_BYTES,
+    FILE_BYTES_MAX = HEAD_BYTES + (CLUSTER_FOUNDERS_MAX * VOTER_BYTES) + CRC_BYTES,
 };
 
 /* Decode @file, whose checksum was verified. Return false if its fields are inconsistent. */
@@ -42,8 +42,7 @@ static bool identity_decode(struct bytes file, struct identity *ret_identity)
     uint32_t state = file.data[STATE_POSITION];
     uint32_t has_peers = file.data[HAS_PEERS_POSITION];
     uint32_t voters = get_le32(file.data + COUNT_POSITION);
-    bool is_valid = state <= IDENTITY_FORMED && has_peers <= 1 &&
-                    voters <= CLUSTER_SEED_NODES_MAX &&
+    bool is_valid = state <= IDENTITY_FORMED && has_peers <= 1 && voters <= CLUSTER_FOUNDERS_MAX &&
                     file.count == HEAD_BYTES + ((size_t)voters * VOTER_BYTES) + CRC_BYTES;
     if (!is_valid) {
         return false;
@@ -66,7 +65,7 @@ static bool identity_decode(struct bytes file, struct identity *ret_identity)
 
 static size_t identity_encode(const struct identity *identity, uint8_t *ret_file)
 {
-    ASSERT(identity->initial_voter_count <= CLUSTER_SEED_NODES_MAX);
+    ASSERT(identity->initial_voter_count <= CLUSTER_FOUNDERS_MAX);
     ASSERT(identity->state <= IDENTITY_FORMED);
 
     memcpy(ret_file, magic, sizeof magic);

@@ -46,7 +46,7 @@ struct identity {
     struct storage_id proposer;
     uint32_t initial_voter_count;
     struct replica_id
-        initial_voters[CLUSTER_SEED_NODES_MAX]; /* The initial voters, sorted by node id. */
+        initial_voters[CLUSTER_FOUNDERS_MAX]; /* The initial voters, sorted by node id. */
 };
 
 /** Load the ids of this node and its cluster from the pyralog.node file in @dir. If the file is

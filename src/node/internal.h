@@ -318,7 +318,8 @@ struct broker_shard {
     struct bytes_mut compress_workspace; /* Allocated when a topic first needs a codec. */
 
     uint32_t peer_count;
-    struct peer peers[CLUSTER_SEED_NODES_MAX];
+    struct peer *peers; /* In the order of their first handshakes. A new peer moves the array. */
+    uint8_t peer_numbers[EPOCH_NODES]; /* By node id: 1 + the index in `peers`, or 0. */
 
     struct hosted_partition *hosted_partitions[HOSTED_BUCKETS]; /* Hash table keyed by log id. */
     struct hosted_partition *all;

@@ -175,27 +175,31 @@ void reassignment_step(struct broker_shard *broker)
 void reassignment_update_metadata_log(struct metadata_manager *manager)
 {
     const struct broker_node *self = manager->broker->node;
-    struct replica_id members[CLUSTER_SEED_NODES_MAX];
+    struct replica_id members[METADATA_MEMBERS_MAX];
     int32_t epoch = 0;
-    ASSERT(self->seed_count <= CLUSTER_SEED_NODES_MAX);
 
     if (!replica_leads(manager->log->replica, &epoch)) {
         return;
     }
-    uint32_t first = 0;
-    uint32_t last = self->seed_count;
-    for (uint32_t seed = 0; seed < self->seed_count; seed++) {
+    /* The nodes that stay come first, so that a node that is leaving is never a voter. */
+    uint32_t count = 0;
+    uint32_t staying = 0;
+    for (uint32_t index = 0; index < 2 * self->seed_count && count < METADATA_MEMBERS_MAX;
+         index++) {
         struct cluster_node node;
-        if (!metadata_image_node(manager->meta, self->seeds[seed].node, &node)) {
+        if (!metadata_image_node(manager->meta, self->seeds[index % self->seed_count].node,
+                                 &node)) {
             return; /* The node has not registered yet. */
         }
-        members[node.is_decommissioning ? --last : first++] =
-            (struct replica_id){node.id, node.storage};
+        if (node.is_decommissioning == (index >= self->seed_count)) {
+            members[count++] = (struct replica_id){node.id, node.storage};
+            staying += !node.is_decommissioning;
+        }
     }
-    if (first == 0) {
+    if (staying == 0) {
         return;
     }
-    const struct quorum_config wanted = manager_config(members, self->seed_count, first);
+    const struct quorum_config wanted = manager_config(members, count, staying);
     reassignment_set_target(manager->log, &wanted, 0);
 }
 

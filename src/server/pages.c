@@ -20,9 +20,9 @@
 static void pages_lock(struct pages *pages, struct stats_report *report)
 {
     struct stats_node *node = &report->node;
-    pages->get_info(pages->ctx, node);
     node->is_healthy = !pages->health(pages->ctx);
     (void)pthread_mutex_lock(&pages->lock);
+    pages->get_info(pages->ctx, node);
     report->io = pages->io;
     report->shards = pages->snapshots;
     report->shard_count = stats_slot_count(pages->stats);
@@ -151,10 +151,14 @@ static enum pyr_err get_config(struct http_request *request, struct pyr_error *r
 {
     const struct pages *pages = request->ctx;
     const struct config_table *table = config_table();
-    (void)reterr;
+    size_t bytes =
+        (CONFIG_TEXTS_MAX + pages->config->node.cluster_nodes.count) * (CONFIG_TEXT_BYTES_MAX + 64);
+    char *buffer = io_alloc_raw(pages->io, bytes, 1);
+    if (!buffer) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory printing the configuration");
+    }
     for (size_t index = 0; index < table->count; index++) {
-        char buffer[CONFIG_NODES_MAX * (CONFIG_TEXT_BYTES_MAX + 64)];
-        struct strbuf text = strbuf_of(buffer, sizeof buffer);
+        struct strbuf text = strbuf_of(buffer, bytes);
         struct config_key key = table->keys[index];
         bool has_unit = key.type == CONFIG_TYPE_BYTES || key.type == CONFIG_TYPE_MILLISECONDS;
         key.type = has_unit ? CONFIG_TYPE_NUMBER : key.type;
@@ -164,6 +168,7 @@ static enum pyr_err get_config(struct http_request *request, struct pyr_error *r
         (void)fprintf(request->out, "%s\"%s\":%s", index > 0 ? ",\n" : "{", key.path,
                       is_hidden ? "\"(hidden)\"" : buffer);
     }
+    io_free(pages->io, buffer);
     (void)fputs("}\n", request->out);
     return PYR_OK;
 }

@@ -25,7 +25,8 @@ struct pages {
     uint64_t recovery_ns; /* How long the node took to open its data directory and shards. */
     const char *data_dir;
     void *ctx; /* Passed to the callbacks. */
-    /** Fill the zeroed @ret_info, except for `process`, `is_ready` and `is_healthy`. */
+    /** Fill the zeroed @ret_info, except for `process`, `is_ready` and `is_healthy`. Runs under
+     * `lock`, so that the peers can be kept in one array for all requests. */
     void (*get_info)(void *ctx, struct stats_node *ret_info);
     /** Return NULL if the process is healthy, or else the reason. */
     const char *(*health)(void *ctx);

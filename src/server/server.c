@@ -55,7 +55,8 @@ struct server {
     struct dir dir;
     struct identity identity;
     struct view_publisher views;
-    struct seed_node seeds[CONFIG_NODES_MAX];
+    struct seed_node *seeds; /* This and the next array have an element per configured node. */
+    struct stats_peer *peer_stats;
     struct broker_node node;
     struct stats *stats;
     struct tracer *tracer;
@@ -64,7 +65,7 @@ struct server {
     struct port kafka_port;
     struct port http_port;
     char http_advertised[ADDRESS_BYTES_MAX + 1];
-    char http_hosts[(CONFIG_NODES_MAX + 5) * CONFIG_TEXT_BYTES_MAX];
+    char *http_hosts;
     struct network network;
     struct socket_server *clients;
     struct worker *workers;
@@ -112,22 +113,22 @@ static const char *get_health(void *ctx)
 static void peers_fill(const struct server *server, struct stats_node *info)
 {
     const struct config_nodes *nodes = &server->options.config->node.cluster_nodes;
-    ASSERT(nodes->count <= CONFIG_NODES_MAX);
+    info->peers = server->peer_stats;
     for (size_t index = 0; index < nodes->count; index++) {
         struct transport_peer_counters counters;
         struct node_id node = {(int32_t)nodes->nodes[index].id};
         if (!transport_read_peer_counters(server->network.transport, node, &counters)) {
             continue;
         }
-        struct stats_peer *peer = &info->peers[info->peer_count++];
+        struct stats_peer *peer = &server->peer_stats[info->peer_count++];
         *peer = (struct stats_peer){.node = (uint32_t)node.value,
                                     .is_up = counters.is_open,
+                                    .address = nodes->nodes[index].address,
                                     .connects = counters.opens,
                                     .frames_sent = counters.frames_sent,
                                     .bytes_sent = counters.bytes_sent,
                                     .frames_lost = counters.frames_lost,
                                     .bytes_queued = counters.bytes_queued};
-        memcpy(peer->address, nodes->nodes[index].address, sizeof peer->address);
     }
 }
 
@@ -556,7 +557,12 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
 static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
 {
     const struct config_node *config = &server->options.config->node;
-    struct strbuf hosts = strbuf_of(server->http_hosts, sizeof server->http_hosts);
+    size_t hosts_bytes = (config->cluster_nodes.count + 5) * CONFIG_TEXT_BYTES_MAX;
+    server->http_hosts = io_alloc(server->io, hosts_bytes, 1);
+    if (!server->http_hosts) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the HTTP server");
+    }
+    struct strbuf hosts = strbuf_of(server->http_hosts, hosts_bytes);
     strbuf_format(&hosts, "localhost,%s,%s,%s,%s", config->http_allowed_hosts, config->http_address,
                   server->node.client_address, server->node.kafka_address);
     for (size_t index = 0; index < config->cluster_nodes.count; index++) {
@@ -656,6 +662,9 @@ static bool server_teardown(struct server *server)
     view_publisher_deinit(&server->views, server->io);
     stats_destroy(server->stats);
     io_free(server->io, server->workers);
+    io_free(server->io, server->seeds);
+    io_free(server->io, server->peer_stats);
+    io_free(server->io, server->http_hosts);
     if (server->progress >= PROGRESS_DIR) {
         dir_close(&server->dir);
     }
@@ -668,7 +677,13 @@ static bool server_teardown(struct server *server)
 
 static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
 {
-    enum pyr_err err = start_dir(server, reterr);
+    size_t nodes = server->options.config->node.cluster_nodes.count;
+    server->seeds = io_alloc(server->io, nodes * sizeof *server->seeds, _Alignof(struct seed_node));
+    server->peer_stats =
+        io_alloc(server->io, nodes * sizeof *server->peer_stats, _Alignof(struct stats_peer));
+    enum pyr_err err = server->seeds && server->peer_stats
+                           ? start_dir(server, reterr)
+                           : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");
     if (err == PYR_OK) {
         err = start_plan(server, reterr);
     }

@@ -33,7 +33,7 @@ struct stats_node {
     uint64_t bytes_sent;
     struct process_usage process;
     size_t peer_count;
-    struct stats_peer peers[CONFIG_NODES_MAX];
+    const struct stats_peer *peers;
 };
 
 /* Everything that is reported. */

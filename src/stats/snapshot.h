@@ -76,10 +76,10 @@ struct stats_cluster {
     uint32_t link_count;
 
     struct stats_link {
-        uint32_t node;
+        uint16_t node;
         bool is_live;
-        uint64_t round_trip_ns;
-    } links[CLUSTER_SEED_NODES_MAX];
+        uint32_t round_trip_ns; /* At most UINT32_MAX, to keep the array small. */
+    } links[CONFIG_NODES_MAX];
 
     char unready_reason[STATS_WAITING_BYTES_MAX]; /* Why the node is not ready; empty if it is. */
 };
@@ -184,7 +184,7 @@ struct stats_peer {
     bool is_up;
     bool is_live; /* This and the next field come from struct stats_link. */
     uint64_t round_trip_ns;
-    char address[CONFIG_TEXT_BYTES_MAX];
+    const char *address;
     uint64_t connects;
     uint64_t frames_sent;
     uint64_t bytes_sent;

@@ -14,6 +14,12 @@
  * exceeds its earlier incarnations unless it restarted more than once per START_MS on average. */
 #define START_MS 8000
 
+/* Return how many of the configured nodes, from the lowest id on, form a new cluster. */
+static uint32_t founder_count(const struct broker_node *node)
+{
+    return node->seed_count < CLUSTER_FOUNDERS_MAX ? node->seed_count : CLUSTER_FOUNDERS_MAX;
+}
+
 /* -- Persistent state -- */
 
 /* Persist and adopt @identity. On failure, return false and change nothing. */
@@ -56,11 +62,12 @@ static uint64_t bootstrap_correlation_id(const struct cluster_id *cluster)
 static void form_send(struct broker_shard *broker, struct node_id to, enum wire_kind kind)
 {
     const struct identity *identity = broker->node->identity;
-    struct wire_initial_voter founders[CLUSTER_SEED_NODES_MAX];
+    struct wire_initial_voter founders[CLUSTER_FOUNDERS_MAX];
     ASSERT(identity->state != IDENTITY_BLANK);
 
     for (uint32_t voter = 0; voter < identity->initial_voter_count; voter++) {
-        const char *address = broker->node->seeds[voter].address;
+        const char *address =
+            voter < broker->node->seed_count ? broker->node->seeds[voter].address : "";
         founders[voter] =
             (struct wire_initial_voter){.node = identity->initial_voters[voter].node,
                                         .storage = identity->initial_voters[voter].storage,
@@ -92,19 +99,17 @@ static void send_form_response(struct broker_shard *broker,
 /* -- Proposer -- */
 
 /* Propose to the other nodes that they form a new cluster, with a random cluster id. Does nothing
- * until every node's storage id (which identifies its disk) is known. */
+ * until every founder's storage id (which identifies its disk) is known. */
 static void cluster_propose(struct bootstrap *bootstrap)
 {
-    ASSERT(bootstrap->broker->node->seed_count <= CLUSTER_SEED_NODES_MAX);
-
     struct broker_shard *broker = bootstrap->broker;
     const struct broker_node *node = broker->node;
     struct identity identity = *node->identity;
     identity.state = IDENTITY_PROPOSED;
     identity.proposer = node->self.storage;
-    identity.initial_voter_count = node->seed_count;
+    identity.initial_voter_count = founder_count(node);
     uint32_t missing = 0;
-    for (uint32_t voter = 0; voter < node->seed_count; voter++) {
+    for (uint32_t voter = 0; voter < identity.initial_voter_count; voter++) {
         const struct peer *peer = broker_find_peer(broker, node->seeds[voter].node);
         bool is_self = node_id_equal(node->seeds[voter].node, node->self.node);
         missing += !is_self && !peer;
@@ -114,7 +119,7 @@ static void cluster_propose(struct bootstrap *bootstrap)
         if (missing != bootstrap->logged_missing) {
             broker_log(broker, "bootstrap_waiting",
                        "%" PRIu32 " of %" PRIu32 " nodes have not connected yet", missing,
-                       node->seed_count);
+                       identity.initial_voter_count);
         }
         bootstrap->logged_missing = missing;
         return;
@@ -166,7 +171,7 @@ static void advance_proposal(struct bootstrap *bootstrap)
         return;
     }
     broker_log(broker, "cluster_formed", "cluster '%s' of %s", node->cluster_name,
-               plural(identity.initial_voter_count, "node").text);
+               plural(node->seed_count, "node").text);
     for (uint32_t voter = 0; voter < identity.initial_voter_count; voter++) {
         if (!node_id_equal(identity.initial_voters[voter].node, node->self.node)) {
             form_send(broker, identity.initial_voters[voter].node, WIRE_BOOTSTRAP_DONE);
@@ -296,9 +301,9 @@ static enum pyr_err form_check(const struct broker_shard *broker,
                        "disk; if that disk is lost, empty the data directories of all nodes",
                        node->self.node.value);
     }
-    bool is_same = form->founder_count == node->seed_count;
+    bool is_same = form->founder_count == founder_count(node);
     bool has_self = false;
-    for (uint32_t voter = 0; is_same && voter < node->seed_count; voter++) {
+    for (uint32_t voter = 0; is_same && voter < form->founder_count; voter++) {
         is_same = node_id_equal(form->founders[voter].node, node->seeds[voter].node);
         has_self |= node_id_equal(form->founders[voter].node, node->self.node) &&
                     storage_id_equal(&form->founders[voter].storage, &node->self.storage);
@@ -314,7 +319,7 @@ static enum pyr_err form_check(const struct broker_shard *broker,
 static void copy_cluster_identity(struct identity *identity, const struct wire_message *message)
 {
     const struct wire_bootstrap *form = &message->as.bootstrap;
-    ASSERT(form->founder_count <= CLUSTER_SEED_NODES_MAX);
+    ASSERT(form->founder_count <= CLUSTER_FOUNDERS_MAX);
 
     identity->proposer = message->sender.storage;
     identity->initial_voter_count = form->founder_count;
@@ -388,7 +393,7 @@ static bool may_join(const struct broker_shard *broker, const struct wire_messag
     const struct wire_bootstrap *form = &message->as.bootstrap;
 
     if (identity->state == IDENTITY_FORMED || form->founder_count == 0 ||
-        form->founder_count > CLUSTER_SEED_NODES_MAX) {
+        form->founder_count > CLUSTER_FOUNDERS_MAX) {
         return false; /* NID-1 */
     }
     bool may_join = identity->state == IDENTITY_BLANK ||
@@ -436,7 +441,7 @@ void bootstrap_on_message(struct bootstrap *bootstrap, const struct wire_message
         identity.state = IDENTITY_FORMED;
         if (persist_identity(broker, &identity)) {
             broker_log(broker, "cluster_formed", "cluster '%s' of %s", broker->node->cluster_name,
-                       plural(identity.initial_voter_count, "node").text);
+                       plural(broker->node->seed_count, "node").text);
         }
     } else if (may_join(broker, message)) {
         cluster_join(broker, message);

@@ -10,6 +10,9 @@
  *      when all have responded, persists BOOTSTRAP_DONE
  *           ---------- BOOTSTRAP_DONE ---------------------->  persists BOOTSTRAP_DONE
  *
+ * Only the first CLUSTER_FOUNDERS_MAX nodes take part. Any further node joins the cluster once it
+ * is formed, like a node whose disk was replaced.
+ *
  * Each node can then open the metadata log, whose id derives from the cluster id. After a crash, a
  * node resumes from its persisted state: the proposer resends its proposal, the others resend their
  * response, and any node of a formed cluster replies BOOTSTRAP_DONE.
@@ -48,7 +51,7 @@ struct bootstrap {
     struct broker_shard *broker;
     uint64_t next_ns; /* Time of the next retransmission. */
     /* Whether each initial voter has accepted the proposed cluster id and list of voters. */
-    bool has_accepted[CLUSTER_SEED_NODES_MAX];
+    bool has_accepted[CLUSTER_FOUNDERS_MAX];
     uint32_t logged_missing; /* Number of missing nodes last logged. */
 };
 

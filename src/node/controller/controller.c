@@ -294,8 +294,8 @@ static enum pyr_err drain_nodes(struct metadata_manager *manager, struct pyr_err
 {
     const struct broker_node *self = manager->broker->node;
     const struct controller_ctx ctx = make_context(manager);
-    struct node_id seeds[CLUSTER_SEED_NODES_MAX];
-    ASSERT(self->seed_count <= CLUSTER_SEED_NODES_MAX);
+    struct node_id seeds[CONFIG_NODES_MAX];
+    ASSERT(self->seed_count <= CONFIG_NODES_MAX);
 
     update_lost_nodes(manager);
     cluster_drain_nodes(&ctx, manager->is_lost, &manager->change);

@@ -8,7 +8,8 @@ enum {
     /* The most operations that a node forwards to the controller at a time, oldest first. The limit
      * also bounds the work in each event loop step. */
     WINDOW_OPS = 32,
-    COPIES_MAX = 2 * WINDOW_OPS * CLUSTER_SEED_NODES_MAX,
+    /* The most forwarded operations that the controller holds. Nodes resend any further ones. */
+    COPIES_MAX = 32 * WINDOW_OPS,
 };
 
 #define RESEND_NS (500 * NS_PER_MS)

@@ -362,7 +362,6 @@ struct quorum_config manager_config(const struct replica_id *members,
 {
     struct quorum_config config = {0};
     ASSERT(staying > 0);
-    ASSERT(count <= CLUSTER_SEED_NODES_MAX);
 
     for (uint32_t index = 0; index < count; index++) {
         if (index < staying && config.rules.voter_count < METADATA_VOTERS_MAX) {

@@ -31,6 +31,12 @@
 /* Maximum number of completed reassignments recorded in one batch. */
 #define COMPLETED_MOVES_MAX 64
 
+/* Requests for producer ids that the controller queues. Further nodes have to ask again. */
+#define PRODUCER_REQUESTS_MAX 64
+
+/* Members of the metadata log: its voters and its learners. */
+#define METADATA_MEMBERS_MAX (METADATA_VOTERS_MAX + QUORUM_LEARNERS_MAX)
+
 /* The metadata manager scans partitions to tell the shards which replicas to start or stop. This is
  * the kind of scan in progress. */
 enum manager_walk {
@@ -49,7 +55,7 @@ struct producer_ids {
 
     /* On the controller: the number of nodes that are waiting for a block of producer ids. */
     uint32_t request_count;
-    struct cluster_producer_block requests[CLUSTER_SEED_NODES_MAX];
+    struct cluster_producer_block requests[PRODUCER_REQUESTS_MAX];
 };
 
 struct metadata_manager {

@@ -24,7 +24,7 @@ void producer_ids_on_request(struct metadata_manager *manager, struct node_id no
     while (index < ids->request_count && !node_id_equal(ids->requests[index].node, node)) {
         index++;
     }
-    if (index < CLUSTER_SEED_NODES_MAX && node.value >= 1 && node.value < EPOCH_NODES) {
+    if (index < PRODUCER_REQUESTS_MAX && node.value >= 1 && node.value < EPOCH_NODES) {
         ids->requests[index] = (struct cluster_producer_block){.node = node, .nonce = nonce};
         ids->request_count += index == ids->request_count;
         manager->periodic_ns = 0;

@@ -55,9 +55,9 @@ struct link {
 };
 
 struct leader_table {
-    struct kv_map entries;                     /* Maps a log id to its struct entry. */
-    struct link links[CLUSTER_SEED_NODES_MAX]; /* Indexed like broker->peers. */
-    uint64_t prune_ns;                         /* The earliest time to remove obsolete entries. */
+    struct kv_map entries; /* Maps a log id to its struct entry. */
+    struct link *links;    /* Indexed like broker->peers. */
+    uint64_t prune_ns;     /* The earliest time to remove obsolete entries. */
 
     /* The entries of the next LEADERS message, which tells peers who leads each partition. Between
      * event loop steps, they are the leadership changes that this node has not sent yet. */
@@ -389,10 +389,27 @@ bool leaders_open(struct broker_shard *broker)
     return broker->leaders != NULL;
 }
 
+bool leaders_add_peer(struct broker_shard *broker)
+{
+    struct leader_table *table = broker->leaders;
+    struct link *links =
+        io_alloc(broker->io, (broker->peer_count + 1) * sizeof *links, _Alignof(struct link));
+    if (!links) {
+        return false;
+    }
+    if (broker->peer_count > 0) {
+        memcpy(links, table->links, broker->peer_count * sizeof *links);
+    }
+    io_free(broker->io, table->links);
+    table->links = links;
+    return true;
+}
+
 void leaders_close(struct broker_shard *broker)
 {
     if (broker->leaders) {
         kv_map_clear(&broker->leaders->entries);
+        io_free(broker->io, broker->leaders->links);
     }
     io_free(broker->io, broker->leaders);
 }

@@ -45,6 +45,9 @@
  * false if out of memory. */
 bool leaders_open(struct broker_shard *broker);
 
+/** Make space in the table for one more peer than @broker has. Return false if out of memory. */
+bool leaders_add_peer(struct broker_shard *broker);
+
 /** Free the table of @broker, if it has one. */
 void leaders_close(struct broker_shard *broker);
 

@@ -23,7 +23,7 @@
 #include "sim/io/io.h"
 #include "wire/messages.h"
 
-enum { CLUSTER_SIM_NODES_MAX = CLUSTER_SEED_NODES_MAX, CLUSTER_SIM_SHARDS_MAX = 32 };
+enum { CLUSTER_SIM_NODES_MAX = CONFIG_NODES_MAX, CLUSTER_SIM_SHARDS_MAX = 32 };
 
 struct cluster_sim;
 struct cluster_sim_connection;

@@ -193,7 +193,8 @@ static double interquartile_mean(uint32_t *samples)
 
 static void measure(struct shape shape, double *ret_counts)
 {
-    struct run run = {0};
+    static struct run run;
+    memset(&run, 0, sizeof run);
     start_cluster(&run, shape);
     const struct cluster_sim_costs idle = run_for(&run, IDLE_SECONDS * NS_PER_S);
     for (int32_t index = 0; index < REQUESTS; index++) {

@@ -43,7 +43,6 @@ TEST(config_nodes, reject_invalid_lists)
         "[1, {\"id\": 2, \"address\": \"b:1\"}]",
         "[{\"id\": 1, \"address\": 5}]",
         "[{\"id\": \"1\", \"address\": \"b:1\"}]",
-        "[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17]",
     };
 
     for (size_t index = 0; index < sizeof lists / sizeof *lists; index++) {
@@ -53,9 +52,28 @@ TEST(config_nodes, reject_invalid_lists)
         config_case_init(&one);
         config_case_read(&one, buffer);
         config_case_check(&one, "c.json:1:28: node.cluster_nodes: found a list; allowed: a list of "
-                                "up to 16 nodes, such as [1, 2, 3] or [{\"id\": 1, \"address\": "
+                                "up to 256 nodes, such as [1, 2, 3] or [{\"id\": 1, \"address\": "
                                 "\"host:9193\"}], numbered from 1 to 1023");
         CHECK_INT(nodes()->count, 0);
+    }
+}
+
+TEST(config_nodes, are_limited_in_number)
+{
+    static char buffer[CONFIG_FILE_BYTES_MAX];
+
+    for (int count = CONFIG_NODES_MAX; count <= CONFIG_NODES_MAX + 1; count++) {
+        struct strbuf text = strbuf_of(buffer, sizeof buffer);
+        strbuf_put(&text, "{\"node\": {\"cluster_nodes\": [");
+        for (int id = 1; id <= count; id++) {
+            strbuf_format(&text, "{\"id\": %d, \"address\": \"node%d.example.com:9193\"}%s", id, id,
+                          id < count ? ", " : "]}}");
+        }
+        config_case_init(&one);
+        config_case_read(&one, buffer);
+
+        CHECK_INT(one.problems.count, count > CONFIG_NODES_MAX);
+        CHECK_INT(nodes()->count, count > CONFIG_NODES_MAX ? 0 : count);
     }
 }
 

@@ -165,7 +165,7 @@ TEST(config_read, reports_position_key_and_allowed_values)
 {
     for (size_t index = 0; index < sizeof bad_files / sizeof *bad_files; index++) {
         config_case_init(&one);
-        struct config before;
+        static struct config before;
         memcpy(&before, &one.loaded.config, sizeof before);
         config_case_read(&one, bad_files[index].text);
 

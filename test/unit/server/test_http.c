@@ -29,6 +29,10 @@ struct http_case {
 
 static void get_info(void *ctx, struct stats_node *ret_facts)
 {
+    static const struct stats_peer peer = {.node = 3,
+                                           .is_up = true,
+                                           .address = "127.0.0.1:9213",
+                                           .bytes_sent = 77};
     const struct http_case *c = ctx;
     *ret_facts = (struct stats_node){
         .node = 2,
@@ -38,7 +42,7 @@ static void get_info(void *ctx, struct stats_node *ret_facts)
         .uptime_ns = 5000000000,
         .unready_reason = c->is_stopping ? "the node is stopping" : "",
         .peer_count = 1,
-        .peers = {{.node = 3, .is_up = true, .address = "127.0.0.1:9213", .bytes_sent = 77}},
+        .peers = &peer,
     };
 }
 
