@@ -27,31 +27,28 @@ void balance_set_node_alive(struct balance *balance,
     }
 }
 
-/* Return the index in the array @rows of the log whose leadership was transferred most recently, or
- * @row_count if the array does not contain that log. */
-static size_t find_last(const struct balance *balance,
-                        const struct balance_candidate *rows,
-                        size_t row_count)
+static bool is_in_round(const struct balance *balance, const struct log_id *log)
 {
     size_t index = 0;
-    while (index < row_count && !log_id_equal(&rows[index].log, &balance->log)) {
+    while (index < balance->log_count && !log_id_equal(&balance->logs[index], log)) {
         index++;
     }
-    return index;
+    return index < balance->log_count;
 }
 
-/* Stop tracking the current leadership transfer if it has succeeded (@is_done) or timed out. */
-static void check_transfer(struct balance *balance, bool is_done, uint64_t now_ns)
+/* End the current round if it has timed out, or if none of its transfers is left. */
+static void check_round(struct balance *balance, size_t left_count, uint64_t now_ns)
 {
     ASSERT(balance->is_moving);
     bool is_late = now_ns > balance->started_ns + balance->timing.timeout_ns;
-    if (!is_done && !is_late) {
+    if (left_count > 0 && !is_late) {
         return;
     }
     balance->is_moving = false;
-    balance->moves++;
-    balance->moves_failed += !is_done;
-    balance->failures = is_done ? 0 : balance->failures + 1;
+    balance->moves += balance->log_count;
+    balance->moves_failed += left_count;
+    balance->succeeded = balance->log_count - left_count;
+    balance->failures = balance->succeeded > 0 ? 0 : balance->failures + 1;
     uint32_t doublings = balance->failures < DOUBLINGS_MAX ? balance->failures : DOUBLINGS_MAX;
     balance->next_ns = now_ns + (balance->timing.pause_ns << doublings);
 }
@@ -67,29 +64,38 @@ static bool may_move(const struct balance *balance,
            now_ns >= alive_ns + balance->timing.min_uptime_ns; /* BAL-2 */
 }
 
-bool balance_choose(struct balance *balance,
-                    const struct balance_candidate *rows,
-                    size_t row_count,
-                    uint64_t now_ns,
-                    size_t *ret_index)
+size_t balance_choose(struct balance *balance,
+                      const struct balance_candidate *rows,
+                      size_t row_count,
+                      uint64_t now_ns,
+                      size_t *ret_indexes)
 {
-    size_t last = find_last(balance, rows, row_count);
-    if (balance->is_moving) {
-        check_transfer(balance, last == row_count, now_ns);
-    }
-    last = last == row_count ? row_count - 1 : last;
-    if (balance->is_moving || now_ns < balance->next_ns) { /* BAL-1 */
-        return false;
-    }
-    for (size_t step = 1; step <= row_count; step++) {
-        size_t index = (last + step) % row_count; /* Try the most recently transferred log last. */
-        if (may_move(balance, &rows[index], now_ns)) {
-            balance->is_moving = true;
-            balance->log = rows[index].log;
-            balance->started_ns = now_ns;
-            *ret_index = index;
-            return true;
+    size_t left_count = 0;
+    size_t first = 0; /* Start after the logs of the last round, so that those are tried last. */
+    for (size_t index = 0; index < row_count; index++) {
+        if (is_in_round(balance, &rows[index].log)) {
+            left_count++;
+            first = index + 1;
         }
     }
-    return false;
+    if (balance->is_moving) {
+        check_round(balance, left_count, now_ns);
+    }
+    if (balance->is_moving || now_ns < balance->next_ns) { /* BAL-1 */
+        return 0;
+    }
+    size_t wanted = balance->succeeded > 0 ? 2 * balance->succeeded : 1;
+    size_t count = 0;
+    for (size_t step = 0; step < row_count && count < wanted && count < BALANCE_ROUND_MAX; step++) {
+        size_t index = (first + step) % row_count;
+        if (may_move(balance, &rows[index], now_ns)) {
+            balance->logs[count] = rows[index].log;
+            ret_indexes[count++] = index;
+        }
+    }
+    balance->succeeded = 0;
+    balance->is_moving = count > 0;
+    balance->log_count = count > 0 ? count : balance->log_count;
+    balance->started_ns = now_ns;
+    return count;
 }

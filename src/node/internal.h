@@ -649,7 +649,7 @@ struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t
 /** Allocate the leader balancer. Return false if out of memory. */
 bool leadership_init(struct broker_shard *broker);
 
-/** Transfer leaderships back to preferred leaders, one at a time. */
+/** Transfer leaderships back to preferred leaders, in growing rounds. */
 void leadership_step(struct broker_shard *broker);
 
 /** Transfer leadership to the most caught-up voter. */

@@ -214,7 +214,7 @@ void leadership_step(struct broker_shard *broker)
     struct balance_candidate rows[ROWS_MAX];
     struct balance *balance = broker->balance;
     size_t count = 0;
-    size_t chosen = 0;
+    size_t chosen[BALANCE_ROUND_MAX];
 
     if (broker->lead_ns > broker->now_ns || broker->is_stopping) {
         return;
@@ -227,11 +227,15 @@ void leadership_step(struct broker_shard *broker)
     for (struct hosted_partition *one = broker->all; one && count < ROWS_MAX; one = one->all_next) {
         count += get_balance_candidate(one, &rows[count]);
     }
-    if (balance_choose(balance, rows, count, broker->now_ns, &chosen)) {
-        struct hosted_partition *hosted = hosted_find(broker, &rows[chosen].log);
-        int32_t number = voter_find(hosted, rows[chosen].preferred);
+    size_t chosen_count = balance_choose(balance, rows, count, broker->now_ns, chosen);
+    for (size_t index = 0; index < chosen_count; index++) {
+        struct hosted_partition *hosted = hosted_find(broker, &rows[chosen[index]].log);
+        int32_t number = voter_find(hosted, hosted->preferred);
         replica_transfer_leadership(hosted->replica,
                                     &replica_consensus(hosted->replica)->set.members[number]);
+    }
+    if (balance->is_moving || balance->succeeded > 0) {
+        broker->lead_ns = broker->now_ns + TRANSFER_PAUSE_NS;
     }
 }
 

@@ -44,8 +44,8 @@ TEST(balance, waits_for_the_minimum_uptime)
     free(balance);
 }
 
-/* BAL-1: transfers run one at a time, with a pause in between. */
-TEST(balance, moves_one_at_a_time)
+/* The first round has one transfer, and a pause follows it. */
+TEST(balance, starts_with_one_transfer)
 {
     struct balance *balance = make_balance();
     balance_set_node_alive(balance, (struct node_id){2}, true, 1);
@@ -65,6 +65,43 @@ TEST(balance, moves_one_at_a_time)
     CHECK_INT(rows[second].log.value[0], 2);
     CHECK_INT(balance->moves, 1);
     CHECK_INT(balance->moves_failed, 0);
+    free(balance);
+}
+
+/* BAL-1. Log 0 never moves, and must not hold the others back. */
+TEST(balance, doubles_its_rounds_up_to_a_limit)
+{
+    enum { LOGS = 600 };
+    struct balance *balance = make_balance();
+    static struct balance_candidate rows[LOGS];
+    size_t chosen[BALANCE_ROUND_MAX];
+    size_t row_count = LOGS;
+    size_t rounds = 0;
+    size_t largest = 0;
+    balance_set_node_alive(balance, (struct node_id){2}, true, 1);
+    for (size_t index = 0; index < LOGS; index++) {
+        rows[index] = row_of((uint8_t)index, 2, true);
+        rows[index].log.value[1] = (uint8_t)(index >> 8);
+    }
+
+    for (uint64_t now_ns = 2000; row_count > 1 && now_ns < 10000; now_ns++) {
+        size_t count = balance_choose(balance, rows, row_count, now_ns, chosen);
+        rounds += count > 0;
+        largest = count > largest ? count : largest;
+        for (size_t index = 0; index < count; index++) {
+            rows[chosen[index]].is_caught_up = chosen[index] == 0;
+        }
+        size_t kept = 0;
+        for (size_t index = 0; index < row_count; index++) {
+            rows[kept] = rows[index];
+            kept += rows[index].is_caught_up;
+        }
+        row_count = kept;
+    }
+
+    CHECK_INT(row_count, 1);
+    CHECK_INT(largest, BALANCE_ROUND_MAX);
+    CHECK(rounds <= 16);
     free(balance);
 }
 
