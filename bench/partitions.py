@@ -23,7 +23,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from peers.kafka import OURS, PARTITIONS_PER_TOPIC, SLOW_SECONDS_MAX, Servers, apache_kafka, harness
+from peers.kafka import OURS, PARTITIONS_PER_TOPIC, SLOW_SECONDS_MAX, Servers, apache_kafka, batch_of, harness
 
 STEPS = ["idle", "failover", "restart", "crash"]
 
@@ -81,6 +81,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("steps", nargs="*", default=STEPS, help=f"the steps after the creation, of: {', '.join(STEPS)} (all)")
     parser.add_argument("--partitions", type=int, default=2000, help="number of partitions (2000)")
+    parser.add_argument("--bytes", type=int, default=100, help="size of the first record; from 4096, every replica needs its files (100)")
     parser.add_argument("--seconds", type=float, default=5, help="time over which idle CPU is measured, after twice as long a pause (5)")
     parser.add_argument("--dir", default=tempfile.gettempdir(), help="directory for the nodes' files")
     options = parser.parse_args()
@@ -91,7 +92,7 @@ def main():
         servers.cluster.start()
         sizes = [min(PARTITIONS_PER_TOPIC, rest) for rest in range(options.partitions, 0, -PARTITIONS_PER_TOPIC)]
         with timed("create"):
-            servers.write_everywhere(counts := {servers.create(size): size for size in sizes})
+            servers.write_everywhere(counts := {servers.create(size): size for size in sizes}, batch_of(1, options.bytes))
         for step in steps:
             step(servers, counts, options)
 

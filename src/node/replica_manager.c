@@ -10,7 +10,8 @@
 #include "partition/cleanup/trash.h"
 
 enum {
-    OPS_PER_STEP = 8,
+    OPS_PER_STEP = 64,     /* As many new logs as one WAL write can record. */
+    BUSY_OPS_PER_STEP = 8, /* Operations that one step may try in vain. */
     /* Maximum concurrent log creations, so that other jobs can use the thread pool too. */
     CREATIONS_MAX = 2,
     END_TURNS_MAX = 100000,
@@ -90,9 +91,11 @@ static enum pyr_err ensure_log(struct broker_shard *broker,
         return err;
     }
     err = shard_create_log_start(broker->shard, msg->name, &msg->options, &msg->creation, reterr);
-    broker->creating_count += err == PYR_OK;
-    return err != PYR_OK ? err
-                         : err_set(reterr, PYR_ERR_BUSY, "started creating log '%s'", msg->name);
+    if (err != PYR_OK || !msg->creation) {
+        return err;
+    }
+    broker->creating_count++;
+    return err_set(reterr, PYR_ERR_BUSY, "started creating log '%s'", msg->name);
 }
 
 /* Delete @partition, which belongs to an earlier assignment than @msg. */
@@ -254,18 +257,19 @@ static void run_ops(struct broker_shard *broker)
     struct shard_msg **place = &broker->replica_ops;
     struct shard_msg *before = NULL;
     uint64_t end_ns = io_now_mono_ns(broker->io) + STEP_BUDGET_NS;
-    for (int tries = 0; *place && tries < OPS_PER_STEP;) {
+    for (int done = 0, busy = 0; *place && done < OPS_PER_STEP && busy < BUSY_OPS_PER_STEP;) {
         if (io_now_mono_ns(broker->io) >= end_ns) {
             return;
         }
         struct shard_msg *msg = *place;
         bool is_due = msg->retry_ns <= broker->now_ns;
-        tries += is_due;
         if (!is_due || try_op(broker, msg) == PYR_ERR_BUSY) {
+            busy += is_due;
             place = &msg->next;
             before = msg;
             continue;
         }
+        done++;
         *place = msg->next;
         broker->replica_ops_last = msg->next ? broker->replica_ops_last : before;
         shard_msg_free(broker, msg);

@@ -52,7 +52,7 @@ static enum pyr_err delete_quiesce(struct partition *partition, struct pyr_error
     if (err != PYR_OK) {
         return err;
     }
-    bool is_busy = cache_is_reserved(&partition->cached) || !is_synced ||
+    bool is_busy = cache_is_reserved(&partition->cached) || !is_synced || partition->wants_dir ||
                    shard->checkpoint_state != SHARD_CHECKPOINT_IDLE ||
                    !segment_log_is_idle(partition->segments);
     for (size_t kind = 0; kind < WORK_KINDS; kind++) {
@@ -129,6 +129,9 @@ static enum pyr_err delete_now(struct partition *partition, struct pyr_error *re
     partition->checkpoint_target = partition->offset_end;
     enum pyr_err err =
         shard->hints.may_list_live_logs ? hints_remove(shard, reterr) : PYR_OK; /* NTE-1 */
+    if (err == PYR_OK && partition->is_inline) {
+        err = inline_create_dir(partition, reterr);
+    }
     if (err == PYR_OK) {
         err = deleted_state_write(partition, path, reterr);
     }

@@ -16,6 +16,7 @@ static void shard_free(struct shard *shard)
 {
     io_timer_stop(shard->loop, &shard->hints.timer);
     io_timer_stop(shard->loop, &shard->step_timer);
+    io_timer_stop(shard->loop, &shard->inline_timer);
     shard_scrub_stop(shard);
     shard_idle_stop(shard);
     deleted_free(shard);
@@ -88,6 +89,24 @@ static void shard_describe_build(struct shard *shard)
                    wal_describe(shard->wal));
 }
 
+static void init_lists_and_timers(struct shard *shard)
+{
+    list_init(&shard->scheduled);
+    list_init(&shard->blocked);
+    list_init(&shard->inline_creations);
+    list_init(&shard->inline_commits);
+    list_init(&shard->election_turns.first_tries);
+    list_init(&shard->election_turns.retries);
+    list_init(&shard->leader_turns.first_tries);
+    list_init(&shard->leader_turns.retries);
+    shard->flush_timer.deadline_ns = IO_TIME_NEVER;
+    shard->step_timer.deadline_ns = IO_TIME_NEVER;
+    shard->inline_timer.deadline_ns = IO_TIME_NEVER;
+    shard->deleted_timer.deadline_ns = IO_TIME_NEVER;
+    shard->idle_timer.deadline_ns = IO_TIME_NEVER;
+    shard->hints.timer.deadline_ns = IO_TIME_NEVER;
+}
+
 enum pyr_err shard_open(struct io_loop *loop,
                         const struct shard_options *options,
                         struct shard **ret_shard,
@@ -106,17 +125,7 @@ enum pyr_err shard_open(struct io_loop *loop,
     shard->loop = loop;
     shard->dir = options->dir;
     shard->options = *options;
-    list_init(&shard->scheduled);
-    list_init(&shard->blocked);
-    list_init(&shard->election_turns.first_tries);
-    list_init(&shard->election_turns.retries);
-    list_init(&shard->leader_turns.first_tries);
-    list_init(&shard->leader_turns.retries);
-    shard->flush_timer.deadline_ns = IO_TIME_NEVER;
-    shard->step_timer.deadline_ns = IO_TIME_NEVER;
-    shard->deleted_timer.deadline_ns = IO_TIME_NEVER;
-    shard->idle_timer.deadline_ns = IO_TIME_NEVER;
-    shard->hints.timer.deadline_ns = IO_TIME_NEVER;
+    init_lists_and_timers(shard);
     cache_init(&shard->cache, io, options->cache_bytes_max);
     prefault_init(&shard->prefault, loop, &shard->cache);
     file_cache_init(&shard->files, io,
@@ -171,6 +180,7 @@ void shard_step(struct shard *shard)
     shard_flush_step(shard);
     shard_retention_step(shard);
     shard_checkpoint_step(shard);
+    shard_inline_step(shard);
     shard_deleted_step(shard);
     shard_scrub_step(shard);
     shard_hints_step(shard);

@@ -53,7 +53,8 @@ MUST_CHECK enum pyr_err shard_partition_open(struct shard *shard,
  * Start creating the new log @name on the thread pool, so that creating thousands of logs does not
  * block the shard's thread. No other call may create a log with that name meanwhile.
  *
- * The caller must call shard_create_log_finish() before closing the shard. Errors are those of
+ * An inline log is created at once, and *@ret_creation is then set to NULL. Otherwise the caller
+ * must call shard_create_log_finish() before closing the shard. Errors are those of
  * shard_partition_open().
  */
 MUST_CHECK enum pyr_err shard_create_log_start(struct shard *shard,

@@ -46,7 +46,9 @@ static struct log_state log_state_of(struct shard *shard,
                                      const char *name,
                                      const struct partition_options *options)
 {
-    struct log_state state = {.epoch_last = -1, .is_replicated = options->is_replicated};
+    struct log_state state = {.epoch_last = -1,
+                              .is_replicated = options->is_replicated,
+                              .is_inline = inline_is_allowed(shard, name, options)};
     if (options->is_replicated) {
         state.id = options->id;
         state.assignment_epoch = options->assignment_epoch;
@@ -56,31 +58,6 @@ static struct log_state log_state_of(struct shard *shard,
     }
     (void)snprintf(state.name, sizeof state.name, "%s", name);
     return state;
-}
-
-/* Create the directory of a new log. Safe on any thread (PAR-7). */
-static enum pyr_err log_create_dir(const struct shard *shard,
-                                   const struct log_state *state,
-                                   struct pyr_error *reterr)
-{
-    ASSERT(state->offset_end == 0);
-
-    char path[PATH_BYTES_MAX];
-    dir_path(shard->dir, state->name, path);
-    const struct segment_metadata metadata = {.log = state->id,
-                                              .topic = state->id,
-                                              .assignment_epoch = state->assignment_epoch};
-    enum pyr_err err = segment_log_create(shard->io, path, &metadata, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "cannot create log '%s'", state->name);
-        return err;
-    }
-    int error = io_sync_dir(shard->io, shard->dir->path);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot create log '%s': cannot sync directory '%s'",
-                             state->name, shard->dir->path);
-    }
-    return PYR_OK;
 }
 
 /* Remove the metadata file of a new log that failed to open, so that creation can be retried. */
@@ -104,7 +81,7 @@ static enum pyr_err log_create(struct shard *shard,
                                struct pyr_error *reterr)
 {
     const struct log_state state = log_state_of(shard, name, options);
-    enum pyr_err err = log_create_dir(shard, &state, reterr);
+    enum pyr_err err = state.is_inline ? PYR_OK : log_create_dir(shard, &state, false, reterr);
     bool is_own = err != PYR_ERR_EXISTS;
     if (err == PYR_OK) {
         struct shard_report report = {0};
@@ -123,7 +100,7 @@ static bool create_log_job(struct log_load *opening)
     ASSERT(opening->err == PYR_OK);
     ASSERT(!opening->partition);
 
-    opening->err = log_create_dir(opening->shard, &opening->state, &opening->error);
+    opening->err = log_create_dir(opening->shard, &opening->state, false, &opening->error);
     /* `ctx` serves as a flag: non-NULL means that a failed creation must remove the directory. It
      * is NULL if the directory already existed. */
     opening->ctx = opening->err == PYR_ERR_EXISTS ? NULL : opening;
@@ -145,13 +122,16 @@ enum pyr_err shard_create_log_start(struct shard *shard,
     if (!name_is_valid(name)) {
         return err_set(reterr, PYR_ERR_INVALID, "invalid log name '%s'", name);
     }
+    const struct log_state state = log_state_of(shard, name, options);
+    if (state.is_inline) {
+        *ret_creation = NULL;
+        return log_load_now(shard, &state, &(struct shard_report){0}, NULL, reterr);
+    }
     struct log_load *creation = io_alloc(shard->io, sizeof *creation, _Alignof(struct log_load));
     if (!creation) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating log '%s'", name);
     }
-    *creation = (struct log_load){.shard = shard,
-                                  .state = log_state_of(shard, name, options),
-                                  .prepare = create_log_job};
+    *creation = (struct log_load){.shard = shard, .state = state, .prepare = create_log_job};
     log_load_start(creation);
     *ret_creation = creation;
     return PYR_OK;

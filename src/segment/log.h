@@ -92,6 +92,7 @@ struct recovery_point {
     /* Leave the bytes past the recovery point in the file, because WAL replay may need them
      * (segment/bypass.h). The caller calls segment_log_trim() afterward. */
     bool keeps_tail;
+    bool has_no_dir; /* The log is empty, and the caller creates its directory before appending. */
 };
 
 /* Recovery statistics. */

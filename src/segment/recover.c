@@ -924,7 +924,9 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
                               struct pyr_error *reterr)
 {
     struct segment_report report = {0};
-    enum pyr_err err = check_dir(options, recovery_point, &report.assignment_epoch, reterr);
+    enum pyr_err err = recovery_point->has_no_dir
+                           ? PYR_OK
+                           : check_dir(options, recovery_point, &report.assignment_epoch, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -936,7 +938,7 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
                                 .recovery_point = recovery_point,
                                 .report = &report,
                                 .reterr = reterr};
-    err = recover(&recovery);
+    err = recovery_point->has_no_dir ? check_ends(&recovery) : recover(&recovery);
     if (ret_report) {
         *ret_report = report;
     }

@@ -188,6 +188,9 @@ static uint32_t segment_handles_max(const struct server *server, uint32_t shards
     return host_segments_open_max(&server->options.host, (uint64_t)node->connections_max, shards);
 }
 
+/* On a shard with fewer logs, every replica has a directory from the start. */
+enum { INLINE_FROM_LOGS = 128 };
+
 /* Return the options common to all shards. */
 static struct shard_options shard_options_of(struct server *server, uint32_t shards)
 {
@@ -203,6 +206,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
         .wal_file_bytes = (uint64_t)config->shard.wal_file_bytes,
         .wal_files_max = (uint32_t)config->shard.wal_files_max,
         .bypass_bytes = (uint64_t)config->shard.wal_bypass_bytes,
+        .inline_from = INLINE_FROM_LOGS,
         .segment_handles_max = segment_handles_max(server, shards),
         .scrub_bytes_per_s = scrub_bytes > shards ? scrub_bytes / shards : scrub_bytes,
         .compaction_bytes_per_s = ((uint64_t)node->compaction_bytes_per_s + shards - 1) / shards,

@@ -20,10 +20,6 @@
 #include "wal/files.h"
 #include "wal/replay.h"
 
-/* Maximum payload of a WAL entry other than an append. Such payloads are copied, because the next
- * WAL write repeats these entries for redundancy. */
-#define WAL_STATE_PAYLOAD_BYTES_MAX 128
-
 enum wal_flush_state {
     WAL_FLUSH_STATE_FREE,
     /* This WAL write is still collecting entries in memory; its position is already assigned. */

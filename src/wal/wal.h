@@ -103,6 +103,10 @@ enum wal_entry_kind {
     WAL_ENTRY_CLOCK = 8,
 };
 
+/* Maximum payload of a WAL entry other than an append. Such payloads are copied, because the next
+ * WAL write repeats these entries for redundancy. */
+#define WAL_STATE_PAYLOAD_BYTES_MAX 128
+
 /** Return whether an entry of @kind truncates a log, resets it, or raises the lowest leader epoch
  * that the replica accepts. Such entries are rare and small. They are synced at once and repeated
  * in the next WAL write, so that they can be recovered if the first copy is damaged. */

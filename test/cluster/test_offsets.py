@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that every interface of a cluster shows offsets that start at 0 and have no gaps."""
 import json
+import os
 import subprocess
 import unittest
 
@@ -12,7 +13,7 @@ APPEND = {"acks": 2, "timeout_ms": 30000, "token": -1, "expected_end": -1}
 
 class Offsets(unittest.TestCase):
     def setUp(self):
-        self.cluster = self.enterContext(harness.Cluster(3, with_proxy=False))
+        self.cluster = self.enterContext(harness.Cluster(3, {"storage.shards": 2}, with_proxy=False))
         self.cluster.start()
         self.run_one("topic", "create", "--partitions=1", "--retention=1h", "orders")
         with self.cluster.connect(1) as client:
@@ -53,6 +54,28 @@ class Offsets(unittest.TestCase):
         self.ask("PRODUCE", bytes(batch), **APPEND)
         self.assertEqual(self.ask("FIND_OFFSET", at=2, timestamp_ms=5000)["offset"], 0)
         self.assertEqual(self.consumed(), [0])
+
+    def test_inline_log(self):
+        """offsets: a replica without a directory survives a restart, shows in the offline tools, and can be trimmed"""
+        self.run_one("topic", "create", "--partitions=300", "crowd")
+        self.run_one("topic", "create", "--partitions=1", "tiny")
+        with self.cluster.connect(1) as client:
+            self.log = client.partition("tiny", 0)["log"]
+        for number in range(3):
+            data = self.cluster.nodes[self.append(number)["node"]].data
+        self.cluster.stop()
+
+        self.assertFalse(os.path.exists(os.path.join(data, "tiny-0")))
+        offline = lambda *words: subprocess.run([harness.program(), "log", *words, "--json", data], capture_output=True, check=True).stdout
+        rows = [json.loads(line) for line in offline("dump", "--records", "--log=tiny-0").splitlines()]
+        self.assertEqual([(row["offset"], row["value"]) for row in rows], [(number, str(number)) for number in range(3)])
+        self.assertTrue(json.loads(offline("verify"))["passed"])
+        offline("verify", next(node.data for node in self.cluster.nodes.values() if node.data != data))
+
+        self.cluster.start()
+        self.assertEqual(self.ask("FIND_OFFSET", at=2, timestamp_ms=0)["offset"], 0)
+        self.ask("LOG_TRIM", offset=2, timeout_ms=30000)
+        self.assertEqual(self.ask("FIND_OFFSET", at=2, timestamp_ms=0)["offset"], 2)
 
     def test_dense(self):
         """offsets: fencing tokens, rejections, elections, trims and restarts take no offset"""

@@ -174,6 +174,7 @@ static enum pyr_err open_shards(struct shard_fixture *fixture)
         .wal_file_bytes = 64 * UINT64_C(1024),
         .wal_files_max = fixture->wal_files_max > 0 ? fixture->wal_files_max : WAL_FILES,
         .bypass_bytes = fixture->bypass_bytes,
+        .inline_from = fixture->inline_from,
         .direct_batch_bytes = 600, /* Exercises both buffered and direct segment writes. */
         .direct_buffer_bytes = 2 * BLOCK_BYTES,
         .scrub_bytes_per_s = fixture->scrub_bytes_per_s,

@@ -54,8 +54,10 @@ static size_t newest_at[STATES_MAX * 2];  /* Index of the newest state at each m
 static struct shard_fixture fixture;
 static struct partition *replica;
 static uint64_t truncations;
-static uint64_t inspections; /* Number of images inspected with the offline tools. */
-static uint64_t deletions;   /* Number of deletions of a log with uncommitted batches. */
+static uint64_t inspections;   /* Number of images inspected with the offline tools. */
+static uint64_t deletions;     /* Number of deletions of a log with uncommitted batches. */
+static uint32_t inline_from;   /* See struct shard_options. */
+static uint64_t inline_images; /* Number of images whose log was inline and not empty. */
 
 /* -- The log -- */
 
@@ -84,6 +86,7 @@ static enum pyr_err log_open(struct sim_disk *disk, uint64_t seed)
 {
     shard_case_init(&fixture, disk, seed);
     fixture.mask = 0;
+    fixture.inline_from = inline_from;
     enum pyr_err err = shard_case_open(&fixture);
     return err == PYR_OK ? replica_open() : err;
 }
@@ -238,17 +241,17 @@ static void operation_delete(size_t *marks)
 
 /* Run a random mix of appends, truncations, checkpoints and commits. A commit may precede the local
  * WAL write, since other replicas can form the quorum. */
-static void work(size_t *marks)
+static void work(size_t *marks, uint64_t seed, uint64_t operations)
 {
-    struct prng prng = prng_of(11, 1);
-    for (uint64_t number = 1; number < OPERATIONS && states[state_count - 1].end < OFFSETS_MAX - 1;
+    struct prng prng = prng_of(seed, 1);
+    for (uint64_t number = 1; number < operations && states[state_count - 1].end < OFFSETS_MAX - 1;
          number++) {
         if (prng_chance(&prng, 1, 10)) {
             operation_truncate(1 + prng_below(&prng, 9));
         } else {
             operation_follow();
         }
-        if (prng_chance(&prng, 1, 20)) {
+        if (prng_chance(&prng, 1, inline_from > 0 ? 8 : 20)) {
             shard_checkpoint_request(fixture.shard);
         }
         if (prng_chance(&prng, 1, 8)) {
@@ -307,7 +310,8 @@ static struct inspection inspect_image(struct sim_disk *image, bool reads)
             inspection.epoch = log->epoch;
             CHECK(!log->has_gap);
         }
-        if (log && reads) {
+        CHECK(!log || log->has_dir || log->is_inline);
+        if (log && reads && !log->is_inline) {
             verify_segments(&offline, log);
         }
         offline_close(&offline);
@@ -321,6 +325,7 @@ static bool check_image(struct sim_disk *image, uint64_t seed, size_t first, siz
     if (log_open(image, seed) != PYR_OK) {
         return false;
     }
+    inline_images += replica->is_inline && replica->offset_end > 0;
     bool is_found = false;
     for (size_t at = first; at <= last && !is_found; at++) {
         is_found = log_matches(&states[at]);
@@ -333,7 +338,8 @@ static bool check_image(struct sim_disk *image, uint64_t seed, size_t first, siz
     return is_found && replica->epoch <= states[last].promise;
 }
 
-TEST(crash_log, recovers_at_least_the_durable_state)
+/* Record a workload, and check @images of its crash images. Returns its number of checkpoints. */
+static uint64_t check_workload(uint64_t seed, uint64_t operations, uint64_t images)
 {
     struct sim_disk *disk = sim_disk_create();
     size_t marks = 0;
@@ -348,16 +354,11 @@ TEST(crash_log, recovers_at_least_the_durable_state)
                                    .delay_ns = 3000000};
     sim_fault_add(fixture.sim, &slow);
     mark(&marks);
-    work(&marks);
+    work(&marks, seed, operations);
     uint64_t checkpoints = fixture.shard->checkpoints;
     shard_case_crash(&fixture);
     sim_record_stop(disk);
-    CHECK(checkpoints > 2);
-    CHECK(truncations > 10);
-    CHECK(deletions > 5);
 
-    const char *text = getenv("CRASH_IMAGES");
-    uint64_t images = text ? strtoull(text, NULL, 10) : case_scale(IMAGES_DEFAULT);
     size_t events = sim_record_count(disk);
     for (uint64_t number = 0; number < images; number++) {
         size_t event = (size_t)(number * 7919 % events);
@@ -384,10 +385,33 @@ TEST(crash_log, recovers_at_least_the_durable_state)
         shard_case_crash(&fixture);
         sim_disk_destroy(image);
     }
-    CHECK(inspections > images / INSPECT_EVERY / 2);
-    (void)printf("# %" PRIu64 " images of %zu events, %" PRIu64 " cuts\n", images, events,
-                 truncations);
     sim_disk_destroy(disk);
+    return checkpoints;
+}
+
+TEST(crash_log, recovers_at_least_the_durable_state)
+{
+    const char *text = getenv("CRASH_IMAGES");
+    uint64_t images = text ? strtoull(text, NULL, 10) : case_scale(IMAGES_DEFAULT);
+    CHECK(check_workload(11, OPERATIONS, images) > 2);
+    CHECK(truncations > 10);
+    CHECK(deletions > 5);
+    CHECK(inspections > images / INSPECT_EVERY / 2);
+    (void)printf("# %" PRIu64 " images, %" PRIu64 " cuts\n", images, truncations);
+}
+
+/* INL-1. In each short workload the log starts inline, and then outgrows a block or is deleted. */
+TEST(crash_log, recovers_an_inline_log)
+{
+    enum { SEEDS = 12, IMAGES = 150 };
+
+    inline_from = 1;
+    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+        (void)check_workload(seed, 100, IMAGES);
+    }
+    inline_from = 0;
+    CHECK(inline_images > IMAGES);
+    (void)printf("# %" PRIu64 " images had an inline log\n", inline_images);
 }
 
 /* -- Truncation during a checkpoint -- */

@@ -272,6 +272,9 @@ enum pyr_err cursor_open(const struct offline *offline,
         .offset = -1,
     };
     dir_path(&offline->dir, log->name, cursor->directory);
+    if (log->is_inline) {
+        return PYR_OK;
+    }
     if (!log->has_dir) {
         FAULT(cursor, "'%s' is missing or has no valid %s", cursor->directory,
               SEGMENT_METADATA_FILE_NAME);

@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "partition/cleanup/trash.h"
+#include "partition/shard/inline_log.h"
 #include "segment/log.h"
 
 enum { LOGS_MIN = 16 };
@@ -257,7 +258,12 @@ static enum pyr_err apply_flush(struct offline *offline,
     while (err == PYR_OK && wal_inspect_entry(wal->inspect, &entry)) {
         wal->entries++;
         struct offline_log *log = offline_log_find(offline, NULL, &entry.entry.log);
-        if (log && !log->is_deleted && !entry.is_repeat) { /* DEL-1 */
+        struct log_state state;
+        if (!log && inline_entry_decode(&entry.entry, &state)) {
+            err = load_checkpoint_row(offline, index, &state, reterr);
+            log = offline_log_find(offline, NULL, &state.id);
+        }
+        if (err == PYR_OK && log && !log->is_deleted && !entry.is_repeat) { /* DEL-1 */
             log->shard = index;
             err = offline_log_apply(offline, log, header->sequence, &entry, reterr);
         }

@@ -42,6 +42,7 @@ struct offline_log {
     char name[LOG_NAME_BYTES_MAX];
     uint32_t shard;
     bool has_dir;
+    bool is_inline;    /* The log needs no directory; see partition/shard/inline_log.h. */
     bool is_deleted;   /* Its directory is awaiting removal. */
     bool has_row;      /* The log's state was found in a checkpoint or a deleted.state file. */
     bool is_misplaced; /* The log is listed in the checkpoint of the wrong shard. */

@@ -17,6 +17,7 @@
 #include "base/endian.h"
 #include "cli/commands.h"
 #include "cli/common/json.h"
+#include "cli/log/cursor.h"
 #include "segment/rebuild_index.h"
 
 /* -- Segments -- */
@@ -201,6 +202,26 @@ static enum pyr_err log_dump(struct dump *dump,
                      plural(log->wal_batches, "batch").text,
                      plural(log->wal_records, "record").text);
     }
+    return err;
+}
+
+/* Print the batches of an inline log, which are in the checkpoint and the WAL. */
+static enum pyr_err inline_dump(struct dump *dump,
+                                const struct offline_log *log,
+                                struct pyr_error *reterr)
+{
+    struct cursor cursor;
+    struct cursor_batch batch;
+    enum pyr_err err = cursor_open(dump->offline, log, &cursor, reterr);
+    dump->internal_count = 0;
+    dump_heading(dump, log->name, "inline");
+    while (err == PYR_OK && !dump_is_full(dump) && cursor_next(&cursor, &batch)) {
+        err = dump_batch(dump, log->name, "inline", (int64_t)batch.position, batch.data, reterr);
+    }
+    if (err == PYR_OK && cursor.fault[0] != '\0') {
+        err = err_set(reterr, PYR_ERR_CORRUPT, "log '%s': %s", log->name, cursor.fault);
+    }
+    cursor_close(&cursor);
     return err;
 }
 
@@ -446,8 +467,8 @@ static enum pyr_err dump_all(struct dump *dump, struct pyr_error *reterr)
          index++) {
         const struct offline_log *log = &offline->logs[index];
         bool is_wanted = !dump->options->log || strcmp(dump->options->log, log->name) == 0;
-        if (is_wanted && log->has_dir && !dump_is_full(dump)) {
-            err = log_dump(dump, log, reterr);
+        if (is_wanted && (log->has_dir || log->is_inline) && !dump_is_full(dump)) {
+            err = (log->is_inline ? inline_dump : log_dump)(dump, log, reterr);
         }
     }
     return err;
@@ -463,7 +484,7 @@ static int dump_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    if (offline_open(found.operands[0], &offline, &error) != PYR_OK) {
+    if (offline_open_batches(found.operands[0], &offline, &error) != PYR_OK) {
         return args_fail(command, &error);
     }
     struct dump dump = {.options = &options, .offline = &offline};

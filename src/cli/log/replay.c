@@ -188,6 +188,7 @@ enum pyr_err offline_log_init(struct offline_log *log,
     ASSERT(state->offset_start <= state->offset_end);
 
     log->has_row = true;
+    log->is_inline = state->is_inline && !log->has_dir;
     log->has_gap = false;
     log->wal_batches = 0;
     log->wal_records = 0;
@@ -226,6 +227,9 @@ enum pyr_err offline_log_init(struct offline_log *log,
         err = apply_batch(log, &header, place, reterr);
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
     }
+    if (state->inline_committed > 0 && state->inline_committed <= log->offset_end) {
+        log->offset_committed = state->inline_committed;
+    }
     return err;
 }
 
@@ -237,6 +241,7 @@ static enum pyr_err apply_reset(struct offline_log *log,
     struct bytes payload = entry->parts[0];
     int64_t internal_count = payload.count >= 24 ? (int64_t)get_le64(payload.data + 16) : 0;
     log->is_replicated = true;
+    log->is_inline = false;
     log->offset_start = entry->offset;
     log->record_start = entry->offset - internal_count;
     log->offset_segments = entry->offset;

@@ -91,11 +91,14 @@ static const char *log_note(const struct offline_log *log)
     if (log->is_deleted) {
         return log->name_deleted[0] != '\0' ? "  deleted, was " : "  deleted";
     }
-    if (!log->has_dir) {
+    if (!log->has_dir && !log->is_inline) {
         return "  directory missing";
     }
     if (log->has_gap) {
         return "  gap in the WAL";
+    }
+    if (log->is_inline) {
+        return "  replica, no directory yet";
     }
     return log->is_replicated ? "  replica" : "";
 }

@@ -34,6 +34,7 @@ struct verification {
     uint64_t records;
     uint64_t bytes;
     uint64_t unexplained;
+    bool has_heading;
 };
 
 /* Report one finding. @log is NULL for a finding in the WAL. */
@@ -109,6 +110,10 @@ static enum pyr_err log_verify(struct verification *verification,
     }
     dir_path(&verification->offline->dir, log->name, dir);
     verify_placement(verification, log);
+    if (log->is_inline) {
+        verification->logs++; /* Its batches were verified with the checkpoint and the WAL. */
+        return PYR_OK;
+    }
     enum pyr_err err =
         segment_verify_dir(verification->offline->io, dir, log->has_row ? log->offset_start : -1,
                            log->offset_segments, verdict, reterr);
@@ -141,7 +146,8 @@ static enum pyr_err log_verify(struct verification *verification,
     verification->bytes += verdict->bytes;
     verification->unexplained += verdict->unknown;
     if (!verification->options->is_json) {
-        if (verification->logs == 1) {
+        if (!verification->has_heading) {
+            verification->has_heading = true;
             (void)printf("%-24s %8s %12s %13s %10s\n", "LOG", "SEGMENTS", "BATCHES", "RECORDS",
                          "BYTES");
         }

@@ -533,7 +533,7 @@ static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_
     size_t preferred = log_preferred_chunk_bytes(cache, log, bytes);
     size_t needed = cache_chunk_needed(bytes);
     size_t wanted = preferred;
-    if (preferred < bytes) {
+    if (preferred < bytes || (log->is_small && !log->last)) {
         wanted = needed;
     } else if (preferred < needed) {
         needed = preferred;

@@ -110,6 +110,7 @@ struct cache_log {
     size_t bytes;
     size_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
     size_t chunk_bytes;     /* Preferred size of the next chunk. */
+    bool is_small;          /* The first chunk gets no more blocks than its first batch needs. */
     /* Number of internal entries in the whole log: entries that consumers never see, such as the
      * start of a leader epoch. The cache updates this count on appends; the partition sets it when
      * it is opened, truncated or reset. */

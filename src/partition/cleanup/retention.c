@@ -169,6 +169,9 @@ static void retention_apply(struct partition *partition)
     if (partition->is_deleting) {
         return;
     }
+    if (partition->is_inline && inline_end_ms(partition) <= clock_now_ms(partition)) {
+        inline_request_dir(partition);
+    }
     retention_advance_clock(partition);
     flush_roll_idle(partition);
     if (options->retention_ms == 0 && options->retention_bytes == 0) {
@@ -188,6 +191,9 @@ static void retention_apply(struct partition *partition)
 static uint64_t check_due_ns(struct partition *partition, uint64_t now_ns)
 {
     int64_t wanted_ms = partition->is_deleting ? INT64_MAX : next_expiry_ms(partition);
+    if (wanted_ms == INT64_MAX && partition->is_inline) {
+        wanted_ms = inline_end_ms(partition);
+    }
     if (wanted_ms == INT64_MAX) {
         return IO_TIME_NEVER;
     }

@@ -13,7 +13,9 @@ enum {
     ROW_FLAG_REPLICATED = 1,
     ROW_FLAG_RELAXED = 2,
     ROW_FLAG_RETAINING = 4,
+    ROW_FLAG_INLINE = 8,
     ROW_RETAINING_BYTES = 16,
+    ROW_INLINE_BYTES = 12,
     ROW_EPOCH_BYTES = 12,
     ROW_EPOCHS_POSITION = 92,
 };
@@ -31,7 +33,7 @@ size_t checkpoint_entry_bytes(const struct log_state *state)
     ASSERT(name_bytes < LOG_NAME_BYTES_MAX);
     return ROW_FIXED_BYTES + (size_t)ROW_EPOCH_BYTES * state->epoch_count + name_bytes +
            state->tail.count + ROW_END_BYTES + (state->retaining_to > 0 ? ROW_RETAINING_BYTES : 0) +
-           state->peer_acks.count + state->cached_bytes;
+           (state->is_inline ? ROW_INLINE_BYTES : 0) + state->peer_acks.count + state->cached_bytes;
 }
 
 void checkpoint_header_encode(uint8_t *data, uint32_t count)
@@ -78,7 +80,8 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
     cursor += 2 + state->tail.count;
     put_le32(cursor, (state->is_replicated ? ROW_FLAG_REPLICATED : 0) |
                          (state->has_relaxed_acks ? ROW_FLAG_RELAXED : 0) |
-                         (state->retaining_to > 0 ? ROW_FLAG_RETAINING : 0));
+                         (state->retaining_to > 0 ? ROW_FLAG_RETAINING : 0) |
+                         (state->is_inline ? ROW_FLAG_INLINE : 0));
     put_le32(cursor + 4, (uint32_t)state->cached_bytes);
     put_le64(cursor + 8, (uint64_t)state->purged_to);
     put_le32(cursor + 16, (uint32_t)state->peer_acks.count);
@@ -91,6 +94,11 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
         put_le64(cursor, (uint64_t)state->retaining_to);
         put_le64(cursor + 8, (uint64_t)state->retaining_since_ms);
         cursor += ROW_RETAINING_BYTES;
+    }
+    if (state->is_inline) {
+        put_le32(cursor, state->assignment_epoch);
+        put_le64(cursor + 4, (uint64_t)state->inline_committed);
+        cursor += ROW_INLINE_BYTES;
     }
     if (state->peer_acks.count > 0) {
         memcpy(cursor, state->peer_acks.data, state->peer_acks.count);
@@ -141,9 +149,15 @@ static void row_fixed_get(const uint8_t *data, struct log_state *state)
 static bool row_end_get(struct bytes end, struct log_state *state)
 {
     bool is_retaining = end.count >= ROW_END_BYTES && (get_le32(end.data) & ROW_FLAG_RETAINING);
+    state->is_inline = end.count >= ROW_END_BYTES && (get_le32(end.data) & ROW_FLAG_INLINE);
     size_t bytes = ROW_END_BYTES + (is_retaining ? ROW_RETAINING_BYTES : 0);
+    bytes += state->is_inline ? ROW_INLINE_BYTES : 0;
     if (end.count < bytes) {
         return false;
+    }
+    if (state->is_inline) {
+        state->assignment_epoch = get_le32(end.data + bytes - ROW_INLINE_BYTES);
+        state->inline_committed = (int64_t)get_le64(end.data + bytes - sizeof(int64_t));
     }
     state->retaining_to = is_retaining ? (int64_t)get_le64(end.data + ROW_END_BYTES) : 0;
     state->retaining_since_ms = is_retaining ? (int64_t)get_le64(end.data + ROW_END_BYTES + 8) : 0;
@@ -206,8 +220,10 @@ enum pyr_err checkpoint_entry_decode(struct bytes body,
     }
     memcpy(state.name, name + 2, name_bytes);
     state.tail = (struct bytes){name + 2 + name_bytes + 2, tail_bytes};
-    bool is_bounded = state.offset_start >= 0 && state.offset_start <= state.offset_end &&
-                      state.segment_base >= 0 && state.segment_position >= tail_bytes;
+    bool is_bounded =
+        state.offset_start >= 0 && state.offset_start <= state.offset_end &&
+        state.segment_base >= 0 && state.segment_position >= tail_bytes &&
+        (!state.is_inline || (state.is_replicated && state.offset_end == 0 && tail_bytes == 0));
     if (!is_bounded) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "checkpoint has an invalid offset or file position for log '%s'",

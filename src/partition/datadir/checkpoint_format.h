@@ -30,6 +30,7 @@
  *    .   8  log start offset, not counting internal entries (partition/log/offsets.h)
  *    .   8  number of internal entries before the recovery point
  *    .  16  only with flag 4: an offset, and the time when the tombstones below it were compacted
+ *    .  12  only with flag 8, for an inline log: its assignment epoch and its commit offset
  *    .      the positions that peers have acknowledged, then the cached batches
  *
  * The tail is the partial block before the recovery point. A later append rewrites that block and a
@@ -86,9 +87,11 @@ struct log_state {
          * data. */
         has_relaxed_acks;
     bool is_replicated;
+    bool is_inline;           /* The log has no directory; see partition/shard/inline_log.h. */
+    int64_t inline_committed; /* The commit offset of an inline log. */
     uint32_t
-        /* Distinguishes successive replicas of a log on one node. This field is set only for a new
-         * log; an existing log keeps the value in its partition.metadata file. */
+        /* Distinguishes successive replicas of a log on one node. This field is read only for a new
+         * or inline log; any other log keeps the value in its partition.metadata file. */
         assignment_epoch;
     /* The log positions that peers have acknowledged, encoded by partition/replica/peer_acks.c.
      * Borrowed. */

@@ -8,11 +8,13 @@
  * that become durable with that entry.
  *
  * At startup the promised epoch is the highest in the checkpoint and the WAL. A new log's first WAL
- * entry is an initial promise, which tells recovery that the log exists and is replicated.
+ * entry is an initial promise, which tells recovery that the log exists and is replicated. For
+ * an inline log, its payload is the assignment epoch and the name; see inline_entry_decode().
  */
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/endian.h"
 #include "partition/log/internal.h"
 
 enum pyr_err append_state_entry(struct partition *partition,
@@ -80,11 +82,17 @@ enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error
     /* The log has no WAL entry yet, so write one that records the replica's current epoch (Raft's
      * currentTerm). A checkpoint may already hold this epoch; replaying the entry is harmless,
      * because recovery keeps the highest epoch that it finds. */
-    const struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
-                                    .log = partition->id,
-                                    .epoch = partition->epoch,
-                                    .number = 1,
-                                    .commit_lag = wal_commit_lag(0, 0)};
+    struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
+                              .log = partition->id,
+                              .epoch = partition->epoch,
+                              .number = 1,
+                              .commit_lag = wal_commit_lag(0, 0)};
+    uint8_t assignment[sizeof(uint32_t)];
+    if (partition->is_inline) {
+        put_le32(assignment, partition->assignment_epoch);
+        entry.parts[0] = (struct bytes){assignment, sizeof assignment};
+        entry.parts[1] = (struct bytes){(const uint8_t *)partition->name, strlen(partition->name)};
+    }
     enum pyr_err err = append_state_entry(partition, &entry, partition->offset_end, reterr);
     shard_kick(partition->shard);
     return err;

@@ -82,6 +82,7 @@ enum pyr_err partition_reset_check(struct partition *partition, struct pyr_error
     if (err == PYR_OK && cache_is_reserved(&partition->cached)) {
         err = err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way", partition->name);
     }
+    err = err == PYR_OK ? partition_require_dir(partition, reterr) : err;
     return err == PYR_OK ? segment_log_reset_check(partition->segments, reterr) : err;
 }
 
@@ -207,6 +208,11 @@ enum pyr_err reset_replay(struct partition *partition,
                        "log '%s': a WAL entry says to restart the log at offset %" PRId64
                        ", but records are committed up to offset %" PRId64,
                        partition->name, entry->offset, partition->offset_committed);
+    }
+    /* INL-1: the snapshot that replaced the batches was in the directory. */
+    if (partition->is_inline && !MUTANT(inline_reset_replayed)) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "the directory of log '%s' is missing; restore it",
+                       partition->name);
     }
     enum pyr_err err = segment_log_reset_check(partition->segments, reterr);
     if (err == PYR_OK) {

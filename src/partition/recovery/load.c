@@ -112,6 +112,7 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .is_reset = is_restarted,
         .has_end_digest = state->offset_end > 0 && !partition->lost_tail,
         .may_repair = state->is_replicated,
+        .has_no_dir = partition->is_inline,
         .keeps_tail = shard->is_recovering && !MUTANT(bypass_cut_at_startup),
         .quarantines_tail = partition->lost_tail != NULL,
         .digest = state->digest,
@@ -138,8 +139,10 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     if (!partition) {
         return NULL;
     }
-    partition->tail = io_alloc(shard->io, BLOCK_BYTES, 16);
-    if (!partition->tail) {
+    partition->is_inline = state->is_inline;
+    partition->cached.is_small = state->is_inline;
+    partition->tail = state->is_inline ? NULL : io_alloc(shard->io, BLOCK_BYTES, 16);
+    if (!partition->tail && !state->is_inline) {
         io_free(shard->io, partition);
         return NULL;
     }
@@ -305,6 +308,32 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     return PYR_OK;
 }
 
+/* An inline log may have got its directory since it was last saved. If so, open it like any other
+ * log. It stays inline if a crash interrupted the creation of the directory. */
+static enum pyr_err inline_recover(struct log_load *load)
+{
+    struct io *io = load->shard->io;
+    char dir[PATH_BYTES_MAX];
+    struct segment_metadata metadata;
+
+    dir_path(load->shard->dir, load->state.name, dir);
+    enum pyr_err err = segment_log_identify(io, dir, &metadata, &load->error);
+    if (err != PYR_ERR_NOT_FOUND) {
+        load->state.is_inline = false;
+        /* The process may have been killed before it synced the directory. */
+        int error = err == PYR_OK ? io_sync_dir(io, dir) : 0;
+        return error == 0 ? err
+                          : err_set_errno(&load->error, error, "cannot sync directory '%s'", dir);
+    }
+    struct io_stat stat;
+    bool has_segments = false;
+    err = io_stat(io, dir, &stat) == ENOENT
+              ? PYR_OK
+              : dir_has_segments(io, dir, &has_segments, &load->error);
+    load->state.is_inline = !has_segments;
+    return err;
+}
+
 /* Do the blocking part of opening a log. Safe on any thread (PAR-7). */
 static void load_run(struct log_load *load)
 {
@@ -314,7 +343,11 @@ static void load_run(struct log_load *load)
         return;
     }
     bool has_install_file = false;
-    load->err = install_recover(load, &has_install_file);
+    load->err =
+        load->state.is_inline && !MUTANT(inline_dir_ignored) ? inline_recover(load) : PYR_OK;
+    if (load->err == PYR_OK && !load->state.is_inline) {
+        load->err = install_recover(load, &has_install_file);
+    }
     if (load->err != PYR_OK) {
         return;
     }
@@ -364,7 +397,8 @@ static void load_run(struct log_load *load)
     partition->offset_committed = offset_end;
     partition->epoch_last = segment_log_end(partition->segments).epoch;
     partition->cached.internal_count = segment_log_end(partition->segments).internal_count;
-    partition->assignment_epoch = load->found.assignment_epoch;
+    partition->assignment_epoch =
+        state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;
     partition->quarantined = load->found.quarantine_total;
     load->partition = partition;
 }
@@ -440,6 +474,11 @@ enum pyr_err log_load_add_to_shard(struct log_load *load,
      * already durable. */
     partition->offset_durable = partition->offset_end;
     logs_add(shard, partition);
+    int64_t committed = load->state.inline_committed;
+    if (committed > partition->offset_committed && committed <= partition->offset_end) {
+        partition->offset_committed = committed;
+        shard_dirty(shard, partition);
+    }
     load->partition = NULL;
     report_add(report, &load->found);
     report->partitions++;

@@ -28,10 +28,10 @@ static bool name_is_ours(const struct shard *shard, const char *name)
     return dir_shard_of(name, shard->dir->shards) == shard->options.index;
 }
 
-static enum pyr_err dir_has_segments(struct io *io,
-                                     const char *path,
-                                     bool *ret_has,
-                                     struct pyr_error *reterr)
+enum pyr_err dir_has_segments(struct io *io,
+                              const char *path,
+                              bool *ret_has,
+                              struct pyr_error *reterr)
 {
     struct io_entries entries;
     int error = io_list(io, path, &entries);

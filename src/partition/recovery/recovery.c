@@ -277,6 +277,10 @@ static enum pyr_err recover_log(struct shard *shard,
             return orphans_add(shard, orphan, report, ret_partition, reterr);
         }
     }
+    struct log_state state;
+    if (inline_entry_decode(&entry->entry, &state)) { /* INL-1 */
+        return log_load_now(shard, &state, report, ret_partition, reterr);
+    }
     char text[2 * LOG_ID_BYTES + 1];
     for (size_t index = 0; index < LOG_ID_BYTES; index++) {
         (void)snprintf(text + 2 * index, 3, "%02x", entry->entry.log.value[index]);

@@ -48,4 +48,10 @@ MUST_CHECK enum pyr_err recovery_load_uncommitted(struct partition *partition,
  * which needs cache space too. */
 void recovery_add_cache_headroom(struct shard *shard);
 
+/** Set *@ret_has to whether the log directory @path contains segment files. Blocks; any thread. */
+MUST_CHECK enum pyr_err dir_has_segments(struct io *io,
+                                         const char *path,
+                                         bool *ret_has,
+                                         struct pyr_error *reterr);
+
 #endif /* RECOVERY_RECOVERY_H */

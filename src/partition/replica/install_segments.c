@@ -370,9 +370,11 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
     }
     replica_schedule(replica);
     if (!install) {
-        install =
-            replica->partition->has_install_file ? NULL : install_create(replica, INSTALL_STARTING);
+        bool may_start = !replica->partition->has_install_file &&
+                         partition_require_dir(replica->partition, NULL) == PYR_OK;
+        install = may_start ? install_create(replica, INSTALL_STARTING) : NULL;
         if (install) {
+            checkpoint_await(install); /* INL-1: the segments bypass the WAL. */
             install->leader = msg->envelope.from;
             install->is_canceled = !staging_init(install, &offered);
         }
@@ -382,7 +384,8 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
     install->is_canceled |= !is_useful(install, &offered);
     /* Wait until any repair of a damaged local segment (repair.c) has finished. While it uses that
      * segment, the local segments cannot be replaced with those copied from the leader. */
-    if (install->is_canceled || install->state != INSTALL_STAGED || replica->repair) {
+    if (install->is_canceled || install->state != INSTALL_STAGED || replica->repair ||
+        replica->partition->shard->checkpoints < install->checkpoints) {
         return false; /* CMP-2 */
     }
     const struct digest_entry *end = &install->files.manifest.end;

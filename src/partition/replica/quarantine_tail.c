@@ -54,13 +54,17 @@ static enum pyr_err write_quarantine_file(const struct replica *replica,
     (void)snprintf(place, sizeof place, "%s/" SEGMENT_QUARANTINE_NAME, dir);
     (void)snprintf(name, sizeof name, "%020" PRId64 ".%" PRId32 ".log", offset,
                    replica->consensus.promised_epoch);
+    enum pyr_err err = partition_require_dir(partition, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
     int error = io_create_dir(io, place);
     if (error != 0 && error != EEXIST) {
         return err_set_errno(reterr, error, "create directory '%s'", place);
     }
     (void)snprintf(path, sizeof path, "%s/%s", place, name);
     bool is_new = io_stat(io, path, &before) != 0;
-    enum pyr_err err = segment_file_replace(io, place, name, batches, reterr);
+    err = segment_file_replace(io, place, name, batches, reterr);
     partition->quarantined += err == PYR_OK && is_new;
     return err;
 }

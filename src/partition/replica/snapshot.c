@@ -74,7 +74,7 @@ static uint8_t *snapshot_read(const struct partition *partition, size_t *ret_cou
     char path[PATH_BYTES_MAX];
 
     dir_path(partition->shard->dir, partition->name, dir);
-    return segment_path_join(path, dir, SNAPSHOT_FILE_NAME)
+    return !partition->is_inline && segment_path_join(path, dir, SNAPSHOT_FILE_NAME)
                ? file_read(partition->shard->io, path, ret_count)
                : NULL;
 }
@@ -375,7 +375,8 @@ static bool save_is_due(const struct replica *replica, uint64_t bytes)
                       replica->failure.code == PYR_OK && !partition->is_deleting;
     bool is_durable =
         partition->offset_durable >= partition->offset_committed || MUTANT(snapshot_ahead_of_log);
-    return is_healthy && is_durable && replica->state.is_known && !replica->saving;
+    return is_healthy && is_durable && replica->state.is_known && !replica->saving &&
+           !partition->is_inline;
 }
 
 static uint64_t save_bytes(const struct replica *replica)
@@ -427,8 +428,8 @@ bool replica_snapshot_covers(struct replica *replica, int64_t offset)
     }
     /* Try even on a full disk: the snapshot is small and allows segments to be deleted. */
     const struct partition *partition = replica->partition;
-    bool may_save = !replica->saving && partition->shard->failure.code == PYR_OK &&
-                    !partition->is_deleting &&
+    bool may_save = partition_require_dir(replica->partition, NULL) == PYR_OK && !replica->saving &&
+                    partition->shard->failure.code == PYR_OK && !partition->is_deleting &&
                     partition->offset_durable >= partition->offset_committed;
     if (may_save) {
         save_start(replica);

@@ -87,7 +87,10 @@ enum pyr_err uncommitted_check(struct partition *partition,
         return PYR_OK;
     }
     partition->appends_waited++;
-    shard_flush_request(shard);
+    inline_request_dir(partition);
+    shard->is_flush_requested = true;
+    shard->is_cache_short |=
+        shard->cache.bytes_unwritten + bytes > (is_old ? all_max / 2 : all_max);
     return err_set(reterr, PYR_ERR_BUSY,
                    "log '%s': %zu bytes are waiting to be committed or flushed", partition->name,
                    partition->cached.bytes_unwritten);

@@ -85,7 +85,7 @@ static bool log_is_ready(const struct partition *partition)
     if (partition->offset_synced >= partition->checkpoint_target) {
         return true;
     }
-    return partition->offset_synced == partition->offset_written &&
+    return !partition->wants_dir && partition->offset_synced == partition->offset_written &&
            partition->offset_written >= sync_target(partition);
 }
 
@@ -254,6 +254,11 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .retaining_since_ms = partition->retaining_since_ms,
         .purged_to = checkpoint_purge_offset(partition),
         .is_replicated = partition->is_replicated,
+        .is_inline = partition->is_inline,
+        .assignment_epoch = partition->assignment_epoch,
+        .inline_committed = partition->offset_committed < partition->checkpoint_target
+                                ? partition->offset_committed
+                                : partition->checkpoint_target,
         .has_relaxed_acks = partition->relaxed_ack.is_wanted || partition->relaxed_ack.was_wanted,
         .peer_acks = {partition->peer_acks, partition->peer_acks_bytes},
         .previous_log_end = entry_previous_end(partition, &end),

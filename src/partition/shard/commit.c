@@ -119,7 +119,8 @@ void commit_write_entry(struct partition *partition)
     }
     const struct wal_entry entry = {.kind = WAL_ENTRY_COMMIT,
                                     .log = partition->id,
-                                    .offset = partition->offset_written,
+                                    .offset = partition->is_inline ? partition->offset_committed
+                                                                   : partition->offset_written,
                                     .number = partition->entry_number + 1,
                                     .parts = {{partition->peer_acks, partition->peer_acks_bytes}},
                                     .commit_lag = wal_commit_lag(0, 0)};

@@ -26,6 +26,7 @@
 void shard_flush_request(struct shard *shard)
 {
     shard->is_flush_requested = true;
+    shard->is_cache_short = true;
 }
 
 /* The timer only wakes the event loop; shard_step() does the work. */
@@ -105,6 +106,10 @@ void shard_dirty(struct shard *shard, struct partition *partition)
 {
     ASSERT(partition->cached.bytes_unwritten > 0);
 
+    if (partition->is_inline) {
+        inline_on_commit(partition);
+        return;
+    }
     if (!partition->is_dirty) {
         partition->dirty_since_ns = io_now_mono_ns(shard->io);
         dirty_link(partition, false);
@@ -275,6 +280,9 @@ int64_t flush_end(const struct partition *partition)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(partition->offset_committed <= partition->offset_end);
+    if (partition->is_inline) {
+        return 0;
+    }
     return partition->is_replicated ? partition->offset_committed : partition->offset_end;
 }
 
@@ -544,6 +552,7 @@ void flush_apply(struct work *work)
         return;
     case WORK_CLEAR:
     case WORK_HINTS:
+    case WORK_CREATE:
     case WORK_KINDS:
         break;
     }
@@ -666,7 +675,7 @@ static void flush_finish_all(struct shard *shard)
     for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
         struct work *work = &shard->works[index];
         if (work->state == WORK_STATE_FINISHED &&
-            (work->kind == WORK_CLEAR || work->kind == WORK_HINTS)) {
+            (work->kind == WORK_CLEAR || work->kind == WORK_HINTS || work->kind == WORK_CREATE)) {
             work->apply(shard, work);
         } else if (work->state == WORK_STATE_FINISHED && work->kind != WORK_SYNC) {
             flush_finish(shard, work);

@@ -9,6 +9,7 @@
 
 #include "base/list.h"
 #include "partition/cache/prefault.h"
+#include "partition/shard/inline_log.h"
 #include "partition/shard/jobs.h"
 #include "partition/shard/shard.h"
 #include "partition/shard/throttle.h"
@@ -137,6 +138,14 @@ struct shard {
     struct io_timer flush_timer;
     uint64_t appended_seen; /* The last observed `position_end`. */
     uint64_t appended_ns;   /* When `position_end` last changed. */
+
+    /* Inline logs; see inline_log.h. */
+    uint32_t inline_count;
+    struct list inline_creations; /* Logs that wait for a job to create their directory. */
+    struct list inline_commits;   /* Logs whose commit offset is not in the WAL, oldest first. */
+    struct io_timer inline_timer;
+    uint64_t inline_retry_ns; /* After a failure, no directory is created before this time. */
+    bool is_cache_short;      /* The whole cache lacked space since the last step. */
 
     enum shard_checkpoint_state checkpoint_state;
     uint64_t checkpoint_position;

@@ -70,6 +70,7 @@ static void work_run(struct io_job *job)
         return;
     case WORK_CLEAR:
     case WORK_HINTS:
+    case WORK_CREATE:
         work->run(work);
         return;
     case WORK_KINDS:

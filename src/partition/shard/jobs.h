@@ -37,6 +37,7 @@ enum work_kind {
     WORK_CLEAR,   /* Remove a deleted log's directory. A shard-wide job. */
     /* Save the progress of the corruption scan and of deleted logs' grace periods. Shard-wide. */
     WORK_HINTS,
+    WORK_CREATE, /* Create the directory of an inline log (inline_log.h). */
     WORK_KINDS,
 };
 
@@ -85,7 +86,7 @@ struct work {
     uint32_t tail_bytes;
     int tail_error; /* The errno from reading the segment's last partial block into `tail`, or 0. */
 
-    /* The next two callbacks are set only for cleanup jobs (see partition/cleanup/). */
+    /* The next two callbacks are set only for WORK_CREATE and for cleanup jobs (see cleanup/). */
 
     /* Runs on a pool thread to remove a deleted log (WORK_CLEAR) or to save scrub and deletion
      * progress (WORK_HINTS). */
@@ -103,6 +104,7 @@ struct work {
         struct segment_scrub *scrub;
         struct deleted_clear clear;
         struct hints_write hints;
+        struct pyr_error create;
     } as;
 };
 

@@ -8,6 +8,7 @@
 #ifndef SHARD_PARTITION_H
 #define SHARD_PARTITION_H
 
+#include "base/list.h"
 #include "base/log_id.h"
 #include "partition/cache/cache.h"
 #include "partition/datadir/checkpoint_format.h"
@@ -132,6 +133,9 @@ struct partition {
     /* The log's directory may still have a deleted.state file, from a deletion that failed or was
      * undone. That file is removed only after the next checkpoint. */
     bool has_state_file;
+    bool is_inline;               /* The log has no directory and no segments; see inline_log.h. */
+    bool wants_dir;               /* The directory of this inline log has been requested. */
+    struct list_node inline_link; /* In the shard's inline_creations or inline_commits. */
 
     /* Log start offset. For this and the offsets below, see the diagram in log/partition.h. */
     int64_t offset_start;

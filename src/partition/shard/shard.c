@@ -286,6 +286,7 @@ void logs_add(struct shard *shard, struct partition *partition)
     *by_id = partition;
     *by_name = partition;
     shard->partition_count++;
+    shard->inline_count += partition->is_inline;
 }
 
 void logs_remove(struct shard *shard, struct partition *partition)
@@ -316,6 +317,10 @@ void logs_remove(struct shard *shard, struct partition *partition)
     }
     *link = partition->next_by_name;
     shard->partition_count--;
+    shard->inline_count -= partition->is_inline;
+    if (list_is_linked(&partition->inline_link)) {
+        list_remove(&partition->inline_link);
+    }
     ASSERT(!logs_find(shard, &partition->id)); /* PAR-6 */
 }
 

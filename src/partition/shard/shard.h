@@ -36,6 +36,9 @@ struct shard_options {
     uint32_t wal_files_max;   /* 0: the default. */
     uint32_t wal_depth;       /* WAL writes in flight; 0: the default. */
     uint64_t bypass_bytes;    /* Batches of this size bypass the WAL (log/bypass.h); 0: none do. */
+    /* A new replica may start inline (inline_log.h) if the shard then has at least this many logs.
+     * 0: never. */
+    uint32_t inline_from;
     /* A segment write whose first batch is at least this large uses direct I/O. Here and in the
      * next field, 0 selects the default. */
     uint32_t direct_batch_bytes;

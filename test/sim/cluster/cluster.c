@@ -165,27 +165,28 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
     uint64_t cache_bytes = node->cluster->options.cache_bytes;
     cache_bytes = cache_bytes > 0 ? cache_bytes : 4 * MIB;
     uint64_t scrub_ns = node->cluster->options.scrub_interval_ns;
-    const struct broker_options options = {.node = &node->node,
-                                           .env = {.ctx = broker,
-                                                   .buffer_acquire = buffer_acquire,
-                                                   .buffer_release = buffer_release,
-                                                   .peer_send = peer_send,
-                                                   .frame_release = frame_release,
-                                                   .post_shard_msg = shard_msg_post,
-                                                   .log_event = cluster_sim_log},
-                                           .shard = {.dir = &node->dir,
-                                                     .index = broker->index,
-                                                     .cache_bytes_max = cache_bytes,
-                                                     .buffer_time_ns = NS_PER_S,
-                                                     .wal_file_bytes = cache_bytes / 16,
-                                                     .wal_files_max = 16,
-                                                     .bypass_bytes = BLOCK_BYTES,
-                                                     .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
-                                                     .scrub_interval_ns = scrub_ns,
-                                                     .delete_grace_ns = node->node.delete_grace_ns},
-                                           .seed = prng_next(&node->cluster->prng),
-                                           .fetch_bytes_max =
-                                               node->cluster->options.fetch_bytes_max};
+    const struct broker_options options = {
+        .node = &node->node,
+        .env = {.ctx = broker,
+                .buffer_acquire = buffer_acquire,
+                .buffer_release = buffer_release,
+                .peer_send = peer_send,
+                .frame_release = frame_release,
+                .post_shard_msg = shard_msg_post,
+                .log_event = cluster_sim_log},
+        .shard = {.dir = &node->dir,
+                  .index = broker->index,
+                  .cache_bytes_max = cache_bytes,
+                  .buffer_time_ns = NS_PER_S,
+                  .wal_file_bytes = cache_bytes / 16,
+                  .wal_files_max = 16,
+                  .bypass_bytes = BLOCK_BYTES,
+                  .inline_from = node->cluster->options.inline_from,
+                  .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
+                  .scrub_interval_ns = scrub_ns,
+                  .delete_grace_ns = node->node.delete_grace_ns},
+        .seed = prng_next(&node->cluster->prng),
+        .fetch_bytes_max = node->cluster->options.fetch_bytes_max};
     return broker_open(broker->loop, &options, &broker->broker, &report, reterr);
 }
 

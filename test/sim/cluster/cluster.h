@@ -46,6 +46,7 @@ struct cluster_sim_options {
     uint64_t fetch_bytes_max;               /* See struct broker_options. */
     uint64_t metadata_segment_bytes;        /* This and the next: see struct broker_node. */
     uint32_t requests_max;
+    uint32_t inline_from;       /* See struct shard_options. */
     uint64_t scrub_interval_ns; /* Time between two scrub passes; 0: no scrub. */
     bool is_verbose;            /* Print the nodes' log messages. */
 

@@ -579,6 +579,8 @@ static void fuzz_begin(struct fuzz *fuzz)
                                           .on_log = on_log,
                                           .on_exit = on_node_exit,
                                           .ctx = fuzz};
+    /* In half of the runs, every log but a shard's first starts without a directory. */
+    cluster.inline_from = cluster.seed % 2 == 0 ? 2 : 0;
     memcpy(cluster.shards, options->shards, sizeof options->shards);
     fuzz->cluster = cluster_sim_create(&cluster);
     fuzz->controller = NO_NODE;

@@ -9,6 +9,7 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
+#include "partition/shard/internal.h"
 #include "sim/cluster/client.h"
 
 enum { NODES = 3, PARTITIONS = 1200 };
@@ -65,6 +66,7 @@ static struct cluster_sim *start_cluster(void)
     const struct cluster_sim_options options = {.nodes = NODES,
                                                 .seed = 1,
                                                 .link_ns = NS_PER_MS,
+                                                .inline_from = 2,
                                                 .cache_bytes = 32 * MIB};
     struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
                                   .as.topic_create = {.name = ask_text(ASK_TOPIC),
@@ -133,5 +135,12 @@ TEST(many_partitions, cost_little_when_nodes_fail)
     CHECK(steps_during(cluster, 0, 5 * NS_PER_S) <= 5);
     settle(cluster, NS_PER_S);
     CHECK_INT(census_of(cluster, 0).epoch_sum, epoch_sum);
+
+    /* Leaders return to their preferred nodes soon after the 30 s for which a leader stays. */
+    settle(cluster, 25 * NS_PER_S);
+    for (int32_t number = 0; number < NODES; number++) {
+        CHECK_INT(census_of(cluster, number).leaders, PARTITIONS / NODES);
+        CHECK(cluster_sim_broker(cluster, number, 0)->shard->inline_count == PARTITIONS);
+    }
     cluster_sim_destroy(cluster);
 }

@@ -220,6 +220,12 @@ static void node_start(struct world *world, struct world_node *node)
     if (!is_first) {
         world_count(world, WORLD_COUNT_starts);
     }
+    for (uint32_t log = 0; log < world->options->logs; log++) {
+        const struct partition *partition = node->replicas[log].partition;
+        if (partition->is_inline && partition->offset_end > 0) {
+            world_count(world, WORLD_COUNT_inline_starts);
+        }
+    }
 }
 
 static void node_ready(struct world *world, struct world_node *node)

@@ -144,6 +144,7 @@ enum world_fault {
     X(checkpoints)                                                                            \
     X(tables)        /* Key-value tables built on replicas. */                                \
     X(tables_loaded) /* Of those, loaded from a snapshot. */                                  \
+    X(inline_starts) /* Restarts of a log with batches but no directory. */                   \
     X(crash_images)  /* Searched for acknowledged batches. */                                 \
     X(log_scans)     /* Full comparisons of a log with the history. */                        \
     X(events)        /* All simulation events. */

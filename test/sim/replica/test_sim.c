@@ -70,6 +70,25 @@ TEST(world, tables_match_client_writes)
     CHECK(tables > loaded);
 }
 
+/* INL-1. Few and small records keep the logs inline while the first faults happen. */
+TEST(world, restarts_inline_logs)
+{
+    uint64_t starts = 0;
+    for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
+        struct world_options options;
+        world_options_draw(seed, &options);
+        options.logs = WORLD_LOGS_MAX;
+        options.keys = 0;
+        options.records_max = 1;
+        options.value_bytes_max = 16;
+        options.think_ns = 4 * options.timeout_ns;
+        options.acknowledged_wanted = 100;
+        starts += run_result(&options).counts[WORLD_COUNT_inline_starts];
+    }
+    (void)printf("# %" PRIu64 " restarts of inline logs\n", starts);
+    CHECK(starts > 0);
+}
+
 /* Checks that bad writes and quorum loss really occur in these runs. */
 TEST(world, survives_bad_writes_and_quorum_loss)
 {

@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "partition/shard/inline_log.h"
+
+#include <errno.h>
+
+#include "base/endian.h"
+#include "base/mutant.h"
+#include "partition/shard/internal.h"
+#include "partition/state/clock_record.h"
+
+enum { CACHE_SHARE = 3 }; /* Inline logs may take a third of the write cache. */
+
+bool inline_is_allowed(const struct shard *shard,
+                       const char *name,
+                       const struct partition_options *options)
+{
+    char path[PATH_BYTES_MAX];
+    struct io_stat stat;
+    uint32_t from = shard->options.inline_from;
+    dir_path(shard->dir, name, path);
+    return options->is_replicated && from > 0 && shard->partition_count + 1 >= from &&
+           shard->inline_count < shard->options.cache_bytes_max / CACHE_SHARE / BLOCK_BYTES &&
+           sizeof(uint32_t) + strlen(name) <= WAL_STATE_PAYLOAD_BYTES_MAX &&
+           io_stat(shard->io, path, &stat) == ENOENT;
+}
+
+bool inline_entry_decode(const struct wal_entry *entry, struct log_state *ret_state)
+{
+    const struct bytes payload = entry->parts[0];
+    if (entry->kind != WAL_ENTRY_PROMISE || entry->number != 1 ||
+        payload.count <= sizeof(uint32_t) || payload.count > WAL_STATE_PAYLOAD_BYTES_MAX) {
+        return false;
+    }
+    *ret_state = (struct log_state){.id = entry->log,
+                                    .epoch_last = -1,
+                                    .is_replicated = true,
+                                    .is_inline = true,
+                                    .assignment_epoch = get_le32(payload.data)};
+    memcpy(ret_state->name, payload.data + sizeof(uint32_t), payload.count - sizeof(uint32_t));
+    return true;
+}
+
+/* The timer only wakes the event loop; shard_step() does the work. */
+static void timer_fire(struct io_timer *timer)
+{
+    (void)timer;
+}
+
+static void inline_wake(struct shard *shard, uint64_t due_ns)
+{
+    struct io_timer *timer = &shard->inline_timer;
+    if (!timer->is_started || due_ns < timer->deadline_ns) {
+        timer->fire = timer_fire;
+        io_timer_start(shard->loop, timer, due_ns);
+    }
+}
+
+/* -- Creating the directory -- */
+
+enum pyr_err log_create_dir(const struct shard *shard,
+                            const struct log_state *state,
+                            bool may_exist,
+                            struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+    dir_path(shard->dir, state->name, path);
+    struct segment_metadata metadata = {.log = state->id,
+                                        .topic = state->id,
+                                        .assignment_epoch = state->assignment_epoch};
+    int error = 0;
+    enum pyr_err err = segment_log_create(shard->io, path, &metadata, reterr);
+    if (err == PYR_ERR_EXISTS && may_exist) {
+        enum pyr_err found = segment_log_identify(shard->io, path, &metadata, reterr);
+        err = found != PYR_OK || log_id_equal(&metadata.log, &state->id) ? found : err;
+        error = err == PYR_OK ? io_sync_dir(shard->io, path) : 0;
+    }
+    if (err != PYR_OK) {
+        err_wrap(reterr, "cannot create log '%s'", state->name);
+        return err;
+    }
+    if (error == 0 && !(may_exist && MUTANT(inline_dir_unsynced))) {
+        error = io_sync_dir(shard->io, shard->dir->path);
+    }
+    if (error != 0) {
+        return err_set_errno(reterr, error, "cannot create log '%s': cannot sync directory '%s'",
+                             state->name, shard->dir->path);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err inline_create_dir(const struct partition *partition, struct pyr_error *reterr)
+{
+    struct log_state state = {.id = partition->id, .assignment_epoch = partition->assignment_epoch};
+    memcpy(state.name, partition->name, sizeof state.name);
+    return log_create_dir(partition->shard, &state, true, reterr);
+}
+
+static void create_run(struct work *work)
+{
+    struct pyr_error error = {0};
+    bool is_done = inline_create_dir(work->partition, &error) == PYR_OK;
+    work->as.create = is_done ? (struct pyr_error){0} : error;
+}
+
+static void create_apply(struct shard *shard, struct work *work)
+{
+    struct partition *partition = work->partition;
+    const struct pyr_error *error = &work->as.create;
+    work->state = WORK_STATE_FREE;
+    partition->works[WORK_CREATE] = false;
+    partition->tail = error->code == PYR_OK ? io_alloc(shard->io, BLOCK_BYTES, 16) : NULL;
+    if (!partition->tail) {
+        list_push_back(&shard->inline_creations, &partition->inline_link);
+        shard->inline_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
+        if (error->code == PYR_ERR_DISK_FULL) {
+            shard_disk_full(shard, error);
+        } else if (error->code != PYR_OK && error->code != PYR_ERR_NO_MEMORY) {
+            shard_fail(shard, error);
+        }
+        return;
+    }
+    partition->is_inline = false;
+    partition->wants_dir = false;
+    partition->cached.is_small = false;
+    shard->inline_count--;
+    if (partition->offset_committed > 0) {
+        shard_dirty(shard, partition);
+    }
+    shard_disk_has_space(shard);
+    shard->progress++;
+    shard_wake_replica(partition);
+}
+
+void inline_request_dir(struct partition *partition)
+{
+    if (!partition->is_inline || partition->wants_dir) {
+        return;
+    }
+    partition->wants_dir = true;
+    if (list_is_linked(&partition->inline_link)) {
+        list_remove(&partition->inline_link);
+    }
+    list_push_back(&partition->shard->inline_creations, &partition->inline_link);
+    inline_wake(partition->shard, 0);
+}
+
+enum pyr_err partition_require_dir(struct partition *partition, struct pyr_error *reterr)
+{
+    inline_request_dir(partition);
+    return partition->is_inline
+               ? err_set(reterr, PYR_ERR_BUSY, "log '%s' is waiting for its directory; retry",
+                         partition->name)
+               : PYR_OK;
+}
+
+/* -- Scheduling -- */
+
+void inline_on_commit(struct partition *partition)
+{
+    struct shard *shard = partition->shard;
+    if (partition->cached.bytes > BLOCK_BYTES) {
+        inline_request_dir(partition);
+    }
+    if (!partition->wants_dir && !shard->is_recovering &&
+        !list_is_linked(&partition->inline_link)) {
+        partition->dirty_since_ns = io_now_mono_ns(shard->io);
+        list_push_back(&shard->inline_commits, &partition->inline_link);
+        inline_wake(shard, partition->dirty_since_ns + shard->options.buffer_time_ns);
+    }
+}
+
+int64_t inline_end_ms(const struct partition *partition)
+{
+    const struct partition_options *options = &partition->options;
+    if (partition->offset_end == partition->cached.internal_count) {
+        return INT64_MAX; /* The log has no records. */
+    }
+    if (options->is_compacted ||
+        (options->segment_bytes > 0 && options->segment_bytes < BLOCK_BYTES)) {
+        return 0;
+    }
+    if (options->segment_age_ms == 0 || options->segment_age_ms > INT64_MAX / 2) {
+        return INT64_MAX;
+    }
+    /* Retention removes only segments that have rolled. The first one is as old as the log's first
+     * clock record. */
+    struct bytes rest = {partition->cached.first->data, partition->cached.first->bytes_used};
+    struct batch_header header;
+    int64_t first_ms = 0;
+    while (rest.count > 0 && batch_header_read(rest, &header, NULL) == PYR_OK &&
+           batch_is_control(&header) &&
+           !clock_read((struct bytes){rest.data, header.bytes}, &header, &first_ms)) {
+        rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
+    }
+    return first_ms < INT64_MAX / 2 ? first_ms + (int64_t)options->segment_age_ms : 0;
+}
+
+/* Request directories for a few inline logs, so that their part of the cache can be flushed. */
+static void free_cache_space(struct shard *shard)
+{
+    uint32_t count = shard->inline_count > 0 ? 0 : SHARD_JOBS_MAX;
+    for (struct partition *at = shard->partitions; at && count < SHARD_JOBS_MAX; at = at->next) {
+        if (at->is_inline && at->offset_committed > 0) {
+            inline_request_dir(at);
+            count++;
+        }
+    }
+}
+
+void shard_inline_step(struct shard *shard)
+{
+    if (shard->is_cache_short) {
+        shard->is_cache_short = false;
+        free_cache_space(shard);
+    }
+    if (shard->inline_count == 0 || shard->failure.code != PYR_OK) {
+        return;
+    }
+    uint64_t now_ns = io_now_mono_ns(shard->io);
+    LIST_FOREACH (node, &shard->inline_creations) {
+        struct work *work = shard_work_free(shard);
+        if (!work) {
+            break;
+        }
+        if (now_ns < shard->inline_retry_ns) {
+            inline_wake(shard, shard->inline_retry_ns);
+            break;
+        }
+        list_remove(node);
+        work->kind = WORK_CREATE;
+        work->partition = container_of(node, struct partition, inline_link);
+        work->partition->works[WORK_CREATE] = true;
+        work->run = create_run;
+        work->apply = create_apply;
+        work_start(work, shard->loop);
+    }
+    if (shard->is_stopping) {
+        return;
+    }
+    /* Other logs record their commit offset and their peers' positions after each flush. */
+    LIST_FOREACH (node, &shard->inline_commits) {
+        struct partition *partition = container_of(node, struct partition, inline_link);
+        uint64_t due_ns = partition->dirty_since_ns + shard->options.buffer_time_ns;
+        if (now_ns < due_ns) {
+            inline_wake(shard, due_ns);
+            break;
+        }
+        list_remove(node);
+        commit_write_entry(partition);
+    }
+}

@@ -1,0 +1,65 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Inline logs: replicas that are so small that they have no directory yet.
+ *
+ * Creating and syncing the files of a log costs about six fsyncs and 20 KiB, which adds up on a
+ * shard with thousands of nearly empty replicas. On such a shard, a new replica starts inline. Its
+ * first WAL entry holds its name, and its batches stay in one block of the write cache. Each
+ * checkpoint stores them, in the same way as the uncommitted batches of any replica.
+ *
+ * A background job creates the directory when the log outgrows that block, when the cache is short
+ * of space, when its records are due for retention or compaction, or when the replica needs another
+ * file. The log is then flushed like any other, and never becomes inline again.
+ *
+ * Invariants:
+ *   INL-1  A log is opened without a directory only if the checkpoint or its first WAL entry says
+ *          that it is inline. Until a checkpoint says otherwise, the checkpoint and the WAL hold
+ *          all of its batches, or WAL replay fails.
+ *
+ * Threads: the shard's thread. See docs/internals/decisions/0052-inline-logs.md.
+ */
+#ifndef SHARD_INLINE_LOG_H
+#define SHARD_INLINE_LOG_H
+
+#include "partition/shard/partition.h"
+
+struct wal_entry;
+
+/** Return whether the new log @name with @options should start inline. */
+bool inline_is_allowed(const struct shard *shard,
+                       const char *name,
+                       const struct partition_options *options);
+
+/** Return whether @entry is the first WAL entry of an inline log. If so, set *@ret_state to the
+ * state of that log before the entry. */
+bool inline_entry_decode(const struct wal_entry *entry, struct log_state *ret_state);
+
+/** Durably create the directory of the log that @state names. If @may_exist, accept a directory
+ * that already holds this log. Blocks; any thread. */
+MUST_CHECK enum pyr_err log_create_dir(const struct shard *shard,
+                                       const struct log_state *state,
+                                       bool may_exist,
+                                       struct pyr_error *reterr);
+
+/** Call log_create_dir() for the inline @partition, which stays inline. Blocks; any thread. */
+MUST_CHECK enum pyr_err inline_create_dir(const struct partition *partition,
+                                          struct pyr_error *reterr);
+
+/** Start creating the directory of @partition, if it is inline. */
+void inline_request_dir(struct partition *partition);
+
+/** Return PYR_OK if @partition has a directory. Otherwise request one and return PYR_ERR_BUSY. */
+MUST_CHECK enum pyr_err partition_require_dir(struct partition *partition,
+                                              struct pyr_error *reterr);
+
+/** Note that the commit offset of the inline @partition has advanced. */
+void inline_on_commit(struct partition *partition);
+
+/** Return the time on the log's clock at which the records of the inline @partition must be in a
+ * segment, so that they can expire or be compacted, or INT64_MAX. */
+int64_t inline_end_ms(const struct partition *partition);
+
+/** Start the directory creations, and write the commit offsets, that are due. */
+void shard_inline_step(struct shard *shard);
+
+#endif /* SHARD_INLINE_LOG_H */

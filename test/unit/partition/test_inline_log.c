@@ -1,0 +1,167 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests when an inline log gets its directory, and that a lost directory is noticed.
+ * test/fault/test_crash_log.c covers crashes.
+ */
+#include <errno.h>
+
+#include "base/time_units.h"
+#include "fault/shard_case.h"
+#include "lib/case.h"
+#include "partition/log/internal.h"
+
+#define NAME "replica-0"
+#define PATH "/data/" NAME
+
+enum { TURNS = 200, EPOCH = 1025, ASSIGNMENT = 3 };
+
+static struct shard_fixture life;
+static struct partition *replica;
+static struct partition_options options;
+
+static enum pyr_err life_open(struct sim_disk *disk, uint32_t shards)
+{
+    shard_case_init(&life, disk, 5);
+    life.mask = 0;
+    life.inline_from = 1;
+    life.shards_wanted = shards;
+    enum pyr_err err = shard_case_open(&life);
+    struct shard *shard = life.shards[dir_shard_of(NAME, shards)];
+    return err == PYR_OK ? shard_partition_open(shard, NAME, &options, &replica, NULL) : err;
+}
+
+static void run(void)
+{
+    for (int turn = 0; turn < TURNS; turn++) {
+        shard_case_tick(&life);
+    }
+}
+
+/* Append and commit a batch of one small record. */
+static void append(void)
+{
+    struct bytes_mut space;
+    int64_t offset = 0;
+    CHECK_INT(partition_reserve(replica, 1024, &space, NULL), PYR_OK);
+    size_t bytes = shard_case_build(&life, 0, replica->offset_end, 1, space);
+    CHECK_INT(partition_append(replica, bytes, 0, &offset, NULL), PYR_OK);
+    CHECK_INT(partition_commit_to(replica, replica->offset_end, NULL), PYR_OK);
+}
+
+static bool has_dir(void)
+{
+    struct io_stat stat;
+    return io_stat(life.io, PATH, &stat) != ENOENT;
+}
+
+/* Create an inline log with one record. */
+static struct sim_disk *begin(uint64_t segment_age_ms)
+{
+    struct sim_disk *disk = sim_disk_create();
+    options = (struct partition_options){.is_cached = true,
+                                         .is_replicated = true,
+                                         .id = {.value = {7, 7}},
+                                         .assignment_epoch = ASSIGNMENT,
+                                         .segment_age_ms = segment_age_ms};
+    CHECK_INT(life_open(disk, 1), PYR_OK);
+    CHECK_INT(partition_promise(replica, EPOCH, NULL), PYR_OK);
+    append();
+    run();
+    CHECK(!has_dir());
+    return disk;
+}
+
+static void end(struct sim_disk *disk)
+{
+    shard_case_end(&life);
+    CHECK_INT(life.allocations_live, 0);
+    sim_disk_destroy(disk);
+}
+
+/* The state comes first from the WAL, then from a checkpoint, and then from another shard's. */
+TEST(inline_log, survives_restarts_and_resharding)
+{
+    struct sim_disk *disk = begin(0);
+    shard_case_crash(&life);
+    for (uint32_t round = 0; round < 3; round++) {
+        CHECK_INT(life_open(disk, round < 2 ? 1 : 3), PYR_OK);
+        CHECK(replica->is_inline && !has_dir());
+        CHECK_INT(replica->offset_committed, 1);
+        CHECK_INT(replica->epoch, EPOCH);
+        CHECK_INT(replica->assignment_epoch, ASSIGNMENT);
+        shard_case_end(&life);
+    }
+    sim_disk_destroy(disk);
+}
+
+TEST(inline_log, ends_when_it_outgrows_a_block)
+{
+    struct sim_disk *disk = begin(0);
+    sim_disk_set_space(disk, 0);
+    while (replica->cached.bytes <= BLOCK_BYTES) {
+        append();
+    }
+    run();
+    CHECK(replica->is_inline);
+    CHECK_INT(shard_space(life.shard, NULL), PYR_ERR_DISK_FULL);
+
+    sim_disk_set_space(disk, UINT64_MAX);
+    CHECK_INT(shard_health(life.shard, NULL), PYR_OK);
+    for (int turn = 0; turn < 100 * TURNS && replica->offset_written == 0; turn++) {
+        shard_case_tick(&life);
+    }
+    CHECK_INT(replica->offset_written, replica->offset_end);
+    CHECK_INT(shard_space(life.shard, NULL), PYR_OK);
+    end(disk);
+}
+
+TEST(inline_log, ends_when_the_cache_is_short)
+{
+    struct sim_disk *disk = begin(0);
+    shard_flush_request(life.shard);
+    run();
+    CHECK_INT(replica->offset_written, 1);
+    end(disk);
+}
+
+/* Retention removes only segments that have rolled. */
+TEST(inline_log, ends_at_the_segment_age)
+{
+    struct sim_disk *disk = begin(100000);
+    uint64_t start_ns = io_now_mono_ns(life.io);
+    while (!has_dir() && io_now_mono_ns(life.io) < start_ns + 200 * NS_PER_S) {
+        io_loop_wait(life.loop, start_ns + 200 * NS_PER_S);
+        shard_case_tick(&life);
+    }
+    uint64_t seconds = (io_now_mono_ns(life.io) - start_ns) / NS_PER_S;
+    CHECK(seconds >= 95 && seconds <= 105);
+    end(disk);
+}
+
+/* INL-1. The directory is lost after a checkpoint, or after a reset that only the WAL records. */
+TEST(inline_log, is_not_confused_with_a_lost_directory)
+{
+    for (int round = 0; round < 2; round++) {
+        struct sim_disk *disk = begin(0);
+        const struct partition_reset_point head = {.offset = 9, .epoch = EPOCH};
+        CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+        CHECK_INT(partition_reset(replica, &head, NULL), PYR_ERR_BUSY);
+        run();
+        if (round == 0) {
+            CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+        } else {
+            CHECK_INT(partition_reset(replica, &head, NULL), PYR_OK);
+            life.shard->is_checkpoint_requested = false;
+            run();
+        }
+        CHECK_INT(io_rename(life.io, PATH, "/lost"), 0);
+        shard_case_crash(&life);
+
+        CHECK_INT(life_open(disk, 1), PYR_ERR_CORRUPT);
+        CHECK_INT(io_rename(life.io, "/lost", PATH), 0);
+        shard_case_end(&life);
+        CHECK_INT(life_open(disk, 1), PYR_OK);
+        CHECK_INT(replica->offset_end, round == 0 ? 1 : head.offset);
+        end(disk);
+    }
+}
