@@ -392,7 +392,7 @@ static uint64_t transport_turn(struct client *client,
         send_frame(client, is_marked ? marked : client->frame);
         waiting += is_marked;
         if (i % ROW == 0 || is_marked) {
-            transport_flush(client->transport);
+            transport_flush(client->transport, TRANSPORT_LANE_CONTROL);
         }
         if (waiting > FLIGHTS) {
             (void)sem_wait(&client->is_done);

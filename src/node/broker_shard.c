@@ -67,6 +67,12 @@ static struct frame_sender sender_of(const struct broker_node *node)
     return sender;
 }
 
+static bool is_replication(enum wire_kind kind)
+{
+    return (kind >= WIRE_PREVOTE && kind <= WIRE_GET_LOG_END_RESPONSE) ||
+           kind == WIRE_INSTALL_SNAPSHOT || kind == WIRE_REPAIR || kind == WIRE_REPAIR_RESPONSE;
+}
+
 void broker_send(struct broker_shard *broker,
                  struct node_id to,
                  enum broker_priority priority,
@@ -94,14 +100,17 @@ void broker_send(struct broker_shard *broker,
     }
     space.payload = message->payload;
     space.bytes.count = head + message->payload.count;
+    bool is_sharded = peer && is_replication(message->kind) && priority != BROKER_PRIORITY_LIVE;
+    space.peer_shard = is_sharded ? (int32_t)(message->shard % peer->shard_count) : -1;
     broker->env.peer_send(broker->env.ctx, to, priority, &space);
 }
 
-size_t broker_handshake(const struct broker_node *node, struct bytes_mut out)
+size_t broker_handshake(const struct broker_node *node, uint32_t lane, struct bytes_mut out)
 {
     size_t bytes = 0;
     const struct wire_message message = {
         .kind = WIRE_HELLO,
+        .shard = lane,
         .version = WIRE_VERSION_MIN,
         .sender = sender_of(node),
         .as.hello = {.version_min = WIRE_VERSION_MIN,
@@ -135,7 +144,7 @@ static struct peer *add_peer(struct broker_shard *broker, struct node_id node)
     if (!peers) {
         return NULL;
     }
-    if (count > 0) {
+    if (broker->peers) {
         memcpy(peers, broker->peers, count * sizeof *peers);
     }
     io_free(broker->io, broker->peers);
@@ -199,12 +208,7 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     struct wire_message message;
     broker->now_ns = io_now_mono_ns(broker->io);
     bool is_decoded = broker_decode(broker, frame, &message) && wire_is_peer(message.kind);
-    bool is_replication =
-        is_decoded &&
-        ((message.kind >= WIRE_PREVOTE && message.kind <= WIRE_GET_LOG_END_RESPONSE) ||
-         message.kind == WIRE_INSTALL_SNAPSHOT || message.kind == WIRE_REPAIR ||
-         message.kind == WIRE_REPAIR_RESPONSE);
-    if (is_replication) {
+    if (is_decoded && is_replication(message.kind)) {
         rpc_receive(broker, &message, frame);
         return;
     }

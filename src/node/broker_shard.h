@@ -57,6 +57,9 @@ struct send_buffer {
     /* For peer_send: the data that belongs at the end of `bytes`. It is valid only during the call,
      * so the host copies it there unless it can send it at once. */
     struct bytes payload;
+    /* For peer_send: the shard of the peer that receives a replication message. It is -1 for the
+     * messages that must not wait behind record batches, such as heartbeats and votes. */
+    int32_t peer_shard;
 };
 
 /* Send priority; lower values are sent first. */
@@ -192,8 +195,9 @@ void broker_step(struct broker_shard *broker);
 /** Return the time by which broker_step must run even without events. */
 uint64_t broker_deadline_ns(const struct broker_shard *broker);
 
-/** Encode the peer handshake (WIRE_HELLO) into @out. Return its size, or 0 if it does not fit. */
-size_t broker_handshake(const struct broker_node *node, struct bytes_mut out);
+/** Encode the peer handshake (WIRE_HELLO) into @out, with @lane in the shard field of its header.
+ * Return its size, or 0 if it does not fit. */
+size_t broker_handshake(const struct broker_node *node, uint32_t lane, struct bytes_mut out);
 
 /** Handle an untrusted @frame from a peer and take ownership of it. The caller must deliver a
  * handshake to every shard. Any other frame goes to one shard: the frame's shard number modulo the

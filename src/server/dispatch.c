@@ -16,6 +16,9 @@ enum { HANDSHAKE_BYTES = 2048, DECODE_BYTES = 256 };
  * keeps rejecting this node, reconnection attempts come at much shorter intervals. */
 #define REJECTION_GAP_NS (NS_PER_MS * 3 * TRANSPORT_RETRY_MS_MAX_DEFAULT)
 
+/* A running shard completes an iteration at least once a second. */
+#define STALLED_NS (2 * NS_PER_S)
+
 /* Ignore a send error: the protocol tolerates lost frames, and the transport counts them. */
 static void ignore_send_error(enum pyr_err err)
 {
@@ -123,6 +126,28 @@ static bool broadcast_handshake(struct network *network, const struct transport_
     return true;
 }
 
+/* Accept the connection @from, whose valid handshake @frame asks for @lane. */
+static enum pyr_err accept_connection(struct network *network,
+                                      const struct transport_from *from,
+                                      const struct transport_buffer *frame,
+                                      uint32_t lane,
+                                      struct pyr_error *reterr)
+{
+    if (lane == TRANSPORT_LANE_CONTROL) {
+        return broadcast_handshake(network, frame)
+                   ? PYR_OK
+                   : err_set(reterr, PYR_ERR_BUSY,
+                             "this node is too busy; the peer will connect again");
+    }
+    /* The peer may still assume the shard count from before this node was restarted. */
+    lane = (lane - 1) % network->worker_count + 1;
+    return transport_assign_lane(network->transport, from->connection, lane)
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_BUSY,
+                         "too many connections between shards; the peer will use its control "
+                         "connection. Give all nodes the same storage.shards");
+}
+
 static enum pyr_err on_handshake(void *ctx,
                                  const struct transport_from *from,
                                  const struct transport_buffer *frame,
@@ -153,9 +178,10 @@ static enum pyr_err on_handshake(void *ctx,
         }
         return err_set(reterr, err, "%s", error.message);
     }
-    if (!broadcast_handshake(network, frame)) {
+    err = accept_connection(network, from, frame, hello.shard, reterr);
+    if (err != PYR_OK) {
         release_node_id(network, hello.sender.node);
-        return err_set(reterr, PYR_ERR_BUSY, "this node is too busy; the peer will connect again");
+        return err;
     }
     *ret_node = hello.sender.node;
     return PYR_OK;
@@ -227,7 +253,13 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
         transport_buffer_release(frame);
         return;
     }
-    (void)worker_post_peer(&network->workers[header.shard % network->worker_count], frame);
+    struct worker *worker = &network->workers[header.shard % network->worker_count];
+    if ((header.kind == WIRE_HEARTBEAT || header.kind == WIRE_HEARTBEAT_RESPONSE) &&
+        worker->iteration_ns + STALLED_NS < io_now_mono_ns(network->io)) {
+        transport_buffer_release(frame);
+        return;
+    }
+    (void)worker_post_peer(worker, frame);
 }
 
 /* -- Connection events -- */
@@ -235,7 +267,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
 static void on_open(void *ctx, const struct transport_from *from)
 {
     const struct network *network = ctx;
-    if (from->kind == TRANSPORT_PEER_OUT) {
+    if (from->kind == TRANSPORT_PEER_OUT && from->lane == TRANSPORT_LANE_CONTROL) {
         LOG(network->logger, LOGGER_INFO, "peer_connected", LOGGER_NUMBER("peer", from->node.value),
             LOGGER_STRING("address", from->address));
     }
@@ -246,7 +278,7 @@ static void on_closed(void *ctx, const struct transport_from *from, const char *
     struct network *network = ctx;
     if (from->kind == TRANSPORT_PEER_IN) {
         release_node_id(network, from->node);
-    } else if (from->kind == TRANSPORT_PEER_OUT) {
+    } else if (from->lane == TRANSPORT_LANE_CONTROL) {
         LOG(network->logger, LOGGER_WARNING, "peer_lost", LOGGER_NUMBER("peer", from->node.value),
             LOGGER_STRING("address", from->address), LOGGER_STRING("reason", reason));
     }
@@ -269,8 +301,9 @@ static void on_trouble(void *ctx, const struct transport_from *from, const char 
 
 static bool buffer_acquire(void *ctx, size_t bytes, struct send_buffer *ret_space)
 {
-    const struct network *network = ctx;
-    struct transport_buffer *buffer = transport_buffer_acquire(network->transport, bytes);
+    const struct network_shard *shard = ctx;
+    struct transport_buffer *buffer =
+        transport_lane_acquire(shard->network->transport, shard->lane, bytes);
     if (!buffer) {
         return false;
     }
@@ -294,6 +327,25 @@ static struct transport_buffer *trim_buffer(const struct send_buffer *space)
     return buffer;
 }
 
+/* Return the handshake for a connection to @peer_lane, or NULL if out of memory. */
+static struct transport_buffer *encode_handshake(const struct network *network, uint32_t peer_lane)
+{
+    struct transport_buffer *buffer = transport_buffer_acquire(network->transport, HANDSHAKE_BYTES);
+    if (buffer) {
+        buffer->count = (uint32_t)broker_handshake(network->node, peer_lane,
+                                                   (struct bytes_mut){buffer->data, buffer->count});
+    }
+    return buffer;
+}
+
+static bool add_route(const struct network *network, struct transport_route route)
+{
+    struct transport_buffer *handshake = encode_handshake(network, route.peer_lane);
+    bool is_added = handshake && transport_route_add(network->transport, route, handshake);
+    transport_buffer_release(handshake);
+    return is_added;
+}
+
 static void peer_send(void *ctx,
                       struct node_id node,
                       enum broker_priority priority,
@@ -304,23 +356,33 @@ static void peer_send(void *ctx,
         [BROKER_PRIORITY_ACK] = TRANSPORT_ACK,
         [BROKER_PRIORITY_DATA] = TRANSPORT_BULK,
     };
-    const struct network *network = ctx;
+    const struct network_shard *shard = ctx;
+    struct transport *transport = shard->network->transport;
     struct transport_buffer *buffer = trim_buffer(space);
+    const struct transport_route route = {.node = node,
+                                          .lane = space->peer_shard < 0 ? TRANSPORT_LANE_CONTROL
+                                                                        : shard->lane,
+                                          .peer_lane = (uint32_t)(space->peer_shard + 1)};
     ASSERT(priority <= BROKER_PRIORITY_DATA);
-    ignore_send_error(transport_send_deferred(network->transport, node, priorities[priority],
-                                              buffer, space->payload));
+    enum pyr_err err =
+        transport_send_deferred(transport, route, priorities[priority], buffer, space->payload);
+    if (err == PYR_ERR_NOT_FOUND && space->peer_shard >= 0 && add_route(shard->network, route)) {
+        err =
+            transport_send_deferred(transport, route, priorities[priority], buffer, space->payload);
+    }
+    ignore_send_error(err);
     transport_buffer_release(buffer);
 }
 
 static bool peer_is_gone(void *ctx, struct node_id node)
 {
-    const struct network *network = ctx;
-    return transport_peer_is_gone(network->transport, node);
+    const struct network_shard *shard = ctx;
+    return transport_peer_is_gone(shard->network->transport, node);
 }
 
-void network_flush(struct network *network)
+void network_flush(struct network *network, uint32_t index)
 {
-    transport_flush(network->transport);
+    transport_flush(network->transport, network->shards[index].lane);
 }
 
 static void frame_release(void *ctx, void *handle)
@@ -331,20 +393,21 @@ static void frame_release(void *ctx, void *handle)
 
 static bool post_shard_msg(void *ctx, uint32_t index, struct shard_msg *note)
 {
-    const struct network *network = ctx;
+    const struct network *network = ((const struct network_shard *)ctx)->network;
     ASSERT(index < network->worker_count);
     return worker_post_shard_msg(&network->workers[index], note);
 }
 
 static void log_event(void *ctx, const char *event, const char *words)
 {
-    const struct network *network = ctx;
-    LOG(network->logger, LOGGER_INFO, event, LOGGER_STRING("text", words));
+    const struct network_shard *shard = ctx;
+    LOG(shard->network->logger, LOGGER_INFO, event, LOGGER_STRING("text", words));
 }
 
-struct broker_env network_broker_env(struct network *network)
+struct broker_env network_broker_env(struct network *network, uint32_t index)
 {
-    return (struct broker_env){.ctx = network,
+    network->shards[index] = (struct network_shard){.network = network, .lane = index + 1};
+    return (struct broker_env){.ctx = &network->shards[index],
                                .buffer_acquire = buffer_acquire,
                                .buffer_release = buffer_release,
                                .peer_send = peer_send,
@@ -365,7 +428,9 @@ enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
     const struct transport_options options = {
         .io = network->io,
         .backend = (enum transport_backend)network->config->network_backend,
-        .limits = {.buffer_bytes_max = (uint64_t)network->config->network_bytes_max},
+        .limits = {.buffer_bytes_max = (uint64_t)network->config->network_bytes_max,
+                   .connections_max = TRANSPORT_OUTBOUND_MAX / 2},
+        .shard_count = network->worker_count,
         .callbacks = {.ctx = network,
                       .on_handshake = on_handshake,
                       .on_open = on_open,
@@ -379,15 +444,11 @@ enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
 static enum pyr_err peers_add(struct network *network, struct pyr_error *reterr)
 {
     const struct config_nodes *nodes = &network->config->cluster_nodes;
-    struct transport_buffer *handshake =
-        transport_buffer_acquire(network->transport, HANDSHAKE_BYTES);
+    struct transport_buffer *handshake = encode_handshake(network, TRANSPORT_LANE_CONTROL);
     enum pyr_err err = PYR_OK;
     if (!handshake) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the handshake");
     }
-    size_t bytes =
-        broker_handshake(network->node, (struct bytes_mut){handshake->data, handshake->count});
-    handshake->count = (uint32_t)bytes;
     for (size_t index = 0; index < nodes->count && err == PYR_OK; index++) {
         if (nodes->nodes[index].id != network->config->node_id) {
             struct node_id node = {(int32_t)nodes->nodes[index].id};

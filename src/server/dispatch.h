@@ -10,7 +10,13 @@
  * timed out yet. If it is still rejected after that timeout and has never joined the cluster, it
  * exits.
  *
- * If a shard's mailbox is full, the frame is dropped like a lost packet.
+ * Shard n uses lane n + 1 of the transport. It opens a connection to a shard of a peer when it
+ * first has a replication message for it. The shard field in the header of a handshake holds the
+ * lane that the connection leads to. Heartbeats, votes and the controller's messages use the
+ * control connection, which leads to lane 0.
+ *
+ * If a shard's mailbox is full, the frame is dropped like a lost packet. So are the heartbeats for
+ * a stalled shard, which would otherwise fill the receive window of the control connection.
  *
  * Threads: transport callbacks run on transport threads, and the broker_env callbacks on shard
  * threads.
@@ -33,6 +39,12 @@ struct network_peer {
     uint64_t rejected_last_ns;
 };
 
+/* The context of one shard's broker_env. */
+struct network_shard {
+    struct network *network;
+    uint32_t lane;
+};
+
 struct network {
     struct io *io;
     struct logger *logger;
@@ -46,6 +58,7 @@ struct network {
 
     pthread_mutex_t lock;                        /* Guards `peers`. */
     struct network_peer peers[CONFIG_NODES_MAX]; /* In the order of config->cluster_nodes. */
+    struct network_shard shards[DIR_SHARDS_MAX];
 };
 
 /** Create the transport without listening yet. The fields of @network before `lock` must be set.
@@ -56,9 +69,9 @@ MUST_CHECK enum pyr_err network_open(struct network *network, struct pyr_error *
  * configuration key of the bad address. */
 MUST_CHECK enum pyr_err network_start(struct network *network, struct pyr_error *reterr);
 
-/** Send the queued frames. Called after each event loop iteration, so that frames to the same
- * connection are written together. */
-void network_flush(struct network *network);
+/** Send the frames that shard @index has queued. Called after each event loop iteration, so that
+ * frames to the same connection are written together. */
+void network_flush(struct network *network, uint32_t index);
 
 /** Close all connections. No frame is delivered afterward. */
 void network_stop(struct network *network);
@@ -66,8 +79,8 @@ void network_stop(struct network *network);
 /** Free the transport. A zeroed @network is allowed. */
 void network_close(struct network *network);
 
-/** Return the callbacks through which shards send frames, post messages to each other and log
+/** Return the callbacks through which shard @index sends frames, posts messages and logs
  * events. They are valid as long as @network. */
-struct broker_env network_broker_env(struct network *network);
+struct broker_env network_broker_env(struct network *network, uint32_t index);
 
 #endif /* SERVER_DISPATCH_H */

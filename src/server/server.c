@@ -177,6 +177,14 @@ static enum pyr_err create_parent_dirs(struct io *io, const char *path, struct p
     return PYR_OK;
 }
 
+/* Return the descriptors for the connections of @shards shards to peers with as many shards. */
+static uint64_t peer_files(const struct server *server, uint32_t shards)
+{
+    uint64_t nodes = server->options.config->node.cluster_nodes.count;
+    uint64_t files = nodes > 0 ? 2 * (nodes - 1) * shards : 0;
+    return files < TRANSPORT_OUTBOUND_MAX ? files : TRANSPORT_OUTBOUND_MAX;
+}
+
 /* Return how many segments each shard may keep open. The file limit says nothing about what other
  * nodes in this process use, or about the address space that mapped segments take. */
 static uint32_t segment_handles_max(const struct server *server, uint32_t shards)
@@ -185,7 +193,8 @@ static uint32_t segment_handles_max(const struct server *server, uint32_t shards
     if (server->options.shares_process || node->use_mmap) {
         return SHARD_SEGMENT_HANDLES_MAX;
     }
-    return host_segments_open_max(&server->options.host, (uint64_t)node->connections_max, shards);
+    uint64_t connections = (uint64_t)node->connections_max + peer_files(server, shards);
+    return host_segments_open_max(&server->options.host, connections, shards);
 }
 
 /* On a shard with fewer logs, every replica has a directory from the start. */
@@ -351,7 +360,9 @@ static uint32_t connections_max(const struct server *server)
 {
     uint64_t wanted = (uint64_t)server->options.config->node.connections_max;
     uint64_t files = server->options.host.files_max;
-    uint64_t reserved = SERVER_FILES_RESERVED + (uint64_t)server->dir.shards * SHARD_FILES_RESERVED;
+    uint64_t reserved = SERVER_FILES_RESERVED +
+                        (uint64_t)server->dir.shards * SHARD_FILES_RESERVED +
+                        peer_files(server, server->dir.shards);
     uint64_t allowed = files > 2 * reserved ? files - reserved : files / 2;
     if (files == 0 || allowed >= wanted) {
         return (uint32_t)wanted;
@@ -492,10 +503,10 @@ static bool workers_set_state(struct server *server, enum worker_state state, ui
     return workers_await(server, deadline_ns);
 }
 
-static void on_loop_iteration(void *ctx)
+static void on_loop_iteration(void *ctx, uint32_t index)
 {
     struct server *server = ctx;
-    network_flush(&server->network);
+    network_flush(&server->network, index);
 }
 
 /* On a single-shard node, the shard thread reads the sockets of peers itself, which saves a
@@ -520,7 +531,6 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
     struct worker_options options = {
         .io = server->io,
         .broker = {.node = &server->node,
-                   .env = network_broker_env(&server->network),
                    .shard = shard_options_of(server, server->dir.shards),
                    .tracing = tracer_shard_options(server->tracer, server->dir.shards),
                    .fetch_bytes_max = socket_server_fetch_bytes(server->clients)},
@@ -533,6 +543,7 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
     server->progress = PROGRESS_WORKERS;
     for (uint32_t index = 0; index < server->dir.shards && err == PYR_OK; index++) {
         options.broker.shard.index = index;
+        options.broker.env = network_broker_env(&server->network, index);
         options.broker.seed = io_random_seed(server->io);
         options.processor = socket_server_processor(server->clients, index);
         options.slot = stats_slot(server->stats, index);

@@ -158,7 +158,7 @@ static void run_shard(struct worker *worker)
     wait_and_receive(worker);
     (void)io_loop_dispatch(worker->loop);
     broker_step(worker->broker);
-    worker->options.after_iteration(worker->options.ctx);
+    worker->options.after_iteration(worker->options.ctx, worker->options.broker.shard.index);
     processor_flush(worker->options.processor);
 }
 

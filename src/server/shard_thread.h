@@ -54,7 +54,7 @@ struct worker_options {
     struct processor *processor;
     void *ctx; /* Passed to the callbacks, which run on the shard thread. */
     /** Called after each event loop iteration, to flush outgoing frames. */
-    void (*after_iteration)(void *ctx);
+    void (*after_iteration)(void *ctx, uint32_t index);
     /** Called to make the shard thread read the peers' sockets itself. Returns a descriptor; the
      * shard thread calls `receive` whenever that descriptor is readable. Returns -1 to leave the
      * reads to the transport. */

@@ -38,11 +38,25 @@ static uint32_t buffer_bytes(uint32_t class, size_t count)
     return (uint32_t)sizeof(struct pool_buffer) + capacity;
 }
 
-void pool_init(struct pool *pool, struct io *io, uint64_t bytes_max)
+void pool_init(struct pool *pool, struct io *io, struct pool_budget *budget, uint32_t pool_count)
 {
-    ASSERT(bytes_max > 0);
+    ASSERT(budget->bytes_max > 0);
 
-    *pool = (struct pool){.io = io, .bytes_max = bytes_max};
+    *pool =
+        (struct pool){.io = io,
+                      .budget = budget,
+                      .next = budget->pools,
+                      .cached_bytes_max = TRANSPORT_KEPT_BYTES_MAX,
+                      .received_bytes_max = budget->bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS};
+    budget->pools = pool;
+    if (pool_count > 1) {
+        /* Several lanes have more receive windows to fill, so they get only half of the limit. */
+        budget->borrowed_bytes_max = budget->bytes_max / 8 * 3;
+        pool->received_bytes_max = budget->bytes_max / 8 / pool_count;
+        if (pool->cached_bytes_max > pool->received_bytes_max) {
+            pool->cached_bytes_max = pool->received_bytes_max;
+        }
+    }
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
         io_mutex_init(&pool->classes[i].lock, io, USAGE_SITE_BUFFER_POOL);
     }
@@ -50,14 +64,14 @@ void pool_init(struct pool *pool, struct io *io, uint64_t bytes_max)
 
 static void buffer_free(struct pool *pool, struct pool_buffer *buffer)
 {
-    uint64_t before = atomic_fetch_sub(&pool->bytes, buffer->bytes);
+    uint64_t before = atomic_fetch_sub(&pool->budget->bytes, buffer->bytes);
     ASSERT(before >= buffer->bytes);
     io_free(pool->io, buffer);
 }
 
-void pool_trim(struct pool *pool)
+static void pool_trim(struct pool *pool)
 {
-    for (uint32_t i = 0; i < POOL_CLASSES; i++) {
+    for (uint32_t i = 0; i < POOL_CLASSES && pool->cached_bytes > 0; i++) {
         struct pool_class *class = &pool->classes[i];
         io_mutex_lock(&class->lock);
         struct pool_buffer *buffer = class->first;
@@ -72,12 +86,18 @@ void pool_trim(struct pool *pool)
     }
 }
 
+void pool_budget_trim(struct pool_budget *budget)
+{
+    for (struct pool *pool = budget->pools; pool; pool = pool->next) {
+        pool_trim(pool);
+    }
+}
+
 void pool_deinit(struct pool *pool)
 {
     ASSERT(atomic_load(&pool->in_use_count) == 0); /* POOL-2 */
 
     pool_trim(pool);
-    ASSERT(atomic_load(&pool->bytes) == 0);
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
         io_mutex_deinit(&pool->classes[i].lock);
     }
@@ -110,39 +130,56 @@ static struct pool_buffer *class_pop(struct pool *pool, struct pool_class *class
     return buffer;
 }
 
-bool pool_reserve(struct pool *pool, uint64_t bytes)
+bool pool_budget_reserve(struct pool_budget *budget, uint64_t bytes)
 {
-    if (bytes_reserve(&pool->bytes, bytes, pool->bytes_max)) { /* POOL-1 */
+    if (bytes_reserve(&budget->bytes, bytes, budget->bytes_max)) { /* POOL-1 */
         return true;
     }
-    pool_trim(pool);
-    return bytes_reserve(&pool->bytes, bytes, pool->bytes_max);
+    pool_budget_trim(budget);
+    return bytes_reserve(&budget->bytes, bytes, budget->bytes_max);
 }
 
 static struct pool_buffer *buffer_alloc(struct pool *pool, uint32_t class, uint32_t bytes)
 {
-    if (!pool_reserve(pool, bytes)) {
+    if (!pool_budget_reserve(pool->budget, bytes)) {
         return NULL;
     }
     struct pool_buffer *buffer = io_alloc_raw(pool->io, bytes, POOL_ALIGNMENT);
     if (!buffer) {
-        (void)atomic_fetch_sub(&pool->bytes, bytes);
+        (void)atomic_fetch_sub(&pool->budget->bytes, bytes);
         return NULL;
     }
 
     *buffer = (struct pool_buffer){.pool = pool, .bytes = bytes, .class = class};
     buffer->shared.data = (uint8_t *)(buffer + 1);
-    uint64_t held = atomic_load(&pool->bytes);
-    uint64_t most = atomic_load(&pool->bytes_peak);
-    while (held > most && !atomic_compare_exchange_weak(&pool->bytes_peak, &most, held)) {
-    }
+    usage_raise(&pool->budget->bytes_peak, pool->budget->bytes);
     return buffer;
+}
+
+/* Charge @bytes to *@share, which may change to POOL_BORROWED. Return false at the limit. */
+static bool share_acquire(struct pool *pool, enum pool_share_kind *share, uint32_t bytes)
+{
+    struct pool_budget *budget = pool->budget;
+    if (*share == POOL_SENT ||
+        bytes_reserve(&pool->received_bytes, bytes, pool->received_bytes_max)) {
+        return true;
+    }
+    if (pool->borrowed_bytes >= budget->borrowed_bytes_max / 2 ||
+        !bytes_reserve(&budget->borrowed_bytes, bytes, budget->borrowed_bytes_max)) {
+        return false;
+    }
+    (void)atomic_fetch_add(&pool->borrowed_bytes, bytes);
+    *share = POOL_BORROWED;
+    return true;
 }
 
 static void share_release(struct pool *pool, enum pool_share_kind share, uint32_t bytes)
 {
-    if (share != POOL_SENT) {
+    if (share == POOL_RECEIVED) {
         (void)atomic_fetch_sub(&pool->received_bytes, bytes);
+    } else if (share == POOL_BORROWED) {
+        (void)atomic_fetch_sub(&pool->borrowed_bytes, bytes);
+        (void)atomic_fetch_sub(&pool->budget->borrowed_bytes, bytes);
     }
 }
 
@@ -156,8 +193,7 @@ struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool
     }
     uint32_t class = class_of(count);
     uint32_t bytes = buffer_bytes(class, count);
-    uint64_t bytes_max = pool->bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS;
-    if (share == POOL_SENT || bytes_reserve(&pool->received_bytes, bytes, bytes_max)) {
+    if (share_acquire(pool, &share, bytes)) {
         buffer = class < POOL_CLASSES ? class_pop(pool, &pool->classes[class]) : NULL;
         buffer = buffer ? buffer : buffer_alloc(pool, class, bytes);
         if (!buffer) {
@@ -165,7 +201,7 @@ struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool
         }
     }
     if (!buffer) {
-        (void)atomic_fetch_add(&pool->refused, 1);
+        (void)atomic_fetch_add(&pool->budget->refused, 1);
         return NULL;
     }
 
@@ -193,7 +229,7 @@ struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_b
     *ret_bytes = own->bytes;
     share_release(pool, own->share, own->bytes);
     if (own->class < POOL_CLASSES &&
-        bytes_reserve(&pool->cached_bytes, own->bytes, TRANSPORT_KEPT_BYTES_MAX)) {
+        bytes_reserve(&pool->cached_bytes, own->bytes, pool->cached_bytes_max)) {
         struct pool_class *class = &pool->classes[own->class];
         io_mutex_lock(&class->lock);
         own->next = class->first;

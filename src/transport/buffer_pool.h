@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A pool of reference-counted frame buffers with a global memory limit.
+ * Pools of reference-counted frame buffers, one per lane, with a common memory limit.
  *
  * Size classes are powers of two plus 256 bytes for a header, because large frames usually carry a
  * batch with a round size. Released buffers are cached per class. Buffers above the largest class
@@ -8,10 +8,14 @@
  *
  *   class 0: 512   1: 768   2: 1280   3: 2304   4: 4352  ...  12: 1 MiB + 256
  *
+ * Cached buffers still count against the limit, so reusing one writes nothing that other pools use.
+ *
  * Received frames may use only a share of the limit, so that there is always memory for sending.
+ * Each pool owns a part of that share, and borrows from the common rest when its part is full. One
+ * pool can borrow only about half of the rest, so a stalled shard leaves memory for the others.
  *
  * Invariants:
- *   POOL-1  the total size of all buffers, in use and cached, never exceeds the pool's limit
+ *   POOL-1  the total size of all buffers, in use and cached, never exceeds the common limit
  *   POOL-2  a buffer is returned to the pool exactly once, when its last reference is released
  *
  * Thread-safe. Each class has its own lock, and no other lock is taken under it.
@@ -29,11 +33,14 @@
 #define POOL_CLASSES   13
 #define POOL_ALIGNMENT 16 /* Alignment of a frame's data. */
 
+#define POOL_CACHE_LINE_BYTES 64
+
 struct connection;
 
 enum pool_share_kind {
-    POOL_SENT, /* Limited only by the pool's total. */
+    POOL_SENT, /* Limited only by the total. */
     POOL_RECEIVED,
+    POOL_BORROWED, /* Set by pool_acquire: received, but beyond the pool's own part. */
 };
 
 /* A buffer with its private fields. The data follows the struct. */
@@ -54,35 +61,47 @@ struct pool_class {
     struct pool_buffer *first;
 };
 
-struct pool {
-    struct io *io;
-    uint64_t bytes_max;
-    _Atomic uint64_t
-        bytes; /* Total size of all buffers, in use or cached, and of all reservations. */
+/* The memory limit that the pools of a transport have in common. */
+struct pool_budget {
+    alignas(POOL_CACHE_LINE_BYTES) uint64_t bytes_max;
+    uint64_t borrowed_bytes_max;
+    struct pool *pools;
+    _Atomic uint64_t bytes; /* All buffers, in use or cached, and all reservations. */
     _Atomic uint64_t bytes_peak;
+    _Atomic uint64_t borrowed_bytes;
+    _Atomic uint64_t refused;
+};
+
+struct pool {
+    alignas(POOL_CACHE_LINE_BYTES) struct io *io;
+    struct pool_budget *budget;
+    struct pool *next; /* The next pool of the budget. */
+    uint64_t cached_bytes_max;
+    uint64_t received_bytes_max;
     _Atomic uint64_t cached_bytes;
     _Atomic uint64_t received_bytes; /* Total size of the POOL_RECEIVED buffers in use. */
-    _Atomic uint64_t refused;
-    _Atomic uint64_t in_use_count; /* Number of buffers in use. */
+    _Atomic uint64_t borrowed_bytes; /* Total size of the POOL_BORROWED buffers in use. */
+    _Atomic uint64_t in_use_count;   /* Number of buffers in use. */
     struct pool_class classes[POOL_CLASSES];
 };
 
-/** Initialize @pool with a limit of @bytes_max. @io must stay valid until pool_deinit. */
-void pool_init(struct pool *pool, struct io *io, uint64_t bytes_max);
+/** Initialize @pool as one of the @pool_count pools of @budget, in which only bytes_max is set at
+ * first. @io and @budget must stay valid until pool_deinit. */
+void pool_init(struct pool *pool, struct io *io, struct pool_budget *budget, uint32_t pool_count);
 
 /** Free the cached buffers. No buffer may be in use. */
 void pool_deinit(struct pool *pool);
 
-/** Free all cached buffers. */
-void pool_trim(struct pool *pool);
+/** Free the cached buffers of all pools of @budget. */
+void pool_budget_trim(struct pool_budget *budget);
 
 /** Return an uninitialized buffer of @count bytes, or NULL at the limit. The caller must release it
  * with pool_release. */
 struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool_share_kind share);
 
-/** Count @bytes against the memory limit of @pool, freeing cached buffers if needed. Return false
+/** Count @bytes against @budget, freeing cached buffers if needed. Return false
  * if that would exceed the limit. */
-MUST_CHECK bool pool_reserve(struct pool *pool, uint64_t bytes);
+MUST_CHECK bool pool_budget_reserve(struct pool_budget *budget, uint64_t bytes);
 
 /** Return the pool_buffer that contains @buffer. */
 static inline struct pool_buffer *pool_buffer_of(struct transport_buffer *buffer)

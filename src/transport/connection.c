@@ -16,6 +16,7 @@ static struct transport_from connection_from(const struct connection *connection
         .kind = connection->kind,
         .node = connection->node,
         .address = connection->address,
+        .lane = connection->lane->index,
     };
 }
 
@@ -137,8 +138,7 @@ static void connection_count_sent(struct connection *connection)
     uint32_t count = connection->batch.frame_count;
     ASSERT(connection->batch.frame_next == connection->batch.frame_count);
 
-    (void)atomic_fetch_add_explicit(&connection->transport->counters.frames_sent, count,
-                                    memory_order_relaxed);
+    (void)atomic_fetch_add_explicit(&connection->lane->frames_sent, count, memory_order_relaxed);
     if (connection->link) {
         (void)atomic_fetch_add_explicit(&connection->link->counters.frames_sent, count,
                                         memory_order_relaxed);
@@ -171,8 +171,7 @@ static void connection_wrote(struct connection *connection, size_t bytes)
 {
     ASSERT(bytes > 0);
     (void)atomic_fetch_add_explicit(&connection->bytes_written, bytes, memory_order_relaxed);
-    (void)atomic_fetch_add_explicit(&connection->transport->counters.bytes_sent, bytes,
-                                    memory_order_relaxed);
+    (void)atomic_fetch_add_explicit(&connection->lane->bytes_sent, bytes, memory_order_relaxed);
     if (connection->link) {
         (void)atomic_fetch_add_explicit(&connection->link->counters.bytes_sent, bytes,
                                         memory_order_relaxed);
@@ -190,7 +189,7 @@ static bool connection_prepare(struct connection *connection, bool may_call)
     if (batch->span_next < batch->span_count) {
         return true;
     }
-    while (!batch_build_spans(batch, &connection->transport->pool)) {
+    while (!batch_build_spans(batch, &connection->lane->pool)) {
         if (!connection_refill(connection, may_call)) {
             return false;
         }
@@ -241,6 +240,18 @@ static void connection_on_write(void *ctx, int error, size_t count)
     connection_write(connection, true);
 }
 
+/* Return the limit for the send queue of @connection if @frame is added. Called under the lock. */
+static uint64_t connection_queue_limit(const struct connection *connection,
+                                       const struct transport_buffer *frame)
+{
+    const struct transport *transport = connection->transport;
+    uint64_t whole = transport->limits.pending_bytes_max;
+    uint64_t part = connection->lane->index > 0 ? whole / (transport->lane_count - 1) : whole;
+    /* Read the common counter only if the queue is long. */
+    bool is_long = connection->send_queue.bytes + connection->bytes_in_flight + frame->count > part;
+    return is_long && transport->budget.bytes > transport->budget.bytes_max / 2 ? part : whole;
+}
+
 enum pyr_err connection_send(struct connection *connection,
                              uint64_t id,
                              enum transport_priority priority,
@@ -255,9 +266,9 @@ enum pyr_err connection_send(struct connection *connection,
         io_mutex_unlock(&connection->lock);
         return PYR_ERR_CLOSED;
     }
-    enum pyr_err err = send_queue_push(&connection->send_queue, connection->transport->io, priority,
-                                       frame, connection->bytes_in_flight,
-                                       connection->transport->limits.pending_bytes_max);
+    enum pyr_err err =
+        send_queue_push(&connection->send_queue, connection->transport->io, priority, frame,
+                        connection->bytes_in_flight, connection_queue_limit(connection, frame));
     connection->has_sent = true;
     bool is_deferred = may_defer && !send_queue_has_full_write(&connection->send_queue);
     bool must_write = err == PYR_OK && !connection->is_writing && !is_deferred;
@@ -272,7 +283,7 @@ enum pyr_err connection_send(struct connection *connection,
     if (must_write) {
         connection_write(connection, false);
     } else if (must_list) {
-        transport_defer_flush(connection->transport, connection);
+        transport_defer_flush(connection);
     }
     return err;
 }
@@ -295,7 +306,7 @@ static bool connection_start_alone(struct connection *connection,
         connection->bytes_in_flight = send_queue_fill(&connection->send_queue, &connection->batch);
     }
     io_mutex_unlock(&connection->lock);
-    return is_started && batch_build_spans(&connection->batch, &transport->pool);
+    return is_started && batch_build_spans(&connection->batch, &connection->lane->pool);
 }
 
 enum pyr_err connection_send_with_payload(struct connection *connection,
@@ -415,9 +426,14 @@ static void connection_on_handshake(struct connection *connection, struct transp
     }
     connection->node = node;
     connection->is_established = true;
-    link_on_peer_connected(connection->transport, node);
+    from = connection_from(connection);
+    if (from.lane == TRANSPORT_LANE_CONTROL) {
+        link_on_peer_connected(connection->transport, node);
+    } else if (connection_send(connection, from.connection.value, TRANSPORT_URGENT,
+                               connection->transport->heartbeat, false) != PYR_OK) {
+        /* The next heartbeat tells the peer that the connection is accepted. */
+    }
     if (callbacks->on_open) {
-        from.node = node;
         callbacks->on_open(callbacks->ctx, &from);
     }
 }
@@ -430,8 +446,7 @@ static void connection_deliver(struct connection *connection, struct transport_b
     pool_buffer_of(frame)->origin = connection;
     (void)atomic_fetch_add_explicit(&connection->window_used, pool_buffer_of(frame)->bytes,
                                     memory_order_relaxed);
-    (void)atomic_fetch_add_explicit(&connection->transport->counters.frames_received, 1,
-                                    memory_order_relaxed);
+    (void)atomic_fetch_add_explicit(&connection->lane->frames_received, 1, memory_order_relaxed);
     if (!connection->is_established) {
         connection_on_handshake(connection, frame);
         transport_buffer_release(frame);
@@ -506,7 +521,9 @@ static void connection_receive(struct connection *connection)
         io_mutex_lock(&connection->lock);
         connection->is_starved = true;
         io_mutex_unlock(&connection->lock);
-        atomic_store(&connection->transport->is_starved, true);
+        if (!atomic_exchange(&connection->lane->is_starved, true)) {
+            transport_wake(connection->transport);
+        }
         return;
     }
     if (outcome == FRAME_READER_TOO_LONG) {
@@ -531,8 +548,10 @@ static void connection_on_read(void *ctx, int error, size_t count)
         return;
     }
     (void)atomic_fetch_add_explicit(&connection->bytes_read, count, memory_order_relaxed);
-    (void)atomic_fetch_add_explicit(&connection->transport->counters.bytes_received, count,
-                                    memory_order_relaxed);
+    (void)atomic_fetch_add_explicit(&connection->lane->bytes_received, count, memory_order_relaxed);
+    if (connection->link) {
+        connection->link->is_accepted = true;
+    }
     frame_reader_advance(&connection->reader, count);
     connection_receive(connection);
 }
@@ -571,13 +590,14 @@ void connection_open(struct connection *connection,
     connection->kind = options->kind;
     connection->node = options->node;
     connection->link = options->link;
+    connection->lane = &transport->lanes[options->link ? options->link->route.lane : 0];
     connection->is_established = options->kind != TRANSPORT_PEER_IN || !callbacks->on_handshake;
     connection->is_lingering = false;
     connection->has_sent = false;
     connection->reason[0] = 0;
     connection->bytes_in_flight = 0;
     stream_address(&connection->stream, connection->address, sizeof connection->address);
-    frame_reader_init(&connection->reader, &transport->pool);
+    frame_reader_init(&connection->reader, &connection->lane->pool);
     connection->opened_ns = 0;
 
     io_mutex_lock(&connection->lock);

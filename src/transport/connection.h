@@ -43,6 +43,7 @@
 
 #define CONNECTION_REASON_BYTES 256
 
+struct lane;
 struct link;
 
 enum connection_state {
@@ -57,7 +58,8 @@ struct connection {
     uint32_t index; /* Slot in the connection table. */
 
     /* The fields in this group are set when the connection opens, except that an inbound connection
-     * from a peer learns `node` later, from the handshake. */
+     * from a peer learns `node` and `lane` later, from the handshake. */
+    _Atomic(struct lane *) lane;
     enum transport_kind kind;
     struct node_id node;
     struct link *link; /* For TRANSPORT_PEER_OUT: the peer's address and reconnect state. */

@@ -111,8 +111,13 @@ void *transport_housekeeper_run(void *arg)
         transport_check_connections(transport, timeout_clock_ns);
         uint64_t due_ns = links_step(transport, now_ns);
         listener_resume(transport);
-        if (due_ns > now_ns + round_ns) {
-            due_ns = now_ns + round_ns;
+        uint64_t wait_ns = round_ns;
+        for (uint32_t i = 0; i < transport->lane_count; i++) {
+            /* Memory that another lane frees does not wake this thread. */
+            wait_ns = transport->lanes[i].is_starved && wait_ns > RETRY_NS ? RETRY_NS : wait_ns;
+        }
+        if (due_ns > now_ns + wait_ns) {
+            due_ns = now_ns + wait_ns;
         }
 
         io_mutex_lock(&transport->lock);

@@ -35,15 +35,36 @@ struct dial {
 };
 
 enum link_state {
-    LINK_WAITING, /* Not connected: waiting to retry, or the peer was removed. */
+    LINK_WAITING, /* Not connected: waiting to retry, or for the control connection. */
     LINK_DIALING,
     LINK_OPEN,
 };
 
-/* The outgoing connection state for one peer. Never freed before the transport; reused if the peer
- * is added again. */
+/* The state that the connections of one lane share; see transport.h. */
+struct lane {
+    struct pool pool;
+    struct transport *transport;
+    uint32_t index;
+    /* A connection is waiting for memory, so releasing a buffer must wake the housekeeper. */
+    _Atomic bool is_starved;
+    _Atomic(struct connection *) listed; /* Connections with frames deferred to transport_flush. */
+    _Atomic uint64_t frames_received;
+    _Atomic uint64_t bytes_received;
+    _Atomic uint64_t frames_sent;
+    _Atomic uint64_t bytes_sent;
+};
+
+/* The state of one outgoing connection to a peer: the control connection, or that of a route. Never
+ * freed before the transport. */
 struct link {
-    struct node_id node;
+    alignas(POOL_CACHE_LINE_BYTES) struct transport_route route;
+    struct link *control;           /* The peer's control link; NULL in that link itself. */
+    _Atomic(struct link *) sibling; /* Lists all links to the peer, the control link first. */
+    struct link *lane_next;         /* Lists the links to the peer from one lane. */
+    /* The peer has sent something on the connection, so it has accepted it. Until then, a route
+     * uses the control link. This stays set during the first attempt to reconnect: the peer's shard
+     * may be stalled, and its frames must not fill the control connection. */
+    _Atomic bool is_accepted;
     _Atomic uint64_t connection; /* ID of the open connection; 0: none. */
     _Atomic bool is_refused;     /* The last connection attempt was refused. */
     _Atomic bool
@@ -51,19 +72,10 @@ struct link {
          * outgoing connection to it is retried at once. */
         has_peer_connected;
 
-    /* A connection to this peer should be kept open. Written under the transport's lock. */
-    _Atomic bool is_wanted;
-    /* Incremented whenever the peer is added or removed, or its connection settings change. */
-    uint32_t generation;
-    struct address address_wanted;
+    struct address address;
     struct transport_buffer *handshake;
 
-    /* The fields above hold the connection settings that the caller asked for. The fields from here
-     * on hold the settings in use and the connection's state; only the transport's background
-     * (housekeeper) thread uses them. */
-    uint32_t generation_used;
-    struct address address;
-    struct transport_buffer *handshake_used;
+    /* Only the housekeeper uses the fields from here to `dial`. */
     enum link_state state;
     uint32_t url_next; /* Index of the next URL to try. */
     uint32_t failures; /* Consecutive failures. */
@@ -82,6 +94,8 @@ struct link {
         _Atomic uint64_t frames_lost;
         _Atomic uint64_t refused;
     } counters;
+
+    _Atomic(struct link *) lanes[]; /* In a control link: the first link of each lane. */
 };
 
 struct listener {
@@ -102,10 +116,11 @@ struct slot {
 };
 
 struct transport {
+    struct pool_budget budget;
     struct io *io;
     struct transport_limits limits;
     struct transport_callbacks callbacks;
-    struct pool pool;
+    uint32_t lane_count;
     struct transport_buffer *heartbeat;
     struct listener listener;
     _Atomic(struct link *) links[EPOCH_NODES];
@@ -122,10 +137,6 @@ struct transport {
     pthread_cond_t wakeup; /* Wakes the background thread, transport_connect and transport_stop. */
     bool has_work;         /* The background housekeeper thread has work to do. */
     _Atomic bool is_stopping;
-    _Atomic bool
-        /* A connection is waiting for memory, so releasing a buffer must wake the background
-         * thread. */
-        is_starved;
     uint32_t connecting;                        /* Number of threads in transport_connect. */
     uint64_t serial;                            /* Serial number of the newest connection. */
     uint32_t open_count;                        /* Connections in use. */
@@ -136,16 +147,12 @@ struct transport {
     uint32_t *free_slots; /* Indexes of the free slots. */
     struct slot *slots;
 
-    _Atomic(struct connection *) listed; /* Connections with frames deferred to transport_flush. */
-
     struct {
         _Atomic uint64_t accepted;
         _Atomic uint64_t refused;
-        _Atomic uint64_t frames_received;
-        _Atomic uint64_t bytes_received;
-        _Atomic uint64_t frames_sent;
-        _Atomic uint64_t bytes_sent;
     } counters;
+
+    struct lane lanes[];
 };
 
 /** Wake the housekeeper. */
@@ -164,8 +171,12 @@ uint64_t transport_open(struct transport *transport, const struct connection_opt
  * callback. */
 void transport_uncount(struct transport *transport, const struct connection *connection);
 
-/** Add @connection to the list for the next transport_flush. */
-void transport_defer_flush(struct transport *transport, struct connection *connection);
+/** Return whether a lane other than lane 0 may open another connection of @kind. The last quarter
+ * of the limit is reserved for control connections. */
+bool transport_has_spare_connection(struct transport *transport, enum transport_kind kind);
+
+/** Add @connection to the list for the next transport_flush of its lane. */
+void transport_defer_flush(struct connection *connection);
 
 /** Put the fully closed @connection on the free list, so that its struct can be reused. */
 void transport_free_slot(struct transport *transport, struct connection *connection);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Keeps one outgoing connection open to each peer, and reconnects when it is lost.
+ * Keeps the outgoing connections to each peer open, and reconnects when one is lost.
  *
  *                 due                      connected
  *   LINK_WAITING -----> LINK_DIALING ------------------> LINK_OPEN
@@ -13,8 +13,8 @@
  * maximum backoff, so a rejected handshake does not reset it. If the peer connects to us, we retry
  * immediately, because our responses travel on our own connection.
  *
- * transport_peer_add and transport_peer_remove only set the desired state; the transport's
- * background thread then opens or closes the connection.
+ * The connection of a route is open only while the peer's control connection is, so a peer that is
+ * down is dialed once and not once per route.
  */
 #include "base/assert.h"
 #include "base/time_units.h"
@@ -32,6 +32,16 @@ static struct link *link_of(struct transport *transport, struct node_id node)
     ASSERT(node.value < EPOCH_NODES);
 
     return atomic_load(&transport->links[node.value]);
+}
+
+/* Return the link after @link, or the first one if @link is NULL. Return NULL at the end. */
+static struct link *link_next(struct transport *transport, const struct link *link)
+{
+    struct link *next = link ? link->sibling : NULL;
+    for (int32_t i = link ? link->route.node.value + 1 : 0; !next && i < EPOCH_NODES; i++) {
+        next = transport->links[i];
+    }
+    return next;
 }
 
 /* -- One attempt -- */
@@ -83,6 +93,7 @@ static void link_back_off(struct transport *transport, struct link *link, uint64
         wait_ms = transport->limits.retry_ms_max;
     }
     uint64_t wait_ns = wait_ms * NS_PER_MS;
+    link->is_accepted = link->is_accepted && link->failures == 0;
     link->failures++;
     link->due_ns = now_ns + wait_ns / 2 + prng_below(&transport->prng, wait_ns / 2 + 1);
     link->state = LINK_WAITING;
@@ -94,8 +105,9 @@ static void link_report_failure(struct transport *transport, struct link *link, 
     const struct transport_callbacks *callbacks = &transport->callbacks;
     struct transport_from from = {
         .kind = TRANSPORT_PEER_OUT,
-        .node = link->node,
+        .node = link->route.node,
         .address = link->address.text,
+        .lane = link->route.lane,
     };
 
     if (!link->is_reported && callbacks->on_connect_failed) {
@@ -153,12 +165,17 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
         link_failed(transport, link, reason, now_ns);
         return;
     }
+    if (link->control && !transport_has_spare_connection(transport, TRANSPORT_PEER_OUT)) {
+        stream_socket_free(socket);
+        link_failed(transport, link, "too many connections", now_ns);
+        return;
+    }
     struct connection_options options = {
         .kind = TRANSPORT_PEER_OUT,
-        .node = link->node,
+        .node = link->route.node,
         .link = link,
         .socket = socket,
-        .handshake = link->handshake_used,
+        .handshake = link->handshake,
     };
     atomic_store(&link->is_refused, false);
     atomic_store(&link->has_peer_connected, false);
@@ -171,47 +188,33 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
     }
 }
 
-/* Copy the most recently configured peer address and handshake frame into @link, for its next
- * connection attempt. No attempt may be in progress. */
-static void link_refresh(struct transport *transport, struct link *link)
+/* Return whether the connection of @link should be open. */
+static bool link_is_wanted(const struct link *link)
 {
-    struct transport_buffer *before = link->handshake_used;
-    ASSERT(link->state == LINK_WAITING);
-
-    io_mutex_lock(&transport->lock);
-    link->generation_used = link->generation;
-    link->address = link->address_wanted;
-    link->handshake_used = link->handshake ? transport_buffer_retain(link->handshake) : NULL;
-    io_mutex_unlock(&transport->lock);
-    transport_buffer_release(before);
-    link->url_next = 0;
-    link->failures = 0;
-    link->is_reported = false;
-    link->due_ns = 0;
+    return !link->control || link->control->state == LINK_OPEN;
 }
 
 static void link_step(struct transport *transport, struct link *link, uint64_t now_ns)
 {
     io_mutex_lock(&transport->lock);
-    bool is_changed = link->generation != link->generation_used;
     bool is_done = link->dial.is_done;
     io_mutex_unlock(&transport->lock);
     uint64_t id = atomic_load(&link->connection);
 
     switch (link->state) {
     case LINK_WAITING:
-        if (is_changed) {
-            link_refresh(transport, link);
-        }
-        link->due_ns = atomic_exchange(&link->has_peer_connected, false) ? now_ns : link->due_ns;
-        if (link->is_wanted && now_ns >= link->due_ns) {
+        if (!link_is_wanted(link)) {
+            link->is_accepted = false;
+            link->failures = 0;
+            link->due_ns = 0;
+        } else if (atomic_exchange(&link->has_peer_connected, false) || now_ns >= link->due_ns) {
             link_dial(transport, link, now_ns);
         }
         break;
     case LINK_DIALING:
         if (is_done) {
             link_dialed(transport, link, now_ns);
-        } else if (is_changed || now_ns >= link->due_ns) {
+        } else if (now_ns >= link->due_ns) {
             link->is_timed_out = true;
             stream_dialer_abort(&link->dial.dialer);
             link->due_ns = now_ns + TRANSPORT_DIAL_MS_MAX * NS_PER_MS;
@@ -224,8 +227,10 @@ static void link_step(struct transport *transport, struct link *link, uint64_t n
             link->failures = was_steady ? 0 : link->failures;
             link->url_next = 0;
             link_back_off(transport, link, now_ns);
-        } else if (is_changed) {
-            connection_close(transport_find(transport, id), id, "the peer was removed", true);
+        } else if (!link_is_wanted(link)) {
+            link->is_accepted = false;
+            connection_close(transport_find(transport, id), id, "the control connection was lost",
+                             true);
         }
         break;
     }
@@ -235,14 +240,10 @@ uint64_t links_step(struct transport *transport, uint64_t now_ns)
 {
     uint64_t due_ns = now_ns + LINK_POLL_NS;
 
-    for (uint32_t i = 0; i < EPOCH_NODES; i++) {
-        struct link *link = atomic_load(&transport->links[i]);
-        if (!link) {
-            continue;
-        }
+    for (struct link *link = link_next(transport, NULL); link; link = link_next(transport, link)) {
         link_step(transport, link, now_ns);
         bool is_due =
-            link->state == LINK_DIALING || (link->state == LINK_WAITING && link->is_wanted);
+            link->state == LINK_DIALING || (link->state == LINK_WAITING && link_is_wanted(link));
         if (is_due && link->due_ns < due_ns) {
             due_ns = link->due_ns;
         }
@@ -264,9 +265,8 @@ void links_stop(struct transport *transport)
 {
     ASSERT(transport->is_stopping);
 
-    for (uint32_t i = 0; i < EPOCH_NODES; i++) {
-        struct link *link = transport->links[i];
-        if (!link || link->state != LINK_DIALING) {
+    for (struct link *link = link_next(transport, NULL); link; link = link_next(transport, link)) {
+        if (link->state != LINK_DIALING) {
             continue;
         }
         struct stream_socket socket = dial_end(&link->dial);
@@ -278,31 +278,47 @@ void links_stop(struct transport *transport)
 
 void links_free(struct transport *transport)
 {
-    for (uint32_t i = 0; i < EPOCH_NODES; i++) {
-        struct link *link = transport->links[i];
-        if (link) {
-            ASSERT(link->connection == 0);
-            transport_buffer_release(link->handshake);
-            transport_buffer_release(link->handshake_used);
-            io_free(transport->io, link);
-        }
+    struct link *link = link_next(transport, NULL);
+    while (link) {
+        struct link *next = link_next(transport, link);
+        ASSERT(link->connection == 0);
+        transport_buffer_release(link->handshake);
+        io_free(transport->io, link);
+        link = next;
     }
 }
 
 /* -- Peer API -- */
 
-/* Find or create the link of @node, under the lock. Return NULL if out of memory. */
-static struct link *link_find_or_create(struct transport *transport, struct node_id node)
+/* Create the link of @route, and start connecting. @control is NULL if it is a control link. Return
+ * false if out of memory. */
+static bool link_add(struct transport *transport,
+                     struct transport_route route,
+                     struct link *control,
+                     const struct address *address,
+                     struct transport_buffer *handshake)
 {
-    struct link *link = link_of(transport, node);
+    size_t lanes_bytes = control ? 0 : transport->lane_count * sizeof *control->lanes;
+    struct link *link = io_alloc(transport->io, sizeof *link + lanes_bytes, _Alignof(struct link));
     if (!link) {
-        link = io_alloc(transport->io, sizeof *link, _Alignof(struct link));
-        if (link) {
-            link->node = node;
-            atomic_store(&transport->links[node.value], link);
-        }
+        return false;
     }
-    return link;
+    link->route = route;
+    link->control = control;
+    link->address = *address;
+    link->handshake = transport_buffer_retain(handshake);
+    io_mutex_lock(&transport->lock);
+    if (control) {
+        link->lane_next = control->lanes[route.lane];
+        control->lanes[route.lane] = link;
+        link->sibling = control->sibling;
+        control->sibling = link;
+    } else {
+        transport->links[route.node.value] = link;
+    }
+    io_mutex_unlock(&transport->lock);
+    transport_wake(transport);
+    return true;
 }
 
 enum pyr_err transport_peer_add(struct transport *transport,
@@ -311,58 +327,54 @@ enum pyr_err transport_peer_add(struct transport *transport,
                                 struct transport_buffer *handshake,
                                 struct pyr_error *reterr)
 {
-    struct address wanted;
-    enum pyr_err err = address_parse(address, &wanted, reterr);
+    const struct link *link = link_of(transport, node);
+    struct address parsed;
+    enum pyr_err err = address_parse(address, &parsed, reterr);
 
     if (err != PYR_OK) {
         return err;
     }
-
-    io_mutex_lock(&transport->lock);
-    struct link *link = link_find_or_create(transport, node);
-    if (!link) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for peer %d", node.value);
-    } else if (link->is_wanted) {
-        err = err_set(reterr, PYR_ERR_EXISTS, "peer %d was already added, at '%s'", node.value,
-                      link->address_wanted.text);
-    } else {
-        link->address_wanted = wanted;
-        link->handshake = transport_buffer_retain(handshake);
-        link->generation++;
-        link->is_wanted = true;
+    if (link) {
+        return err_set(reterr, PYR_ERR_EXISTS, "peer %d was already added, at '%s'", node.value,
+                       link->address.text);
     }
-    io_mutex_unlock(&transport->lock);
-    if (err == PYR_OK) {
-        transport_wake(transport);
-    }
-    return err;
+    return link_add(transport, (struct transport_route){.node = node}, NULL, &parsed, handshake)
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for peer %d", node.value);
 }
 
-void transport_peer_remove(struct transport *transport, struct node_id node)
+bool transport_route_add(struct transport *transport,
+                         struct transport_route route,
+                         struct transport_buffer *handshake)
 {
-    struct transport_buffer *handshake = NULL;
+    ASSERT(route.lane != TRANSPORT_LANE_CONTROL && route.lane < transport->lane_count);
 
-    io_mutex_lock(&transport->lock);
-    struct link *link = link_of(transport, node);
-    if (link && link->is_wanted) {
-        link->is_wanted = false;
-        link->generation++;
-        handshake = link->handshake;
-        link->handshake = NULL;
+    struct link *control = link_of(transport, route.node);
+    return control && link_add(transport, route, control, &control->address, handshake);
+}
+
+/* Return the link that carries the frames of @route now, or NULL if @route was not added. */
+static struct link *link_of_route(struct transport *transport, struct transport_route route)
+{
+    struct link *control = link_of(transport, route.node);
+    if (!control || route.lane == TRANSPORT_LANE_CONTROL) {
+        return control;
     }
-    io_mutex_unlock(&transport->lock);
-    transport_buffer_release(handshake);
-    transport_wake(transport);
+    struct link *link = control->lanes[route.lane];
+    while (link && link->route.peer_lane != route.peer_lane) {
+        link = link->lane_next;
+    }
+    return link && !link->is_accepted ? control : link;
 }
 
 static enum pyr_err link_send(struct transport *transport,
-                              struct node_id node,
+                              struct transport_route route,
                               enum transport_priority priority,
                               struct transport_buffer *frame,
                               const struct bytes *deferred_payload)
 {
-    struct link *link = link_of(transport, node);
-    if (!link || !link->is_wanted) {
+    struct link *link = link_of_route(transport, route);
+    if (!link) {
         return PYR_ERR_NOT_FOUND;
     }
     uint64_t id = atomic_load(&link->connection);
@@ -384,23 +396,23 @@ enum pyr_err transport_send(struct transport *transport,
                             enum transport_priority priority,
                             struct transport_buffer *frame)
 {
-    return link_send(transport, node, priority, frame, NULL);
+    return link_send(transport, (struct transport_route){.node = node}, priority, frame, NULL);
 }
 
 enum pyr_err transport_send_deferred(struct transport *transport,
-                                     struct node_id node,
+                                     struct transport_route route,
                                      enum transport_priority priority,
                                      struct transport_buffer *frame,
                                      struct bytes payload)
 {
-    return link_send(transport, node, priority, frame, &payload);
+    return link_send(transport, route, priority, frame, &payload);
 }
 
 bool transport_peer_is_gone(struct transport *transport, struct node_id node)
 {
     const struct link *link = link_of(transport, node);
 
-    return link && link->is_wanted && atomic_load(&link->is_refused);
+    return link && atomic_load(&link->is_refused);
 }
 
 bool transport_read_peer_counters(struct transport *transport,
@@ -409,20 +421,21 @@ bool transport_read_peer_counters(struct transport *transport,
 {
     struct link *link = link_of(transport, node);
 
-    if (!link || !link->is_wanted) {
+    if (!link) {
         return false;
     }
-    uint64_t id = atomic_load(&link->connection);
-    *ret_counters = (struct transport_peer_counters){
-        .is_open = id != 0,
-        .opens = link->counters.opens,
-        .failures = link->counters.failures,
-        .frames_sent = link->counters.frames_sent,
-        .bytes_sent = link->counters.bytes_sent,
-        .frames_lost = link->counters.frames_lost,
-        .refused = link->counters.refused,
-        .bytes_queued = id != 0 ? connection_bytes_queued(transport_find(transport, id), id) : 0,
-    };
+    *ret_counters = (struct transport_peer_counters){.is_open = link->connection != 0,
+                                                     .opens = link->counters.opens,
+                                                     .failures = link->counters.failures};
+    for (; link; link = link->sibling) {
+        uint64_t id = atomic_load(&link->connection);
+        ret_counters->frames_sent += link->counters.frames_sent;
+        ret_counters->bytes_sent += link->counters.bytes_sent;
+        ret_counters->frames_lost += link->counters.frames_lost;
+        ret_counters->refused += link->counters.refused;
+        ret_counters->bytes_queued +=
+            id != 0 ? connection_bytes_queued(transport_find(transport, id), id) : 0;
+    }
     return true;
 }
 

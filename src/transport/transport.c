@@ -25,32 +25,30 @@
 
 struct transport_buffer *transport_buffer_acquire(struct transport *transport, size_t count)
 {
-    return pool_acquire(&transport->pool, count, POOL_SENT);
+    return transport_lane_acquire(transport, TRANSPORT_LANE_CONTROL, count);
+}
+
+struct transport_buffer *transport_lane_acquire(struct transport *transport,
+                                                uint32_t lane,
+                                                size_t count)
+{
+    ASSERT(lane < transport->lane_count);
+    return pool_acquire(&transport->lanes[lane].pool, count, POOL_SENT);
 }
 
 bool transport_reserve(struct transport *transport, uint64_t bytes)
 {
-    return pool_reserve(&transport->pool, bytes);
-}
-
-/* Let the connections that wait for memory try again. */
-static void memory_freed(struct transport *transport)
-{
-    if (atomic_load_explicit(&transport->is_starved, memory_order_relaxed) &&
-        atomic_exchange(&transport->is_starved, false)) {
-        transport_wake(transport);
-    }
+    return pool_budget_reserve(&transport->budget, bytes);
 }
 
 void transport_unreserve(struct transport *transport, uint64_t bytes)
 {
-    (void)atomic_fetch_sub(&transport->pool.bytes, bytes);
-    memory_freed(transport);
+    (void)atomic_fetch_sub(&transport->budget.bytes, bytes);
 }
 
 void transport_trim(struct transport *transport)
 {
-    pool_trim(&transport->pool);
+    pool_budget_trim(&transport->budget);
 }
 
 struct transport_buffer *transport_buffer_retain(struct transport_buffer *buffer)
@@ -67,12 +65,15 @@ void transport_buffer_release(struct transport_buffer *buffer)
         return;
     }
     uint32_t bytes = 0;
-    struct pool *pool = pool_buffer_of(buffer)->pool;
+    struct lane *lane = container_of(pool_buffer_of(buffer)->pool, struct lane, pool);
     struct connection *origin = pool_release(buffer, &bytes);
     if (origin) {
         connection_on_buffer_released(origin, bytes);
     }
-    memory_freed(container_of(pool, struct transport, pool));
+    if (atomic_load_explicit(&lane->is_starved, memory_order_relaxed) &&
+        atomic_exchange(&lane->is_starved, false)) {
+        transport_wake(lane->transport);
+    }
 }
 
 /* -- Wakeups -- */
@@ -103,13 +104,11 @@ struct connection *transport_find(const struct transport *transport, uint64_t id
  * holds the transport's lock. Return NULL if the table is full or memory runs out. */
 static struct connection *slot_create(struct transport *transport)
 {
-    ASSERT(transport->free_count == 0);
-
     if (transport->slot_count == transport->slots_max) {
         return NULL;
     }
     struct connection *connection =
-        io_alloc(transport->io, sizeof *connection, _Alignof(struct connection));
+        io_alloc(transport->io, sizeof *connection, POOL_CACHE_LINE_BYTES);
     if (!connection) {
         return NULL;
     }
@@ -118,22 +117,48 @@ static struct connection *slot_create(struct transport *transport)
     return connection;
 }
 
+/* Take a free slot, or return NULL. The caller holds the transport's lock. Skip a slot whose last
+ * connection has unreleased or unflushed frames: their shard may be stalled, and would stall the
+ * new connection too. */
+static struct connection *slot_reuse(struct transport *transport)
+{
+    for (uint32_t i = transport->free_count; i-- > 0;) {
+        struct connection *connection = transport->slots[transport->free_slots[i]].connection;
+        if (connection->window_used == 0 && !connection->is_listed) {
+            transport->free_slots[i] = transport->free_slots[--transport->free_count];
+            return connection;
+        }
+    }
+    return NULL;
+}
+
+static uint32_t connections_max(const struct transport *transport, enum transport_kind kind)
+{
+    return kind == TRANSPORT_PEER_IN ? transport->limits.connections_max
+                                     : TRANSPORT_OUTBOUND_MAX / 2;
+}
+
+bool transport_has_spare_connection(struct transport *transport, enum transport_kind kind)
+{
+    io_mutex_lock(&transport->lock);
+    bool has_spare = transport->open_counts[kind] < connections_max(transport, kind) / 4 * 3;
+    io_mutex_unlock(&transport->lock);
+    return has_spare;
+}
+
 /* Find a slot for a connection of @kind, and store the connection's ID. Return NULL at the
  * limit. */
 static struct connection *slot_acquire(struct transport *transport,
                                        enum transport_kind kind,
                                        uint64_t *ret_id)
 {
-    uint32_t count_max =
-        kind == TRANSPORT_PEER_IN ? transport->limits.connections_max : TRANSPORT_OUTBOUND_MAX / 2;
     struct connection *connection = NULL;
 
     io_mutex_lock(&transport->lock);
-    if (!transport->is_stopping && transport->open_counts[kind] < count_max) {
-        connection =
-            transport->free_count > 0
-                ? transport->slots[transport->free_slots[--transport->free_count]].connection
-                : slot_create(transport);
+    if (!transport->is_stopping &&
+        transport->open_counts[kind] < connections_max(transport, kind)) {
+        connection = slot_reuse(transport);
+        connection = connection ? connection : slot_create(transport);
     }
     if (connection) {
         *ret_id = ++transport->serial << CONNECTION_INDEX_BITS | connection->index;
@@ -164,6 +189,21 @@ uint64_t transport_open(struct transport *transport, const struct connection_opt
     return id;
 }
 
+bool transport_assign_lane(struct transport *transport,
+                           struct connection_id connection,
+                           uint32_t lane)
+{
+    struct connection *found = transport_find(transport, connection.value);
+    ASSERT(!found->is_established && lane < transport->lane_count);
+
+    if (!transport_has_spare_connection(transport, TRANSPORT_PEER_IN)) {
+        return false;
+    }
+    found->lane = &transport->lanes[lane];
+    found->reader.pool = &transport->lanes[lane].pool;
+    return true;
+}
+
 void transport_uncount(struct transport *transport, const struct connection *connection)
 {
     const struct slot *slot = &transport->slots[connection->index];
@@ -188,24 +228,25 @@ void transport_free_slot(struct transport *transport, struct connection *connect
 
 /* -- Coalescing writes -- */
 
-void transport_defer_flush(struct transport *transport, struct connection *connection)
+void transport_defer_flush(struct connection *connection)
 {
+    struct lane *lane = connection->lane;
     if (atomic_exchange(&connection->is_listed, true)) {
         /* The connection is already queued for transport_flush, which will also send the new
          * frames. */
         return;
     }
-    struct connection *next = atomic_load(&transport->listed);
+    struct connection *next = atomic_load(&lane->listed);
     do {
         connection->listed_next = next;
-    } while (!atomic_compare_exchange_weak(&transport->listed, &next, connection));
+    } while (!atomic_compare_exchange_weak(&lane->listed, &next, connection));
 }
 
 /* Detach and return the list of connections with frames to flush, oldest first. */
-static struct connection *listed_take(struct transport *transport)
+static struct connection *listed_take(struct lane *lane)
 {
     struct connection *first = NULL;
-    struct connection *connection = atomic_exchange(&transport->listed, NULL);
+    struct connection *connection = atomic_exchange(&lane->listed, NULL);
 
     while (connection) {
         struct connection *next = connection->listed_next;
@@ -216,12 +257,12 @@ static struct connection *listed_take(struct transport *transport)
     return first;
 }
 
-void transport_flush(struct transport *transport)
+static void lane_flush(struct lane *lane)
 {
-    if (!atomic_load_explicit(&transport->listed, memory_order_relaxed)) {
+    if (!atomic_load_explicit(&lane->listed, memory_order_relaxed)) {
         return;
     }
-    struct connection *connection = listed_take(transport);
+    struct connection *connection = listed_take(lane);
     while (connection) {
         struct connection *next = connection->listed_next;
         ASSERT(connection->is_listed);
@@ -229,6 +270,12 @@ void transport_flush(struct transport *transport)
         connection_flush(connection);
         connection = next;
     }
+}
+
+void transport_flush(struct transport *transport, uint32_t lane)
+{
+    lane_flush(&transport->lanes[TRANSPORT_LANE_CONTROL]);
+    lane_flush(&transport->lanes[lane]);
 }
 
 /* -- Creating -- */
@@ -310,7 +357,10 @@ static void transport_free(struct transport *transport)
 
     poller_destroy(transport->poller);
     transport_buffer_release(transport->heartbeat);
-    pool_deinit(&transport->pool);
+    for (uint32_t i = 0; i < transport->lane_count; i++) {
+        pool_deinit(&transport->lanes[i].pool);
+    }
+    ASSERT(transport->budget.bytes == 0);
     io_free(io, transport->free_slots);
     io_free(io, transport->slots);
     io_free(io, transport);
@@ -326,7 +376,9 @@ enum pyr_err transport_create(const struct transport_options *options,
         return err;
     }
     struct io *io = options->io;
-    struct transport *transport = io_alloc(io, sizeof *transport, _Alignof(struct transport));
+    uint32_t lane_count = options->shard_count + 1;
+    struct transport *transport = io_alloc(io, sizeof *transport + lane_count * sizeof(struct lane),
+                                           _Alignof(struct transport));
     if (!transport) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a transport");
     }
@@ -335,12 +387,18 @@ enum pyr_err transport_create(const struct transport_options *options,
     transport->callbacks = options->callbacks;
     transport->prng = prng_of(io_random_seed(io), 0);
     transport->slots_max = limits.connections_max + TRANSPORT_OUTBOUND_MAX;
-    pool_init(&transport->pool, io, limits.buffer_bytes_max);
+    transport->budget.bytes_max = limits.buffer_bytes_max;
+    transport->lane_count = lane_count;
+    for (uint32_t i = 0; i < lane_count; i++) {
+        transport->lanes[i].transport = transport;
+        transport->lanes[i].index = i;
+        pool_init(&transport->lanes[i].pool, io, &transport->budget, lane_count);
+    }
     transport->slots =
         io_alloc(io, transport->slots_max * sizeof *transport->slots, _Alignof(struct slot));
     transport->free_slots =
         io_alloc(io, transport->slots_max * sizeof *transport->free_slots, _Alignof(uint32_t));
-    transport->heartbeat = pool_acquire(&transport->pool, FRAME_READER_PREFIX_BYTES, POOL_SENT);
+    transport->heartbeat = transport_buffer_acquire(transport, FRAME_READER_PREFIX_BYTES);
     if (!transport->slots || !transport->free_slots || !transport->heartbeat) {
         transport_free(transport);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a transport");
@@ -475,17 +533,20 @@ struct transport_counters transport_read_counters(struct transport *transport)
     io_mutex_lock(&transport->lock);
     uint32_t peers_open = transport->open_counts[TRANSPORT_PEER_IN];
     io_mutex_unlock(&transport->lock);
-    return (struct transport_counters){
-        .buffer_bytes = transport->pool.bytes,
-        .buffer_bytes_peak = transport->pool.bytes_peak,
-        .acquires_refused = transport->pool.refused,
+    struct transport_counters counters = {
+        .buffer_bytes = transport->budget.bytes,
+        .buffer_bytes_peak = transport->budget.bytes_peak,
+        .acquires_refused = transport->budget.refused,
         .peers_open = peers_open,
         .accepted = transport->counters.accepted,
         .refused = transport->counters.refused,
-        .frames_received = transport->counters.frames_received,
-        .bytes_received = transport->counters.bytes_received,
-        .frames_sent = transport->counters.frames_sent,
-        .bytes_sent = transport->counters.bytes_sent,
         .is_stalled = transport->is_stalled,
     };
+    for (uint32_t i = 0; i < transport->lane_count; i++) {
+        counters.frames_received += transport->lanes[i].frames_received;
+        counters.bytes_received += transport->lanes[i].bytes_received;
+        counters.frames_sent += transport->lanes[i].frames_sent;
+        counters.bytes_sent += transport->lanes[i].bytes_sent;
+    }
+    return counters;
 }

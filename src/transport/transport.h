@@ -8,9 +8,14 @@
  *   transport_peer_add      PEER_OUT ------ frames ------> PEER_IN      transport_listen
  *   transport_connect       SERVER   <----- frames ------> a node's client port (server/channel.h)
  *
- * Two nodes have one connection per direction. The sender opens it, starts with a handshake that
- * the receiver validates, and reconnects if it is lost. Responses usually travel on the opposite
- * connection, but every connection is bidirectional (transport_send_on).
+ * Two nodes have one control connection per direction. The sender opens it, starts with a handshake
+ * that the receiver validates, and reconnects if it is lost. Responses usually travel on the
+ * opposite connection, but every connection is bidirectional (transport_send_on).
+ *
+ * Each connection belongs to a lane, which is a set of connections with its own buffer pool and
+ * counters. Threads that use different lanes share no lock. Lane 0 has the control connections and
+ * those of clients. A node has one more lane per shard, and connects it to a lane of a peer on
+ * demand (transport_route_add, decision 0050).
  *
  * Frames are reference-counted buffers, so one encoded frame can go to several followers and a
  * received frame needs no copy. This also provides backpressure: a connection stops reading while
@@ -37,6 +42,7 @@
  *          and first, on_closed once and last
  *   TRP-2  a frame above the size limit is never delivered, and no memory is allocated for it
  *   TRP-3  no callback runs after transport_stop returns
+ *   TRP-4  while memory is free, sending or receiving a frame takes only the locks of its own lane
  *
  * Functions are thread-safe unless noted. Callbacks run on shared backend threads, or on the thread
  * that called transport_enable_inline_poll, and must not block. They may send, close connections
@@ -54,6 +60,16 @@ struct transport;
 
 /* Maximum size of an address string, including the terminator. */
 #define TRANSPORT_ADDRESS_BYTES_MAX 256
+
+/* The lane of the control connections. */
+#define TRANSPORT_LANE_CONTROL 0
+
+/* Selects a connection to a peer. If `lane` is TRANSPORT_LANE_CONTROL, `peer_lane` is ignored. */
+struct transport_route {
+    struct node_id node;
+    uint32_t lane;
+    uint32_t peer_lane; /* The lane on which the peer receives. */
+};
 
 /* Identifies a connection. IDs are never reused; 0 means none. */
 struct connection_id {
@@ -90,6 +106,11 @@ struct transport_buffer {
  */
 struct transport_buffer *transport_buffer_acquire(struct transport *transport, size_t count);
 
+/** Like transport_buffer_acquire, but from the pool of @lane. */
+struct transport_buffer *transport_lane_acquire(struct transport *transport,
+                                                uint32_t lane,
+                                                size_t count);
+
 /** Count @bytes that the caller allocates elsewhere against the memory limit. Return false if they
  * do not fit. */
 MUST_CHECK bool transport_reserve(struct transport *transport, uint64_t bytes);
@@ -115,6 +136,7 @@ struct transport_from {
     enum transport_kind kind;
     struct node_id node; /* The peer's ID for PEER_OUT and PEER_IN; otherwise 0. */
     const char *address; /* The remote address, for messages. */
+    uint32_t lane;
 };
 
 /* on_frame is required. The others may be NULL; without on_handshake, no handshake is expected. */
@@ -153,7 +175,8 @@ struct transport_limits {
     /* Limit per connection on received bytes that are not yet released. A single frame may exceed
      * it. */
     uint64_t window_bytes;
-    /* Send queue limit per connection. */
+    /* Send queue limit per connection. Once half of buffer_bytes_max is in use, it is divided by
+     * the number of shards, so that the queues to one stuck peer cannot take all memory. */
     uint64_t pending_bytes_max;
     /* Limit on incoming connections. */
     uint32_t connections_max;
@@ -175,6 +198,7 @@ struct transport_options {
     enum transport_backend backend;
     struct transport_limits limits;
     struct transport_callbacks callbacks;
+    uint32_t shard_count; /* The number of lanes besides lane 0. */
 };
 
 /** Create a transport without connections or listeners. The caller must free it with
@@ -210,10 +234,10 @@ const char *transport_address(const struct transport *transport);
 
 /**
  * Keep a connection open to @node at @address, sending @handshake first on each new connection.
- * @address is copied; a reference to @handshake is held until the peer is removed.
+ * @address is copied; a reference to @handshake is held until the transport is destroyed.
  *
  * PYR_ERR_INVALID: the address is malformed. PYR_ERR_EXISTS: the node was already added. Does not
- * block; connection failures go to on_connect_failed.
+ * block; connection failures go to on_connect_failed. Only one thread may add peers.
  */
 MUST_CHECK enum pyr_err transport_peer_add(struct transport *transport,
                                            struct node_id node,
@@ -221,9 +245,24 @@ MUST_CHECK enum pyr_err transport_peer_add(struct transport *transport,
                                            struct transport_buffer *handshake,
                                            struct pyr_error *reterr);
 
-/** Remove the peer @node, if present. Its connection is closed and its queued frames are
- * dropped. */
-void transport_peer_remove(struct transport *transport, struct node_id node);
+/**
+ * Keep a connection open for the new @route, whenever the control connection to its peer is open.
+ * Until the peer has accepted it, the route's frames use the control connection. @handshake must
+ * tell the peer which lane to pass to transport_assign_lane.
+ *
+ * Return false if the peer was not added or memory runs out. Does not block. Only one thread may
+ * add the routes of a lane.
+ */
+MUST_CHECK bool transport_route_add(struct transport *transport,
+                                    struct transport_route route,
+                                    struct transport_buffer *handshake);
+
+/** Move the incoming @connection to @lane. Call only from its on_handshake. Return false if the
+ * remaining connections are reserved for lane 0; the callback must then reject the handshake
+ * without sending a response. */
+MUST_CHECK bool transport_assign_lane(struct transport *transport,
+                                      struct connection_id connection,
+                                      uint32_t lane);
 
 /**
  * Send @frame to the peer @node. The transport takes its own reference, and the caller keeps
@@ -277,16 +316,18 @@ void transport_close(struct transport *transport,
  * The last bytes of @frame may be left unfilled and passed in @payload, which is read only during
  * the call. An idle connection writes a large @payload directly, and copies into @frame only the
  * part that the socket does not accept. Such a @frame must not be sent again.
+ *
+ * PYR_ERR_NOT_FOUND: the peer or @route was not added.
  */
 MUST_CHECK enum pyr_err transport_send_deferred(struct transport *transport,
-                                                struct node_id node,
+                                                struct transport_route route,
                                                 enum transport_priority priority,
                                                 struct transport_buffer *frame,
                                                 struct bytes payload);
 
-/** Write the frames that any thread has queued with transport_send_deferred. Call this before
- * waiting for anything. It does not block, and is cheap if no such frames are queued. */
-void transport_flush(struct transport *transport);
+/** Write the frames that transport_send_deferred has queued on @lane and on lane 0. Call this
+ * before waiting for anything. It does not block, and is cheap if no such frames are queued. */
+void transport_flush(struct transport *transport, uint32_t lane);
 
 /** Return whether the peer @node is disconnected and refuses new connections, which usually means
  * that its process has exited. Does not block. */
@@ -306,7 +347,8 @@ bool transport_poll(struct transport *transport);
 
 /* -- Counters -- */
 
-/* Traffic to one peer since it was added. */
+/* Traffic to one peer since it was added. The first three fields describe the control connection,
+ * and the others all connections. */
 struct transport_peer_counters {
     bool is_open;         /* The outgoing connection is established. */
     uint64_t opens;       /* Connections established, including the first. */

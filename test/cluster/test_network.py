@@ -23,6 +23,7 @@ SECONDS_MAX = 120
 BACKENDS = ("socket", "nng")
 SMALL = {"storage.wal.file_bytes": "1MiB"}
 MIB = 1 << 20
+COMMITTED = {"acks": 2, "timeout_ms": 5000, "token": -1, "expected_end": -1}  # The fields of a produce request.
 API_VERSIONS = struct.pack(">ihhih", 10, 18, 0, 7, -1)  # A Kafka request with correlation id 7.
 
 
@@ -250,6 +251,64 @@ class Shards(Case):
                 wire.encode("FETCH", {"log": row["log"], "offset": 0, "bytes_max": MIB}, shard=shard)
                 for row in rows for shard in range(4)) * 4)
         cluster.stop()
+
+    def start_watched(self, settings):
+        """Start three nodes with two shards each and preload.SHARDS. Return the cluster, a client of node 1, and for each shard
+        the partitions that node 1 leads."""
+        cluster = self.enterContext(harness.Cluster(3, {**SMALL, "storage.shards": 2, **settings}, with_proxy=False))
+        for node in cluster.nodes.values():
+            preload.give(node, preload.SHARDS)
+        cluster.start()
+        self.assertEqual(cluster.type("topic", "create", "--partitions=60", "orders").returncode, 0)
+        client = self.enterContext(cluster.connect(1, SECONDS_MAX))
+
+        def led_by_node_1():
+            rows = client.call("METADATA", topics=[{"name": "orders"}])[0]["topics"][0]["partitions"]
+            led = [[row for row in rows if row["leader"] == row["replicas"][0]["node"] == 1
+                    and (wire.crc32c(b"orders") + row["number"]) % 2 == shard] for shard in (0, 1)]
+            return all(led) and all(row["leader"] for row in rows) and led
+
+        return cluster, client, harness.wait_for("node 1 leads partitions on both shards", led_by_node_1)
+
+    def round_trip(self, client, row):
+        """Produce a record to the partition @row, and fetch it."""
+        def attempt():
+            with contextlib.suppress(wire.WireError):  # The leader may not be ready.
+                response, _ = client.call("PRODUCE", wire.batch_of([b"a"]), log=row["log"], **COMMITTED)
+                return client.call("FETCH", log=row["log"], offset=response["offset"], bytes_max=MIB)
+
+        client.shard_key = wire.crc32c(b"orders") + row["number"]
+        harness.wait_for("a produce and a fetch", attempt)
+
+    def test_no_shared_locks(self):
+        """network: two shards take no common lock to produce, replicate and fetch"""
+        cluster, client, led = self.start_watched({"network.backend": "socket"})  # nng has global locks of its own.
+        count = 300
+
+        def acquisitions():
+            return [list(struct.iter_unpack("3Q", (node.directory / "locks").read_bytes())) for node in cluster.nodes.values()]
+
+        start_s, before = time.monotonic(), acquisitions()
+        for rows in led * count:
+            self.round_trip(client, rows[0])
+        locks = [(new[1] - old[1], new[2] - old[2]) for pair in zip(before, acquisitions()) for old, new in zip(*pair)]
+        self.assertGreater(max(map(max, locks)), count)  # The shim sees the locks that a shard has to itself.
+        self.assertLess(max(map(min, locks)), count / 2 + 300 * (time.monotonic() - start_s))  # Heartbeats share a connection.
+
+    def test_stalled_shard(self):
+        """network: a follower's stalled shard does not block the replication to its other shard"""
+        cluster, client, led = self.start_watched({"storage.wal.file_bytes": "8MiB"})
+        batch = wire.batch_of([bytes(600000)])  # It takes a buffer of 1 MiB.
+        self.round_trip(client, led[1][0])
+        (cluster.nodes[3].directory / "stall").touch()
+        for row in (led[1] * 48)[:48]:  # More than the receive window of a connection.
+            client.send("PRODUCE", batch, log=row["log"], **COMMITTED)
+        for _ in range(48):
+            client.response()
+        self.round_trip(client, led[0][0])
+        harness.wait_for("node 3 has the record", lambda: any(
+            (row["topic"], row["partition"]) == ("orders", led[0][0]["number"]) and row["end"] > 0
+            for row in cluster.nodes[3].status()["partitions"]), 25)
 
 
 class ErrorFrames(Case):

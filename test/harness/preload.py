@@ -105,6 +105,57 @@ int io_uring_submit(struct io_uring *ring)
     return real(ring);
 }
 """
+# Watches the threads of shards 0 and 1. Shard 1 stops while a file named "stall" is in the node's directory. The file "locks" has
+# three 64-bit numbers per mutex: its address, and how often each of the two threads has acquired it.
+SHARDS = """#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <sys/epoll.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+enum { ROWS = 4099 };
+static _Atomic unsigned long (*rows)[3];
+static __thread int shard = -1;
+__attribute__((constructor)) static void map_rows(void)
+{
+    int fd = open("locks", O_RDWR | O_CREAT | O_TRUNC, 0600);
+    rows = ftruncate(fd, ROWS * sizeof *rows) ? NULL : mmap(NULL, ROWS * sizeof *rows, PROT_WRITE, MAP_SHARED, fd, 0);
+}
+int epoll_wait(int fd, struct epoll_event *events, int count, int timeout)
+{
+    char name[16];
+    if (shard < 0 && prctl(PR_GET_NAME, name) == 0) {
+        sscanf(name, "pyr-shard-%d", &shard);
+    }
+    while (shard == 1 && access("stall", F_OK) == 0) {
+        usleep(10000);
+    }
+    return epoll_pwait(fd, events, count, timeout, NULL);
+}
+static int count(pthread_mutex_t *mutex, int error)
+{
+    for (unsigned long key = (unsigned long)mutex, at = key; !error && (shard == 0 || shard == 1); at++) {
+        unsigned long found = 0;
+        if (atomic_compare_exchange_strong(&rows[at % ROWS][0], &found, key) || found == key) {
+            rows[at % ROWS][1 + shard]++;
+            break;
+        }
+    }
+    return error;
+}
+#define WRAP(name) int name(pthread_mutex_t *mutex) \\
+{ \\
+    static int (*_Atomic real)(pthread_mutex_t *); \\
+    real = real ? real : dlsym(RTLD_NEXT, #name); \\
+    return count(mutex, real(mutex)); \\
+}
+WRAP(pthread_mutex_lock)
+WRAP(pthread_mutex_trylock)
+"""
 
 
 def give(node, source):

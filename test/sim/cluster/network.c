@@ -175,7 +175,7 @@ void links_handshake(struct cluster_sim *cluster, int32_t from, int32_t to)
     }
     uint8_t *data = malloc(BLOCK_BYTES);
     size_t count =
-        broker_handshake(&cluster->nodes[from].node, (struct bytes_mut){data, BLOCK_BYTES});
+        broker_handshake(&cluster->nodes[from].node, 0, (struct bytes_mut){data, BLOCK_BYTES});
     ASSERT(count > 0);
     uint8_t one = cluster->nodes[from].versions_behind;
     uint8_t other = cluster->nodes[to].versions_behind;

@@ -59,7 +59,7 @@ static enum pyr_err on_handshake(void *ctx,
                                  struct pyr_error *reterr)
 {
     struct endpoint *endpoint = ctx;
-    (void)from;
+    uint32_t lane = get_le32(frame->data + 8);
 
     (void)pthread_mutex_lock(&endpoint->lock);
     endpoint->corrupt_frames += !frame_is_intact(frame);
@@ -67,6 +67,9 @@ static enum pyr_err on_handshake(void *ctx,
     (void)pthread_mutex_unlock(&endpoint->lock);
     if (endpoint->refuses) {
         return err_set(reterr, PYR_ERR_FOREIGN, "you are of another cluster");
+    }
+    if (lane > 0 && !transport_assign_lane(endpoint->transport, from->connection, lane)) {
+        return err_set(reterr, PYR_ERR_BUSY, "too many connections");
     }
     *ret_node = (struct node_id){(int32_t)get_le64(frame->data + 4)};
     return PYR_OK;
@@ -136,6 +139,12 @@ enum transport_backend endpoint_backend(void)
 
 struct endpoint *endpoint_create(const struct transport_limits *limits)
 {
+    return endpoint_create_sharded(limits, 0);
+}
+
+struct endpoint *endpoint_create_sharded(const struct transport_limits *limits,
+                                         uint32_t shard_count)
+{
     struct endpoint *endpoint = calloc(1, sizeof *endpoint);
     struct pyr_error error;
     CHECK(endpoint);
@@ -149,6 +158,7 @@ struct endpoint *endpoint_create(const struct transport_limits *limits)
         .io = endpoint->io,
         .backend = endpoint_backend(),
         .limits = *limits,
+        .shard_count = shard_count,
         .callbacks =
             {
                 .ctx = endpoint,
@@ -251,6 +261,18 @@ const char *endpoint_reason(struct endpoint *endpoint)
     return endpoint->reason_copy;
 }
 
+void endpoint_fill_frame(struct transport_buffer *frame,
+                         enum transport_priority priority,
+                         uint64_t number)
+{
+    put_le32(frame->data, frame->count - 4);
+    put_le64(frame->data + 4, number);
+    put_le32(frame->data + 12, priority);
+    for (size_t i = FRAME_BYTES_MIN; i < frame->count; i++) {
+        frame->data[i] = (uint8_t)(number + i);
+    }
+}
+
 struct transport_buffer *endpoint_frame(struct endpoint *endpoint,
                                         size_t count,
                                         enum transport_priority priority,
@@ -258,14 +280,8 @@ struct transport_buffer *endpoint_frame(struct endpoint *endpoint,
 {
     CHECK(count >= FRAME_BYTES_MIN);
     struct transport_buffer *frame = transport_buffer_acquire(endpoint->transport, count);
-    if (!frame) {
-        return NULL;
-    }
-    put_le32(frame->data, (uint32_t)count - 4);
-    put_le64(frame->data + 4, number);
-    put_le32(frame->data + 12, priority);
-    for (size_t i = FRAME_BYTES_MIN; i < count; i++) {
-        frame->data[i] = (uint8_t)(number + i);
+    if (frame) {
+        endpoint_fill_frame(frame, priority, number);
     }
     return frame;
 }

@@ -58,6 +58,11 @@ enum transport_backend endpoint_backend(void);
 /** Create an endpoint with @limits. Free it with endpoint_destroy. */
 struct endpoint *endpoint_create(const struct transport_limits *limits);
 
+/** Create an endpoint with a lane for each of @shard_count shards. The number in a handshake has
+ * the sender's node id in its low half, and the receiving lane in its high half. */
+struct endpoint *endpoint_create_sharded(const struct transport_limits *limits,
+                                         uint32_t shard_count);
+
 /** Stop and free @endpoint, releasing any held frames. */
 void endpoint_destroy(struct endpoint *endpoint);
 
@@ -81,6 +86,11 @@ uint64_t endpoint_count(struct endpoint *endpoint, enum endpoint_event event);
 
 /** Return a copy of the reason for the last close or error. It is valid until the next call. */
 const char *endpoint_reason(struct endpoint *endpoint);
+
+/** Make @frame a test frame that carries @number and @priority. */
+void endpoint_fill_frame(struct transport_buffer *frame,
+                         enum transport_priority priority,
+                         uint64_t number);
 
 /** Return a test frame of @count bytes that carries @number and @priority. */
 struct transport_buffer *endpoint_frame(struct endpoint *endpoint,

@@ -4,6 +4,7 @@ test_transport = executable('test_transport', files(
   'endpoint.c',
   'test_address.c',
   'test_frame_reader.c',
+  'test_lanes.c',
   'test_nodes.c',
   'test_send_queue.c',
   'test_poller.c',

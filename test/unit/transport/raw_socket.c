@@ -6,20 +6,25 @@
 
 struct transport *bare_create(uint64_t bytes_max)
 {
-    struct transport *transport = calloc(1, sizeof *transport);
+    struct transport *transport =
+        aligned_alloc(_Alignof(struct transport), sizeof *transport + sizeof(struct lane));
     struct io *io = NULL;
 
     CHECK(transport);
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX, .seed = 1}, &io, NULL),
               PYR_OK);
+    memset(transport, 0, sizeof *transport + sizeof(struct lane));
     transport->io = io;
-    pool_init(&transport->pool, io, bytes_max);
+    transport->budget.bytes_max = bytes_max;
+    transport->lane_count = 1;
+    pool_init(&transport->lanes[0].pool, io, &transport->budget, 1);
     return transport;
 }
 
 void bare_destroy(struct transport *transport)
 {
-    pool_deinit(&transport->pool);
+    pool_deinit(&transport->lanes[0].pool);
+    CHECK_INT(transport->budget.bytes, 0);
     io_destroy(transport->io);
     free(transport);
 }

@@ -31,9 +31,9 @@ TEST(pool, frees_buffer_on_last_release)
 
     CHECK(transport_buffer_retain(buffer) == buffer);
     transport_buffer_release(buffer);
-    CHECK_INT(transport->pool.in_use_count, 1);
+    CHECK_INT(transport->lanes[0].pool.in_use_count, 1);
     transport_buffer_release(buffer); /* POOL-2 */
-    CHECK_INT(transport->pool.in_use_count, 0);
+    CHECK_INT(transport->lanes[0].pool.in_use_count, 0);
     bare_destroy(transport);
 }
 
@@ -45,15 +45,15 @@ TEST(pool, enforces_memory_limit)
     uint32_t count = 0;
 
     while (count < 64 && (held[count] = transport_buffer_acquire(transport, 64 << 10))) {
-        CHECK(transport->pool.bytes <= 1 << 20); /* POOL-1 */
+        CHECK(transport->budget.bytes <= 1 << 20); /* POOL-1 */
         count++;
     }
     CHECK_INT(count, 15);
-    CHECK_INT(transport->pool.refused, 1);
+    CHECK_INT(transport->budget.refused, 1);
     while (count > 0) {
         transport_buffer_release(held[--count]);
     }
-    CHECK(transport->pool.bytes > 900 << 10);
+    CHECK(transport->budget.bytes > 900 << 10);
 
     struct transport_buffer *large = transport_buffer_acquire(transport, 500 << 10);
     CHECK(large);
@@ -74,8 +74,8 @@ TEST(pool, limits_cached_memory)
     for (uint32_t i = 0; i < 32; i++) {
         transport_buffer_release(held[i]);
     }
-    CHECK(transport->pool.bytes <= TRANSPORT_KEPT_BYTES_MAX);
-    CHECK(transport->pool.bytes > 0);
+    CHECK(transport->budget.bytes <= TRANSPORT_KEPT_BYTES_MAX);
+    CHECK(transport->budget.bytes > 0);
     bare_destroy(transport);
 }
 
@@ -86,7 +86,7 @@ TEST(pool, handles_allocation_failure)
 
     io_testing_fail_allocation(transport->io, 1);
     CHECK(!transport_buffer_acquire(transport, 100));
-    CHECK_INT(transport->pool.bytes, 0);
+    CHECK_INT(transport->budget.bytes, 0);
     bare_destroy(transport);
 }
 
@@ -99,6 +99,6 @@ TEST(pool, counts_reservations_against_its_limit)
     CHECK(!transport_reserve(transport, 200000));
     CHECK(!transport_buffer_acquire(transport, 200000));
     transport_unreserve(transport, 900000);
-    CHECK_INT(transport->pool.bytes, 0);
+    CHECK_INT(transport->budget.bytes, 0);
     bare_destroy(transport);
 }

@@ -90,7 +90,7 @@ TEST(frame_reader, reassembles_frames_from_any_split)
         size_t position = 0;
         size_t handed_out = 0;
 
-        frame_reader_init(&reader, &transport->pool);
+        frame_reader_init(&reader, &transport->lanes[0].pool);
         while (position < end) {
             uint64_t count = 1 + prng_below(&prng, step);
             count = count < end - position ? count : end - position;
@@ -115,12 +115,12 @@ TEST(frame_reader, validates_prefix_before_allocating)
         struct transport_buffer *frame = NULL;
         uint64_t bytes = 0;
         put_le32(stream, lengths[i]);
-        frame_reader_init(&reader, &transport->pool);
+        frame_reader_init(&reader, &transport->lanes[0].pool);
         CHECK_INT(stream_read_into(&reader, stream, sizeof stream), 4);
         CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes),
                   FRAME_READER_TOO_LONG); /* INB-2 TRP-2 */
         CHECK_INT(bytes, (uint64_t)lengths[i] + 4);
-        CHECK_INT(transport->pool.bytes, 0);
+        CHECK_INT(transport->budget.bytes, 0);
         frame_reader_deinit(&reader);
     }
     bare_destroy(transport);
@@ -138,7 +138,7 @@ TEST(frame_reader, resumes_after_out_of_memory)
     struct transport_buffer *other = transport_buffer_acquire(transport, 4200);
     struct transport_buffer *another = transport_buffer_acquire(transport, 2200);
 
-    frame_reader_init(&reader, &transport->pool);
+    frame_reader_init(&reader, &transport->lanes[0].pool);
     CHECK_INT(stream_read_into(&reader, stream, end), end);
     CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes), FRAME_READER_NO_MEMORY);
     transport_buffer_release(other);
@@ -168,7 +168,7 @@ TEST(frame_reader, keeps_large_buffer_only_while_reads_are_large)
         end = stream_put(stream, end, 4, 0);
     }
 
-    frame_reader_init(&reader, &transport->pool);
+    frame_reader_init(&reader, &transport->lanes[0].pool);
     size_t position = stream_read_into(&reader, stream, end);
     CHECK_INT(position, TRANSPORT_READ_BYTES_QUIET);
     CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes), FRAME_READER_EMPTY);

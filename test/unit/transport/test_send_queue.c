@@ -55,7 +55,7 @@ static size_t write_all(struct transport *transport,
     size_t count = 0;
 
     while (send_queue_fill(queue, &batch) > 0) {
-        while (batch_build_spans(&batch, &transport->pool)) {
+        while (batch_build_spans(&batch, &transport->lanes[0].pool)) {
             count += write_spans(&batch, step, sent + count);
         }
     }
@@ -142,13 +142,13 @@ TEST(send_queue, drop_counts_partly_written_frames)
         CHECK_INT(push(transport, &queue, TRANSPORT_BULK, 3000, 'a', 1 << 20), PYR_OK);
     }
     CHECK(send_queue_fill(&queue, &batch) == 36000);
-    CHECK(batch_build_spans(&batch, &transport->pool));
+    CHECK(batch_build_spans(&batch, &transport->lanes[0].pool));
     CHECK_INT(batch.span_count, BATCH_SPANS_MAX);
     CHECK(!batch_written(&batch, 3001));
     CHECK_INT(push(transport, &queue, TRANSPORT_ACK, 100, 'b', 1 << 20), PYR_OK);
 
     CHECK_INT(send_queue_drop(&queue, &batch), 12);
-    CHECK_INT(transport->pool.in_use_count, 0);
+    CHECK_INT(transport->lanes[0].pool.in_use_count, 0);
     send_queue_deinit(&queue, transport->io);
     bare_destroy(transport);
 }

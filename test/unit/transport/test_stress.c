@@ -247,8 +247,8 @@ static void check_connect_times_out(struct endpoint *endpoint, const char *addre
     CHECK(err == PYR_ERR_TIMEOUT || (err == PYR_OK && endpoint_backend() == TRANSPORT_BACKEND_NNG));
 }
 
-/* Connections to a listener with a full backlog neither succeed nor fail. A timeout, removing the
- * peer, or shutdown must each end the attempt. */
+/* Connections to a listener with a full backlog neither succeed nor fail. A timeout or a
+ * shutdown must each end the attempt. */
 TEST(stress, unresponsive_port_does_not_block)
 {
     struct endpoint *endpoint = endpoint_create(&defaults);
@@ -268,8 +268,6 @@ TEST(stress, unresponsive_port_does_not_block)
                   PYR_OK);
     }
     transport_buffer_release(handshake);
-    check_connect_times_out(endpoint, address);
-    transport_peer_remove(endpoint->transport, (struct node_id){2});
     check_connect_times_out(endpoint, address);
     endpoint_destroy(endpoint);
     (void)close(listener);

@@ -328,7 +328,7 @@ TEST(flush, sends_deferred_frames_in_order)
         send_frame_deferred(client, id, 100, i);
     }
     CHECK_INT(transport_read_counters(client->transport).frames_sent, 0);
-    transport_flush(client->transport);
+    transport_flush(client->transport, TRANSPORT_LANE_CONTROL);
     endpoint_wait(node, ENDPOINT_FRAMES, 20);
     send_frame_deferred(client, id, 100, 21);
     send_frame_deferred(client, id, 100000, 22);
@@ -410,7 +410,7 @@ TEST(flush, writes_oldest_connection_first)
     for (uint64_t i = 1; i <= 800; i++) {
         send_frame_deferred(client, ids[i % 8], 100, i);
         if (i % 8 == 0) {
-            transport_flush(client->transport);
+            transport_flush(client->transport, TRANSPORT_LANE_CONTROL);
             endpoint_wait(node, ENDPOINT_FRAMES, i);
         }
     }
@@ -435,7 +435,7 @@ static void *flusher_run(void *arg)
     for (uint64_t i = 1; i <= case_scale(2000); i++) {
         (void)pthread_barrier_wait(flusher->start);
         send_frame_deferred(flusher->client, flusher->id, 100, i);
-        transport_flush(flusher->client->transport);
+        transport_flush(flusher->client->transport, TRANSPORT_LANE_CONTROL);
         endpoint_wait(flusher->node, ENDPOINT_FRAMES, 2 * i);
     }
     return NULL;
@@ -617,30 +617,24 @@ TEST(transport, rejects_handshake_with_reason)
     endpoint_destroy(two);
 }
 
-TEST(transport, moves_peer_to_new_address)
+TEST(transport, keeps_the_first_address_of_a_peer)
 {
     struct endpoint *one = endpoint_create(&defaults);
     struct endpoint *two = endpoint_create(&defaults);
-    struct endpoint *new_two = endpoint_create(&defaults);
     struct pyr_error error;
     struct transport_buffer *frame = endpoint_frame(one, 100, TRANSPORT_BULK, 1);
+    CHECK_INT(transport_send(one->transport, node_two, TRANSPORT_BULK, frame), PYR_ERR_NOT_FOUND);
     add_peer(one, endpoint_listen(two));
     endpoint_wait(two, ENDPOINT_OPENED, 1);
     CHECK_INT(transport_peer_add(one->transport, node_two, "127.0.0.1:1", frame, &error),
               PYR_ERR_EXISTS);
 
-    transport_peer_remove(one->transport, node_two);
-    CHECK_INT(transport_send(one->transport, node_two, TRANSPORT_BULK, frame), PYR_ERR_NOT_FOUND);
-    add_peer(one, endpoint_listen(new_two));
-    endpoint_wait(two, ENDPOINT_CLOSED, 1);
-    endpoint_wait(new_two, ENDPOINT_OPENED, 1);
-    endpoint_wait(one, ENDPOINT_OPENED, 2);
+    endpoint_wait(one, ENDPOINT_OPENED, 1);
     CHECK_INT(transport_send(one->transport, node_two, TRANSPORT_BULK, frame), PYR_OK);
     transport_buffer_release(frame);
-    endpoint_wait(new_two, ENDPOINT_FRAMES, 1);
+    endpoint_wait(two, ENDPOINT_FRAMES, 1);
     endpoint_destroy(one);
     endpoint_destroy(two);
-    endpoint_destroy(new_two);
 }
 
 /* -- Idle timeout -- */
