@@ -260,6 +260,7 @@ static void register_partition(struct hosted_partition *hosted)
     }
     broker->all = hosted;
     broker->hosted_count++;
+    heartbeats_update(hosted);
     hosted_wake(hosted);
 }
 
@@ -289,6 +290,7 @@ enum pyr_err hosted_open(struct broker_shard *broker,
         .timeout_ns = broker->node->timeout_ns,
         .seed = prng_next(&broker->prng),
         .has_peers = broker->node->seed_count > 1,
+        .has_observers = strcmp(name, METADATA_LOG_NAME) == 0,
         .send = rpc_send,
         .last_heartbeat_ns = heartbeats_heard_ns,
         .confirmed_ns = heartbeats_confirmed_ns,

@@ -184,6 +184,11 @@ struct hosted_partition {
     struct groups *groups;    /* NULL unless this is a partition of `__offsets`. */
     struct table_host *table; /* NULL unless this is a partition of a served table. */
 
+    /* The epoch in which the replica led or followed (or EPOCH_NONE), and the version of its
+     * configuration, when the heartbeats to all peers were last updated. */
+    int32_t heartbeat_epoch;
+    uint32_t heartbeat_config;
+
     struct in_sync in_sync;
     /* The leader's node id at the last poll; 0 if there was no leader, -1 before the first poll. */
     int32_t last_leader;
@@ -229,7 +234,7 @@ struct peer {
     uint64_t boot_id;
     uint32_t shard_count;
     uint8_t version;        /* Highest protocol version that both nodes support. */
-    uint64_t heard_ns;      /* Time of the peer's last heartbeat response. */
+    uint64_t heard_ns;      /* When the peer was last known to be up. */
     uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat. */
     char client_address[ADDRESS_BYTES_MAX + 1];
     char kafka_address[ADDRESS_BYTES_MAX + 1];
@@ -343,6 +348,8 @@ struct broker_shard {
     uint64_t heartbeat_ns; /* When the next heartbeat is due. */
     /* Value of shard_progress() at the last heartbeat; used to detect an idle shard. */
     uint64_t heartbeat_progress;
+    bool may_share_less; /* A replica has closed, or its members have changed. */
+    uint64_t recount_ns; /* The earliest time to look for heartbeats that can stop. */
     uint64_t late_ns;    /* When a peer last sent a late heartbeat or reconnected. */
     uint64_t lead_ns;    /* Time of the next preferred leader check. */
     uint64_t in_sync_ns; /* When to check the in-sync replicas next. */

@@ -187,11 +187,12 @@ void reassignment_update_metadata_log(struct metadata_manager *manager)
     for (uint32_t index = 0; index < 2 * self->seed_count && count < METADATA_MEMBERS_MAX;
          index++) {
         struct cluster_node node;
-        if (!metadata_image_node(manager->meta, self->seeds[index % self->seed_count].node,
-                                 &node)) {
+        bool is_second_pass = index >= self->seed_count;
+        uint32_t seed = is_second_pass ? index - self->seed_count : index;
+        if (!metadata_image_node(manager->meta, self->seeds[seed].node, &node)) {
             return; /* The node has not registered yet. */
         }
-        if (node.is_decommissioning == (index >= self->seed_count)) {
+        if (node.is_decommissioning == is_second_pass) {
             members[count++] = (struct replica_id){node.id, node.storage};
             staying += !node.is_decommissioning;
         }

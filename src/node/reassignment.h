@@ -14,8 +14,9 @@
  * Only a few partitions are reassigned at a time, so that a node with an empty disk does not starve
  * live traffic. Partitions waiting for an unreachable node do not count toward the limit. The
  * metadata log is also exempt, because a new node needs it to learn its assignments. The leader of
- * the metadata log computes that log's target itself: one replica per configured node, on the disk
- * that the node has now (a replaced disk counts as a new replica).
+ * the metadata log computes that log's target itself: one replica for each of the first
+ * METADATA_MEMBERS_MAX configured nodes, on the disk that the node has now (a replaced disk counts
+ * as a new replica). The other nodes are observers (partition/replica/observers.c).
  *
  * Threads: the shard's thread only.
  */

@@ -519,6 +519,12 @@ int64_t consensus_quorum_buffered_offset(const struct consensus *consensus);
  * memory. */
 int64_t consensus_voter_buffered_offset(const struct consensus *consensus, int32_t number);
 
+/** Return the leader's message for a non-member that needs the log from offset @next, which is at
+ * most the commit offset: an APPEND for committed batches (a probe if there are none), or an
+ * INSTALL_SNAPSHOT. The caller attaches the payload. */
+struct consensus_message consensus_observer_message(const struct consensus *consensus,
+                                                    int64_t next);
+
 /** Move the per-peer state to @progress, a larger zeroed array of @progress_max elements that must
  * outlive the replica. The caller may then free the old array. */
 void consensus_move_progress(struct consensus *consensus,

@@ -109,17 +109,40 @@ static void send_batches(struct consensus *consensus, int32_t member, int64_t ne
     describe_batches(consensus, next, consensus->epochs.offset_end, &effect->message);
 }
 
+/* Return the position from which the leader can send appends. */
+static struct quorum_position first_sendable(const struct consensus *consensus)
+{
+    int64_t end = consensus->compacted_end;
+    return end > consensus->log_start.end
+               ? (struct quorum_position){epochs_before(&consensus->epochs, end), end}
+               : consensus->log_start;
+}
+
+struct consensus_message consensus_observer_message(const struct consensus *consensus, int64_t next)
+{
+    struct quorum_position first = first_sendable(consensus);
+    struct consensus_message message = {.kind = CONSENSUS_APPEND,
+                                        .epoch = consensus->promised_epoch,
+                                        .promised_epoch = consensus->promised_epoch_durable,
+                                        .config_end = consensus->config_end};
+    if (next < first.end) {
+        message.kind = CONSENSUS_INSTALL_SNAPSHOT;
+        message.as.install_snapshot =
+            (struct consensus_install_snapshot){.position = first,
+                                                .committed = consensus->committed};
+    } else {
+        describe_batches(consensus, next, consensus->committed, &message);
+    }
+    return message;
+}
+
 /* Send INSTALL_SNAPSHOT to @member, which needs batches that the leader has deleted or
  * compacted. */
 static void send_install_snapshot(struct consensus *consensus, int32_t member, uint64_t now_ns)
 {
     ASSERT(member != consensus->peer);
 
-    struct quorum_position position = consensus->log_start;
-    if (consensus->compacted_end > position.end) {
-        position.end = consensus->compacted_end;
-        position.epoch = epochs_before(&consensus->epochs, position.end);
-    }
+    struct quorum_position position = first_sendable(consensus);
     struct consensus_progress *progress = &consensus->progress[member];
     probe_from(progress, position.end, now_ns);
     /* The response to INSTALL_SNAPSHOT is handled like the response to a probe. */

@@ -16,8 +16,8 @@ PAUSE_S = 0.002     # Delay between lines, so that each is a separate append.
 class Failover(unittest.TestCase):
     """Runs CLI producers and consumers against a cluster."""
 
-    def begin(self, count):
-        self.cluster = harness.Cluster(count, with_proxy=False)
+    def begin(self, count, settings=None):
+        self.cluster = harness.Cluster(count, settings, with_proxy=False)
         self.addCleanup(self.cluster.close)
         self.cluster.start()
         self.server = "--server=" + ",".join(str(node.client) for node in self.cluster.nodes.values())
@@ -49,6 +49,21 @@ class Failover(unittest.TestCase):
             line = process.stdout.readline()
             self.assertTrue(line, "produce ended early")
             receipts.append(json.loads(line))
+
+    def test_many_nodes(self):
+        """failover: a cluster of 18 nodes serves every partition, also after kill -9 of a node"""
+        self.begin(18, {"storage.shards": 1, "storage.cache_config.max_size": "32MiB"})
+        self.run_one("topic", "create", "orders", "--partitions=18")
+        lines = "".join(f"{number}\n" for number in range(180))
+        self.cluster.kill(1)
+        last = self.cluster.nodes[18]
+        self.server = f"--server={last.client}"
+        producer = self.start("produce", "orders", stdin=subprocess.PIPE)
+        producer.communicate(lines, timeout=SECONDS_MAX)
+
+        self.assertEqual(producer.returncode, 0)
+        self.assertEqual(sorted(self.run_one("consume", "orders").split()), sorted(lines.split()))
+        self.assertEqual(len(last.status()["peers"]), 17)
 
     def test_leader(self):
         """failover: a producer and a consumer survive kill -9 of the leader"""

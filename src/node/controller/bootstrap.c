@@ -267,11 +267,7 @@ struct pyr_error bootstrap_pending_error(const struct broker_shard *shard)
     uint32_t count = 0;
     for (uint32_t index = 0; index < node->seed_count; index++) {
         struct node_id id = node->seeds[index].node;
-        bool is_known = node_id_equal(id, node->self.node);
-        for (uint32_t peer = 0; peer < shard->peer_count; peer++) {
-            is_known |= node_id_equal(id, shard->peers[peer].member.node);
-        }
-        if (!is_known) {
+        if (!node_id_equal(id, node->self.node) && shard->peer_numbers[id.value] == 0) {
             strbuf_format(&missing, "%s%" PRId32, count++ > 0 ? ", " : "", id.value);
         }
     }

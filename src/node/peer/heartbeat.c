@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "node/peer/leaders.h"
+
 /* A heartbeat is built in a buffer with two halves: one lists the logs that this shard leads, the
  * other those that it no longer leads. */
 enum { ROWS_MAX = BROKER_ROWS_BYTES / 2 / sizeof(struct wire_leadership) };
@@ -13,6 +15,9 @@ enum { EXCEPTIONS_PER_HEARTBEAT = 512 };
 
 /* Responses are not deferred for this many election timeouts after a late heartbeat. */
 enum { STEADY_TIMEOUTS = 4 };
+
+/* A shard checks at most once in this many election timeouts which heartbeats it can stop. */
+enum { RECOUNT_TIMEOUTS = 4 };
 
 /* An idle node may delay a heartbeat response to send it with its own next heartbeat, but only if
  * the election timeout is at least SPARE_HEARTBEATS heartbeat intervals. Every RTT_SAMPLE_PERIOD-th
@@ -124,40 +129,6 @@ static uint64_t extra_wait_ns(const struct broker_shard *broker,
     return failure_detector_timeout_ns(&pair->detector) - broker->node->timeout_ns;
 }
 
-bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
-{
-    const struct broker_node *node = broker->node;
-    const struct failure_detector_bounds bounds = {.poll_ns = node->heartbeat_ns,
-                                                   .min_ns = node->timeout_ns,
-                                                   .max_ns = node->timeout_ns *
-                                                             FAILURE_DETECTOR_TIMEOUTS_MAX};
-    ASSERT(peer->shard_count > 0);
-    ASSERT(!peer->pairs);
-
-    peer->shard_stride = greatest_common_divisor(node->dir->shards, peer->shard_count);
-    uint32_t pair_count = peer->shard_count / peer->shard_stride;
-    peer->pairs = io_alloc(broker->io, pair_count * sizeof(struct heartbeat_pair),
-                           _Alignof(struct heartbeat_pair));
-    if (!peer->pairs) {
-        return false;
-    }
-    peer->pair_count = pair_count;
-    for (uint32_t index = 0; index < pair_count; index++) {
-        struct heartbeat_pair *pair = &peer->pairs[index];
-        pair->shard = index * peer->shard_stride + broker->index % peer->shard_stride;
-        heartbeats_out_init(&pair->out, broker->io, node->boot_id);
-        heartbeats_in_init(&pair->in, broker->io);
-        failure_detector_init(&pair->detector, &bounds, broker->now_ns);
-        pair->heard_ns = broker->now_ns;
-    }
-    broker->late_ns = broker->now_ns;
-    wake_replicas(broker, peer);
-    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
-        heartbeats_update(one);
-    }
-    return true;
-}
-
 bool peer_is_alive(const struct peer *peer)
 {
     return peer->pairs && !peer->is_silent;
@@ -218,13 +189,15 @@ bool heartbeats_are_watched(void *ctx)
 
 /* -- List updates -- */
 
-/* Return whether heartbeats to @node must cover @hosted's log. */
+/* Return whether heartbeats to @node must cover @hosted's log. Every node follows the metadata
+ * log, as a member or as an observer. */
 static bool is_peer(const struct hosted_partition *hosted, const struct replica_id *node)
 {
     const struct replica_id member = member_at(hosted, node);
     int32_t number = consensus_find(replica_consensus(hosted->replica), &member);
 
-    return number != QUORUM_NO_MEMBER && number < CONSENSUS_NON_MEMBER_LEADER;
+    return hosted_is_metadata(hosted) ||
+           (number != QUORUM_NO_MEMBER && number < CONSENSUS_NON_MEMBER_LEADER);
 }
 
 /* Update whether heartbeats to @peer list @hosted as a log that this node leads. */
@@ -260,10 +233,46 @@ static void follow_update(struct hosted_partition *hosted, struct peer *peer)
     }
 }
 
+/* Record that this shard shares the log of @hosted with the shards of its other members. If
+ * @updates_lists, also update what heartbeats tell them about the log. */
+static void share_with_members(struct hosted_partition *hosted, bool updates_lists)
+{
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+
+    for (int32_t number = 0; number < consensus->peer_count; number++) {
+        struct peer *peer = peer_of(hosted->broker, consensus_peer(consensus, number));
+        if (peer) {
+            pair_of(hosted, peer)->is_shared |= consensus->peer != QUORUM_NO_MEMBER;
+        }
+        if (peer && updates_lists) {
+            lead_update(hosted, peer);
+        }
+    }
+}
+
 void heartbeats_update(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    int32_t epoch = 0;
+    bool leads = replica_leads(hosted->replica, &epoch);
+    bool follows =
+        consensus->leader != QUORUM_NO_MEMBER &&
+        replica_follows(hosted->replica, consensus_peer(consensus, consensus->leader), epoch);
+    bool is_same_config = hosted->heartbeat_config == (uint32_t)consensus->config_version;
+    bool is_same_leader = (leads || follows) && hosted->heartbeat_epoch == epoch;
 
+    /* Usually only the commit offset has changed, which does not concern the other nodes. */
+    if (is_same_config && is_same_leader && !hosted_is_metadata(hosted)) {
+        if (leads) {
+            share_with_members(hosted, true);
+        }
+        return;
+    }
+    hosted->heartbeat_epoch = leads || follows ? epoch : EPOCH_NONE;
+    hosted->heartbeat_config = (uint32_t)consensus->config_version;
+    broker->may_share_less |= !is_same_config;
+    share_with_members(hosted, false);
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         if (broker->peers[number].pairs) {
             lead_update(hosted, &broker->peers[number]);
@@ -272,10 +281,69 @@ void heartbeats_update(struct hosted_partition *hosted)
     }
 }
 
+/* Work out again with which shards of its peers this shard shares a log. */
+static void recount_shared(struct broker_shard *broker)
+{
+    broker->may_share_less = false;
+    broker->recount_ns = broker->now_ns + RECOUNT_TIMEOUTS * broker->node->timeout_ns;
+    for (uint32_t number = 0; number < broker->peer_count; number++) {
+        for (uint32_t index = 0; index < broker->peers[number].pair_count; index++) {
+            broker->peers[number].pairs[index].is_shared = false;
+        }
+    }
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        share_with_members(one, false);
+    }
+}
+
+/* Treat the peer's shard of @pair as if it had just sent its first heartbeat. */
+static void pair_reset_timeout(const struct broker_shard *broker, struct heartbeat_pair *pair)
+{
+    const struct broker_node *node = broker->node;
+    const struct failure_detector_bounds bounds = {.poll_ns = node->heartbeat_ns,
+                                                   .min_ns = node->timeout_ns,
+                                                   .max_ns = node->timeout_ns *
+                                                             FAILURE_DETECTOR_TIMEOUTS_MAX};
+    failure_detector_init(&pair->detector, &bounds, broker->now_ns);
+    pair->heard_ns = broker->now_ns;
+}
+
+bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
+{
+    const struct broker_node *node = broker->node;
+    ASSERT(peer->shard_count > 0);
+    ASSERT(!peer->pairs);
+
+    peer->shard_stride = greatest_common_divisor(node->dir->shards, peer->shard_count);
+    uint32_t pair_count = peer->shard_count / peer->shard_stride;
+    peer->pairs = io_alloc(broker->io, pair_count * sizeof(struct heartbeat_pair),
+                           _Alignof(struct heartbeat_pair));
+    if (!peer->pairs) {
+        return false;
+    }
+    peer->pair_count = pair_count;
+    peer->heard_ns = broker->now_ns;
+    for (uint32_t index = 0; index < pair_count; index++) {
+        struct heartbeat_pair *pair = &peer->pairs[index];
+        pair->shard = index * peer->shard_stride + broker->index % peer->shard_stride;
+        heartbeats_out_init(&pair->out, broker->io, node->boot_id);
+        heartbeats_in_init(&pair->in, broker->io);
+        pair_reset_timeout(broker, pair);
+    }
+    broker->late_ns = broker->now_ns;
+    wake_replicas(broker, peer);
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        share_with_members(one, false);
+        lead_update(one, peer);
+    }
+    return true;
+}
+
 void heartbeat_remove_partition(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
 
+    broker->may_share_less = true;
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         struct peer *peer = &broker->peers[number];
         if (peer->pairs) {
@@ -344,6 +412,11 @@ static void send_response(struct broker_shard *broker,
     broker_send(broker, node, BROKER_PRIORITY_LIVE, &reply);
 }
 
+static bool sends_heartbeats(const struct heartbeat_pair *pair)
+{
+    return pair->is_shared || !heartbeats_out_is_finished(&pair->out);
+}
+
 /* Return whether the response to @heartbeat can wait for the next outgoing heartbeat. */
 static bool can_defer_response(const struct broker_shard *broker,
                                const struct heartbeat_pair *pair,
@@ -354,8 +427,46 @@ static bool can_defer_response(const struct broker_shard *broker,
     bool is_news = heartbeat->is_full || heartbeat->list_before != heartbeat->list_version ||
                    heartbeat->list_version != pair->in.version || pair->in.exception_count > 0;
     bool is_idle = is_steady(broker) && shard_progress(broker->shard) == broker->heartbeat_progress;
-    return !is_news && is_idle && heartbeat->sequence % RTT_SAMPLE_PERIOD != 0 &&
+    return !is_news && is_idle && sends_heartbeats(pair) &&
+           heartbeat->sequence % RTT_SAMPLE_PERIOD != 0 &&
            node->timeout_ns >= SPARE_HEARTBEATS * node->heartbeat_ns;
+}
+
+/* Check whether the shards of @peer are alive, and send them the heartbeats that are due. */
+static void peer_step(struct broker_shard *broker, struct peer *peer)
+{
+    uint64_t tolerated_ns = broker->node->timeout_ns - broker->node->heartbeat_ns;
+    bool is_up = leaders_node_is_up(broker, peer);
+    bool is_monitored = false;
+    bool is_silent = false;
+    bool has_changed = false;
+
+    for (uint32_t index = 0; index < peer->pair_count; index++) {
+        struct heartbeat_pair *pair = &peer->pairs[index];
+        bool is_active = sends_heartbeats(pair) || !heartbeats_in_is_empty(&pair->in);
+        if (!is_active && is_up) {
+            pair_reset_timeout(broker, pair);
+        }
+        is_monitored |= is_active;
+        is_silent |= failure_detector_poll(&pair->detector, broker->now_ns) && is_active;
+        uint64_t due_ns = pair->heard_ns + tolerated_ns;
+        broker->late_ns = is_active && broker->now_ns > due_ns ? broker->now_ns : broker->late_ns;
+        bool is_late =
+            broker->now_ns > due_ns && broker->now_ns > due_ns + extra_wait_ns(broker, peer, pair);
+        has_changed |= is_late != pair->is_late;
+        pair->is_late = is_late;
+        send_response(broker, peer->member.node, pair);
+        if (sends_heartbeats(pair)) {
+            heartbeat_send(broker, peer, pair);
+        }
+    }
+    peer->is_silent = is_monitored ? is_silent : !is_up;
+    if (!is_monitored && is_up && broker->index > 0) {
+        peer->heard_ns = broker->now_ns; /* Shard 0 knows the exact time. */
+    }
+    if (has_changed) {
+        wake_replicas(broker, peer);
+    }
 }
 
 void heartbeats_step(struct broker_shard *broker)
@@ -365,26 +476,11 @@ void heartbeats_step(struct broker_shard *broker)
     }
     broker->heartbeat_ns = broker->now_ns + broker->node->heartbeat_ns;
     broker->heartbeat_progress = shard_progress(broker->shard);
-    uint64_t tolerated_ns = broker->node->timeout_ns - broker->node->heartbeat_ns;
+    if (broker->may_share_less && broker->recount_ns <= broker->now_ns) {
+        recount_shared(broker);
+    }
     for (uint32_t number = 0; number < broker->peer_count; number++) {
-        struct peer *peer = &broker->peers[number];
-        peer->is_silent = false;
-        bool has_changed = false;
-        for (uint32_t index = 0; index < peer->pair_count; index++) {
-            struct heartbeat_pair *pair = &peer->pairs[index];
-            peer->is_silent |= failure_detector_poll(&pair->detector, broker->now_ns);
-            uint64_t due_ns = pair->heard_ns + tolerated_ns;
-            broker->late_ns = broker->now_ns > due_ns ? broker->now_ns : broker->late_ns;
-            bool is_late = broker->now_ns > due_ns &&
-                           broker->now_ns > due_ns + extra_wait_ns(broker, peer, pair);
-            has_changed |= is_late != pair->is_late;
-            pair->is_late = is_late;
-            send_response(broker, peer->member.node, pair);
-            heartbeat_send(broker, peer, pair);
-        }
-        if (has_changed) {
-            wake_replicas(broker, peer);
-        }
+        peer_step(broker, &broker->peers[number]);
     }
 }
 
@@ -410,7 +506,11 @@ static void notify_follower(struct broker_shard *broker,
      * tell the leader that this replica follows it only once the membership configuration in the
      * replica's own log includes the replica. */
     bool is_member = replica_consensus(hosted->replica)->peer != QUORUM_NO_MEMBER;
-    heartbeats_in_follow(in, &led->log, led->epoch, is_followed && is_member,
+    /* That cannot happen to the metadata log, whose replicas are never deleted. An observer of that
+     * log withholds its confirmation to ask for the batches that it lacks. */
+    bool is_observing =
+        hosted_is_metadata(hosted) && led->committed <= hosted->partition->offset_committed;
+    heartbeats_in_follow(in, &led->log, led->epoch, is_followed && (is_member || is_observing),
                          replica_consensus(hosted->replica)->promised_epoch_durable);
 }
 
@@ -525,6 +625,11 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
     }
     struct peer *peer = broker_find_peer(broker, message->sender.node);
     peer->heard_ns = broker->now_ns;
+    if (heartbeats_in_is_empty(&pair->in)) {
+        /* The peer's shard may have no reason to send heartbeats, and no follower waits for any. */
+        failure_detector_on_heartbeat(&pair->detector, broker->now_ns);
+        pair->heard_ns = broker->now_ns;
+    }
     if (response.sequence % RTT_SAMPLE_PERIOD == 0) {
         peer->round_trip_ns = broker->now_ns - response.sent_ns;
     }
@@ -536,12 +641,9 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
         }
         /* The peer rejected this replica's leadership, so let the replica check whether to step
          * down. */
-        int32_t promise = response.exceptions[row].promise;
-        if (promise > replica_consensus(hosted->replica)->promised_epoch) {
-            const struct replica_id sender = {message->sender.node, message->sender.storage};
-            const struct replica_id voter = member_at(hosted, &sender);
-            replica_on_heartbeat_confirmed(hosted->replica, &voter, promise, 0);
-        }
+        const struct replica_id sender = {message->sender.node, message->sender.storage};
+        const struct replica_id member = member_at(hosted, &sender);
+        replica_on_heartbeat_rejected(hosted->replica, &member, response.exceptions[row].promise);
         replica_step(hosted->replica);
     }
 }

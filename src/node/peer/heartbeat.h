@@ -2,10 +2,13 @@
 /*
  * Heartbeats between the shards of two nodes, and peer liveness.
  *
- * Every heartbeat_ns, each shard sends one heartbeat to each peer shard with which it can share a
- * log. A log's shard is its key modulo the node's shard count, so two shards can share a log only
- * if their indexes are equal modulo the greatest common divisor of the two counts. Between nodes
- * with equal counts, each shard therefore has a single partner.
+ * Every heartbeat_ns, each shard sends one heartbeat to each peer shard with which it shares a log,
+ * and the controller sends one to shard 0 of every node. A shard always responds. If two shards
+ * share nothing, they exchange nothing, and rely on the node's view of which nodes are up
+ * (leaders_node_is_up).
+ *
+ * A log's shard is its key modulo the node's shard count, so a shard keeps state only for the peer
+ * shards whose indexes equal its own modulo the greatest common divisor of the two counts.
  *
  * A heartbeat covers all logs that the sender leads and the receiver replicates
  * (node/peer/heartbeat_list.h). A replica is not notified of every heartbeat. Instead it polls this
@@ -40,6 +43,7 @@ struct heartbeat_pair {
     struct heartbeats_in in;
     struct failure_detector detector;
     uint64_t heard_ns; /* When the peer shard's last heartbeat arrived. */
+    bool is_shared;    /* Both shards have a member of the same log, or had one until recently. */
     bool is_late;      /* Followers of the peer shard are about to time out, or have. */
     /* Positions of the rotations through this shard's exceptions and those of the peer. */
     uint32_t in_cursor;
@@ -90,7 +94,7 @@ bool heartbeats_are_watched(void *ctx);
 bool heartbeats_have_stopped(void *ctx, const struct replica_id *member);
 
 /** Return whether heartbeats are arriving within the timeout from every shard of @peer with which
- * this shard can share a log. */
+ * this shard shares a log or, if there is none, whether the node is up. */
 bool peer_is_alive(const struct peer *peer);
 
 #endif /* PEER_HEARTBEAT_H */

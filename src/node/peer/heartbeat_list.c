@@ -346,6 +346,12 @@ bool heartbeats_out_on_response(struct heartbeats_out *out,
     return true;
 }
 
+bool heartbeats_out_is_finished(const struct heartbeats_out *out)
+{
+    return out->row_index.count == 0 &&
+           (out->sequence == out->sequence_first || out->acked_version == out->version);
+}
+
 uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
                                      const struct log_id *log,
                                      int32_t epoch)
@@ -600,6 +606,11 @@ void heartbeats_in_build_response(const struct heartbeats_in *in,
         exceptions[index] = in->exceptions[index];
     }
     *ret_response = response;
+}
+
+bool heartbeats_in_is_empty(const struct heartbeats_in *in)
+{
+    return in->rows.count == 0;
 }
 
 bool heartbeats_in_heard(const struct heartbeats_in *in,

@@ -168,6 +168,9 @@ void heartbeats_out_build(struct heartbeats_out *out,
 bool heartbeats_out_on_response(struct heartbeats_out *out,
                                 const struct heartbeat_response *response);
 
+/** Return whether the list is empty, and the peer holds no older version of it. */
+bool heartbeats_out_is_finished(const struct heartbeats_out *out);
+
 /** Return the send time of the last heartbeat for which the peer confirmed following @log in
  * @epoch, or 0. */
 uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
@@ -250,6 +253,9 @@ void heartbeats_in_build_response(const struct heartbeats_in *in,
                                   struct heartbeat_exception *exceptions,
                                   uint32_t count_max,
                                   struct heartbeat_response *ret_response);
+
+/** Return whether the peer claims to lead no log. */
+bool heartbeats_in_is_empty(const struct heartbeats_in *in);
 
 /** Look up the leader information for @log. Return false if the peer does not lead it. */
 bool heartbeats_in_heard(const struct heartbeats_in *in,

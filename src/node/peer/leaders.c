@@ -20,6 +20,9 @@ enum {
  * one page. */
 enum { PAGE_ENTRIES_MAX = 8 * WIRE_LEADERS_MAX };
 
+/* A busy shard looks at all peers at most this often, instead of in every step. */
+#define SCAN_NS UINT64_C(1000000)
+
 struct entry {
     struct leader_report report;
     /* How many times the peer had begun to list all partitions that it leads when `report` arrived.
@@ -55,9 +58,11 @@ struct link {
 };
 
 struct leader_table {
-    struct kv_map entries; /* Maps a log id to its struct entry. */
-    struct link *links;    /* Indexed like broker->peers. */
-    uint64_t prune_ns;     /* The earliest time to remove obsolete entries. */
+    struct kv_map entries;               /* Maps a log id to its struct entry. */
+    struct link *links;                  /* Indexed like broker->peers. */
+    uint8_t live_peers[EPOCH_NODES / 8]; /* link.is_alive, as one bit per node id. */
+    uint64_t scan_ns;                    /* The earliest time to look at all peers again. */
+    uint64_t prune_ns;                   /* The earliest time to remove obsolete entries. */
 
     /* The entries of the next LEADERS message, which tells peers who leads each partition. Between
      * event loop steps, they are the leadership changes that this node has not sent yet. */
@@ -292,6 +297,8 @@ static void link_update(struct broker_shard *broker, uint32_t index)
     }
     link->received = is_new ? 0 : link->received;
     link->boot_id = peer->boot_id;
+    int32_t id = peer->member.node.value;
+    broker->leaders->live_peers[id / 8] ^= (uint8_t)((is_alive != link->is_alive) << id % 8);
     link->is_alive = is_alive;
 }
 
@@ -321,7 +328,9 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
     if (!link) {
         return;
     }
-    link_update(broker, (uint32_t)(link - broker->leaders->links));
+    uint32_t number = (uint32_t)(link - broker->leaders->links);
+    broker->peers[number].heard_ns = broker->now_ns;
+    link_update(broker, number);
     if (!link->is_alive || link->boot_id != message->sender.boot_id ||
         body->sequence <= link->received) {
         return;
@@ -345,13 +354,23 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
         link->is_listing = true;
         link->cursor = (struct log_id){0};
     }
+    if (link->is_listing || link->state == LINK_STALE) {
+        broker->leaders->scan_ns = 0;
+    }
 }
 
 /* -- Entry points -- */
 
-bool leaders_peer_is_alive(const struct broker_shard *broker, uint32_t index)
+bool leaders_node_is_up(struct broker_shard *broker, const struct peer *peer)
 {
-    return broker->leaders->links[index].is_alive;
+    return broker->leaders
+               ? broker->now_ns < peer->heard_ns + timeouts_ns(broker, IDLE_TIMEOUTS + 1)
+               : view_node_is_alive(service_metadata(broker), peer->member.node);
+}
+
+const uint8_t *leaders_live_peers(const struct broker_shard *broker)
+{
+    return broker->leaders->live_peers;
 }
 
 bool leaders_step(struct broker_shard *broker)
@@ -360,17 +379,21 @@ bool leaders_step(struct broker_shard *broker)
     bool has_more = false;
 
     send_changes(broker);
+    if (table->scan_ns > broker->now_ns) {
+        return false;
+    }
     for (uint32_t index = 0; index < broker->peer_count; index++) {
         const struct link *link = &table->links[index];
         link_update(broker, index);
         bool wants_list = link->request_ns != 0 && link->request_ns <= broker->now_ns;
         if (link->is_listing) {
             send_page(broker, index);
-        } else if (link->is_alive && (wants_list || link->idle_ns <= broker->now_ns)) {
+        } else if ((link->is_alive && wants_list) || link->idle_ns <= broker->now_ns) {
             rows_send(broker, index, (struct wire_leaders){0});
         }
         has_more |= link->is_listing;
     }
+    table->scan_ns = has_more ? 0 : broker->now_ns + SCAN_NS;
     uint64_t partitions = service_metadata(broker)->partition_count;
     if (table->prune_ns <= broker->now_ns && table->entries.count > partitions + partitions / 4) {
         table->prune_ns = broker->now_ns + timeouts_ns(broker, DEPOSED_TIMEOUTS);
@@ -397,7 +420,7 @@ bool leaders_add_peer(struct broker_shard *broker)
     if (!links) {
         return false;
     }
-    if (broker->peer_count > 0) {
+    if (table->links) {
         memcpy(links, table->links, broker->peer_count * sizeof *links);
     }
     io_free(broker->io, table->links);

@@ -10,8 +10,9 @@
  * routing of clients and the metrics depends on it. A leader also reports its high watermark, at
  * most once a second, so that a group coordinator on any node can compute consumer lag.
  *
- * The messages to a peer are numbered, and an idle node sends an empty one now and then. A receiver
- * that has missed one, or has just started, asks for a full list:
+ * The messages to a peer are numbered, and an idle node sends an empty one now and then, which
+ * also shows that it is up. A receiver that has missed one, or has just started, asks for a full
+ * list:
  *
  *     A                                          B
  *     7: p has a new leader      ------->
@@ -65,10 +66,14 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
  * leader has announced itself. */
 struct leader_report leaders_find(const struct broker_shard *broker, const struct log_id *log);
 
-/** Return whether clients are told that the peer with @index in broker->peers is alive. This
- * tolerates a longer silence than peer_is_alive, so that a short stall of the peer does not make
+/** Return whether @peer is up, without relying on heartbeats to this shard. Shard 0 judges by the
+ * peer's LEADERS messages, and the other shards by the metadata that it publishes. */
+bool leaders_node_is_up(struct broker_shard *broker, const struct peer *peer);
+
+/** Return the peers that clients are told are alive, as EPOCH_NODES bits indexed by node id. This
+ * tolerates a longer silence than peer_is_alive, so that a short stall of a peer does not make
  * clients reconnect. */
-bool leaders_peer_is_alive(const struct broker_shard *broker, uint32_t index);
+const uint8_t *leaders_live_peers(const struct broker_shard *broker);
 
 /* -- in_sync.c: the leader's reports -- */
 

@@ -518,13 +518,8 @@ static void status_read(struct broker_shard *broker, struct view_status *ret_sta
     ret_status->is_current =
         !reason && ret_status->controller.value != 0 &&
         (newest_of(broker)->status.is_current || manager_is_caught_up(manager));
-    for (uint32_t index = 0; index <= broker->peer_count; index++) {
-        bool is_self = index == broker->peer_count;
-        struct node_id id = is_self ? node->self.node : broker->peers[index].member.node;
-        if (epoch_node_is_valid(id) && (is_self || leaders_peer_is_alive(broker, index))) {
-            ret_status->alive[id.value / 8] |= (uint8_t)(1U << id.value % 8);
-        }
-    }
+    memcpy(ret_status->alive, leaders_live_peers(broker), sizeof ret_status->alive);
+    ret_status->alive[node->self.node.value / 8] |= (uint8_t)(1U << node->self.node.value % 8);
 }
 
 bool view_publish(struct broker_shard *broker, bool is_complete)

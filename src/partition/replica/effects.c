@@ -137,7 +137,8 @@ static enum pyr_err rollback_error(const struct replica *replica,
 static void run_send(struct replica *replica, const struct replica_effect *effect)
 {
     if (effect->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
-        install_snapshot_send(replica, effect->member, &effect->message);
+        install_snapshot_send(replica, consensus_peer(&replica->consensus, effect->member),
+                              replica->streams[effect->member].copy_ns, &effect->message);
     } else {
         replica_send(replica, effect->member, &effect->message, (struct bytes){0});
     }

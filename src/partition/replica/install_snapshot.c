@@ -26,7 +26,8 @@
 #include "segment/install.h"
 
 void install_snapshot_send(struct replica *replica,
-                           int32_t number,
+                           const struct replica_id *to,
+                           uint64_t copy_ns,
                            const struct consensus_message *message)
 {
     const struct partition *partition = replica->partition;
@@ -37,7 +38,6 @@ void install_snapshot_send(struct replica *replica,
 
     /* A follower that is copying segments does not need INSTALL_SNAPSHOT again until the copy has
      * finished. */
-    uint64_t copy_ns = replica->streams[number].copy_ns;
     bool is_copying =
         copy_ns > 0 && io_now_mono_ns(io) - copy_ns < replica->consensus.timeout_ns / 4;
     struct segment_end base = segment_log_base(partition->segments, position);
@@ -61,7 +61,7 @@ void install_snapshot_send(struct replica *replica,
         head.as.install_snapshot.digest = has_segments ? 0 : base.digest;
         head.as.install_snapshot.internal_count = has_segments ? 0 : base.internal_count;
         replica->counts.snapshots_sent++;
-        replica_send(replica, number, &head, (struct bytes){payload.data, payload.count});
+        replica_send_to(replica, to, &head, (struct bytes){payload.data, payload.count});
         io_free(io, payload.data);
     }
 }

@@ -142,7 +142,8 @@ struct replica {
     int64_t damage;     /* Offset of corrupt log data that needs repair, or -1. */
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
     struct replica_repair *repair;
-    /* Local log reads for peers that asked for batches to repair their logs; one per peer. */
+    /* Local log reads for peers that asked for batches to repair their logs, and for
+     * observers; one per peer. */
     struct peer_read *repair_sources;
     uint64_t start_retry_ns; /* When to retry advancing the log start, or UINT64_MAX. */
     /* On the leader: when it began waiting for the slowest voter in order to advance the log start
@@ -346,6 +347,20 @@ void replicator_renumber(struct replica *replica);
 /** Free the completed log reads that were started for followers that have since been removed. */
 void replicator_free_orphaned_reads(struct replica *replica);
 
+/* -- observers.c -- */
+
+/** Return whether @replica is a leader that serves @id as an observer. */
+bool observer_is_served(const struct replica *replica, const struct replica_id *id);
+
+/** Send the observer @to what it needs to continue at @next, at most the commit offset. */
+void observer_send(struct replica *replica, const struct replica_id *to, int64_t next);
+
+/** Send the batches that @read has fetched for an observer. */
+void observer_on_read(struct replica *replica, const struct peer_read *read);
+
+/** Handle the APPEND response @msg of an observer. */
+void observer_on_response(struct replica *replica, const struct peer_msg *msg);
+
 /* -- read_index.c -- */
 
 /** If @msg is a voter's reply about where its log ends, pass it to the linearizable reads that are
@@ -408,9 +423,11 @@ uint64_t replica_start_due_ns(const struct replica *replica);
 
 /* -- install_snapshot.c -- */
 
-/** Send peer @number the install-snapshot @message, with the state as of the commit offset. */
+/** Send @to the install-snapshot @message, with the state as of the commit offset. @copy_ns is when
+ * @to last asked for compacted batches, or 0. */
 void install_snapshot_send(struct replica *replica,
-                           int32_t number,
+                           const struct replica_id *to,
+                           uint64_t copy_ns,
                            const struct consensus_message *message);
 
 /** Check that the snapshot in the payload of @msg is valid and agrees with the message's fields. */
@@ -482,6 +499,14 @@ void repair_on_install(struct replica *replica, int64_t offset_end);
 
 /** Handle a peer's response with the batches for a damaged range. */
 void repair_on_response(struct replica *replica, const struct peer_msg *msg);
+
+/** Queue a read of the range from @offset to @offset_end, to answer @to with @message. The caller
+ * must start it. Returns NULL if @to has a read already, or no read is possible now. */
+struct peer_read *repair_source_add(struct replica *replica,
+                                    const struct replica_id *to,
+                                    const struct consensus_message *message,
+                                    int64_t offset,
+                                    int64_t offset_end);
 
 /** Handle a peer's repair request by starting to read the range. */
 void repair_on_request(struct replica *replica, const struct peer_msg *msg);

@@ -17,7 +17,8 @@ struct peer_read {
     struct replica *replica;
     /* The replication message that will carry the batches read. */
     struct consensus_message message;
-    /* The replica that requested this read to repair its log; otherwise unset. */
+    /* The replica that requested this read to repair its log, or the observer; otherwise
+     * unset. */
     struct replica_id to;
     uint64_t send_ns; /* For a repair: when the catch-up throttle allows the response. */
     /* Next read in the replica's list: either `repair_sources` or `orphaned_reads`. */

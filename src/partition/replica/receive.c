@@ -67,11 +67,16 @@ static void note_follower_is_up(struct replica *replica, const struct peer_msg *
     }
 }
 
-/* Pass the valid @msg to the consensus state machine. */
+/* Pass the valid @msg to the consensus state machine, unless it comes from an observer. */
 static enum pyr_err msg_dispatch(struct replica *replica,
                                  const struct peer_msg *msg,
                                  struct pyr_error *reterr)
 {
+    if (msg->message.kind == CONSENSUS_APPEND_RESPONSE &&
+        observer_is_served(replica, &msg->envelope.from)) {
+        observer_on_response(replica, msg);
+        return PYR_OK;
+    }
     /* Reserve memory for any membership configurations in the message's batches. Skip this for
      * INSTALL_SNAPSHOT and REPAIR_RESPONSE, whose payloads append no new configuration to the
      * log. */

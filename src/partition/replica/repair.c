@@ -548,6 +548,28 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
 
 /* -- Serving repair requests -- */
 
+struct peer_read *repair_source_add(struct replica *replica,
+                                    const struct replica_id *to,
+                                    const struct consensus_message *message,
+                                    int64_t offset,
+                                    int64_t offset_end)
+{
+    /* Serve one request per peer. An ignored requester retries or asks another peer. */
+    int32_t count = 0;
+    for (const struct peer_read *at = replica->repair_sources; at; at = at->next) {
+        if (++count == CONSENSUS_PEERS_MAX || replica_id_equal(&at->to, to)) {
+            return NULL;
+        }
+    }
+    struct peer_read *read = peer_read_create(replica, message, offset, offset_end, RESPONSE_BYTES);
+    if (read) {
+        read->to = *to;
+        read->next = replica->repair_sources;
+        replica->repair_sources = read;
+    }
+    return read;
+}
+
 void repair_on_request(struct replica *replica, const struct peer_msg *msg)
 {
     const struct consensus_repair *wanted = &msg->message.as.repair;
@@ -559,24 +581,16 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     if (wanted->offset >= 0 && send_snapshot_for_config(replica, msg)) {
         return;
     }
-    /* Serve one request per peer. An ignored requester retries or asks another peer. */
-    int32_t count = 0;
-    for (const struct peer_read *at = replica->repair_sources; at; at = at->next) {
-        is_valid = is_valid && ++count < CONSENSUS_PEERS_MAX &&
-                   !replica_id_equal(&at->to, &msg->envelope.from);
-    }
-    struct peer_read *read = is_valid ? peer_read_create(replica, &msg->message, wanted->offset,
-                                                         wanted->offset_end, RESPONSE_BYTES)
-                                      : NULL;
+    struct peer_read *read = is_valid
+                                 ? repair_source_add(replica, &msg->envelope.from, &msg->message,
+                                                     wanted->offset, wanted->offset_end)
+                                 : NULL;
     if (!read) {
         return;
     }
     struct compaction_marks marks = partition_compaction_marks(replica->partition, &read->log.view);
     read->message.as.repair.cleaned_to = marks.cleaned_to;
     read->message.as.repair.purged_to = marks.purged_to;
-    read->to = msg->envelope.from;
-    read->next = replica->repair_sources;
-    replica->repair_sources = read;
     peer_read_start(read);
 }
 
@@ -615,7 +629,7 @@ static void repair_send_response(struct replica *replica, const struct peer_read
 static bool source_is_ready(struct replica *replica, struct peer_read *read)
 {
     struct partition *partition = replica->partition;
-    if (!read->message.as.repair.is_copy) {
+    if (read->message.kind != CONSENSUS_REPAIR || !read->message.as.repair.is_copy) {
         return true;
     }
     if (read->log.err == PYR_ERR_CORRUPT && read->log.want.bytes_max > 1) {
@@ -639,13 +653,17 @@ static void sources_step(struct replica *replica)
 {
     for (struct peer_read **link = &replica->repair_sources; *link;) {
         struct peer_read *read = *link;
-        if (read->is_done && source_is_ready(replica, read)) {
-            *link = read->next;
-            repair_send_response(replica, read);
-            peer_read_free(read);
-        } else {
+        if (!read->is_done || !source_is_ready(replica, read)) {
             link = &read->next;
+            continue;
         }
+        *link = read->next;
+        if (read->message.kind == CONSENSUS_REPAIR) {
+            repair_send_response(replica, read);
+        } else {
+            observer_on_read(replica, read);
+        }
+        peer_read_free(read);
     }
 }
 

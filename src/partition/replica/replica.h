@@ -80,6 +80,8 @@ struct replica_options {
      * disk lists none, since the disk may have been restored from an old backup
      * (replication/rollback_check.c). */
     bool has_peers;
+    /* As the leader, also serve replicas that the configuration does not list (observers.c). */
+    bool has_observers;
     bool is_urgent; /* The replica's elections never wait for those of other logs. */
     /** Send @msg to @to; delivery is not guaranteed. Must not call back into any replica of this
      * shard. */
@@ -419,6 +421,12 @@ bool replica_leads(const struct replica *replica, int32_t *ret_epoch);
 /** Return whether @replica is a follower of @leader in @epoch, so that this node may acknowledge
  * that leader's heartbeats on its behalf. */
 bool replica_follows(const struct replica *replica, const struct replica_id *leader, int32_t epoch);
+
+/** Report that @by, whose promised epoch is @epoch, has not confirmed a heartbeat. If @by is an
+ * observer, this leader starts to bring it up to date. */
+void replica_on_heartbeat_rejected(struct replica *replica,
+                                   const struct replica_id *by,
+                                   int32_t epoch);
 
 /** Handle a heartbeat from @from, the leader of @epoch, with commit offset @committed. Returns
  * whether to confirm it, which extends the leader's lease. */

@@ -264,6 +264,22 @@ void replica_on_heartbeat_confirmed(struct replica *replica,
     }
 }
 
+void replica_on_heartbeat_rejected(struct replica *replica,
+                                   const struct replica_id *by,
+                                   int32_t epoch)
+{
+    bool is_observer = observer_is_served(replica, by);
+
+    if (epoch > replica->consensus.promised_epoch) {
+        /* A higher epoch deposes the leader. An observer that has promised one, as a former voter,
+         * could never follow this leader; it has no peer index, so borrow that of a voter. */
+        const struct replica_id voter = is_observer ? *consensus_peer(&replica->consensus, 0) : *by;
+        replica_on_heartbeat_confirmed(replica, &voter, epoch, 0);
+    } else if (is_observer) {
+        observer_send(replica, by, replica->consensus.committed);
+    }
+}
+
 void replica_transfer_leadership(struct replica *replica, const struct replica_id *to)
 {
     int32_t number = consensus_find(&replica->consensus, to);

@@ -10,7 +10,7 @@
 #include "node/shard_msg.h"
 #include "sim/cluster/cluster.h"
 
-enum { CLUSTER_SIM_CLIENT = -1, CLUSTER_SIM_FRAMES_MAX = 65536 };
+enum { CLUSTER_SIM_CLIENT = -1, CLUSTER_SIM_FRAMES_MAX = 1 << 19 };
 
 /* A frame in transit. */
 struct cluster_sim_frame {

@@ -37,8 +37,15 @@ if dep_cmocka.found()
   test('many_partitions', executable('test_many_partitions', 'client.c', 'test_many_partitions.c',
     dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
+  test('large_cluster', executable('test_large_cluster', 'client.c', 'test_large_cluster.c',
+    dependencies: [cluster_sim_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+  # The sanitizers replace memcpy themselves.
+  counts_copies = get_option('b_sanitize') == 'none'
   test('costs', executable('test_costs', 'client.c', 'test_costs.c',
-    c_args: '-DCOSTS_TABLE="@0@"'.format(meson.current_source_dir() / 'costs.txt'),
+    c_args: ['-DCOSTS_TABLE="@0@"'.format(meson.current_source_dir() / 'costs.txt'),
+      '-DCOUNTS_COPIES=@0@'.format(counts_copies.to_int())],
+    link_args: counts_copies ? ['-Wl,--wrap=memcpy'] : [],
     dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('admin', executable('test_admin', 'client.c', 'kafka_client.c', 'test_admin.c', 'test_kafka_admin.c',

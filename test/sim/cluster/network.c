@@ -300,7 +300,9 @@ void links_deliver(struct cluster_sim *cluster)
         cluster->burst = 0;
     }
     cluster->burst++;
-    ASSERT(cluster->burst < BURST_FRAMES_MAX); /* Detects an endless message loop. */
+    /* Detect an endless loop. Nodes that start together send a few frames to all others. */
+    uint32_t nodes = (uint32_t)cluster->options.nodes;
+    ASSERT(cluster->burst < BURST_FRAMES_MAX + 8 * nodes * nodes);
     cluster->hash = checksum_hash64(cluster->hash ^ frame->time_ns, data);
     if (frame->to == CLUSTER_SIM_CLIENT) {
         connection_deliver(frame);

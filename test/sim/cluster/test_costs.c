@@ -19,6 +19,7 @@ enum {
      * write that a steady load does not need. */
     SERIES = 16,
     VALUE_BYTES = 1000,
+    BULK_BYTES = 16000, /* Large enough to bypass the WAL. */
     IDLE_SECONDS = 2,
     TOLERANCE_PERCENT = 15,
     LINE_BYTES = 256,
@@ -38,9 +39,12 @@ enum {
     X(produce_writes)      \
     X(produce_write_bytes) \
     X(produce_syncs)       \
+    X(produce_copies)      \
     X(fetch_messages)      \
     X(fetch_handoffs)      \
-    X(fetch_wakeups)
+    X(fetch_wakeups)       \
+    X(fetch_copies)        \
+    X(bulk_copies)
 
 #define AS_ENUM(name) COUNT_##name,
 #define AS_TEXT(name) #name,
@@ -51,8 +55,10 @@ static const char *const count_names[] = {COUNTS(AS_TEXT)};
 
 static const struct shape {
     int32_t nodes;
-    uint32_t shards;
-} shapes[] = {{3, 1}, {3, 2}, {3, 8}, {3, 32}, {7, 4}, {14, 1}, {14, 8}};
+    uint32_t shards;     /* The nodes take turns to have this many shards, one more, and so on, */
+    uint32_t shards_max; /* up to this many. */
+} shapes[] = {{3, 1, 1}, {3, 2, 2},  {3, 8, 8},  {3, 32, 32}, {3, 7, 9},
+              {7, 4, 4}, {14, 1, 1}, {14, 8, 8}, {50, 1, 3}};
 
 enum { SHAPE_COUNT = sizeof shapes / sizeof *shapes };
 
@@ -62,6 +68,28 @@ struct run {
     uint32_t success_count;
     uint32_t samples[COUNT_END][REQUESTS];
 };
+
+/* -- Counting copies -- */
+
+/* Every record value has this text in its middle. The linker redirects all calls of memcpy to the
+ * function below (meson.build), which counts those that copy the text. */
+static const char marker[] = "<payload>";
+static bool is_counting;
+static uint32_t copy_count;
+
+#if COUNTS_COPIES
+void *real_memcpy(void *to, const void *from, size_t bytes) __asm__("__real_memcpy");
+void *counting_memcpy(void *to, const void *from, size_t bytes) __asm__("__wrap_memcpy");
+
+void *counting_memcpy(void *to, const void *from, size_t bytes)
+{
+    /* The simulated disk stores data by copying single blocks. */
+    if (is_counting && bytes >= VALUE_BYTES / 2 && bytes != BLOCK_BYTES) {
+        copy_count += memmem(from, bytes, marker, sizeof marker) != NULL;
+    }
+    return real_memcpy(to, from, bytes);
+}
+#endif
 
 /* -- Measuring -- */
 
@@ -90,7 +118,8 @@ static void start_cluster(struct run *run, struct shape shape)
                                               .on_frame = on_frame,
                                               .ctx = run};
     for (int32_t number = 0; number < shape.nodes; number++) {
-        options.shards[number] = shape.shards;
+        options.shards[number] =
+            shape.shards + (uint32_t)number % (shape.shards_max - shape.shards + 1);
     }
     run->cluster = cluster_sim_create(&options);
     for (int32_t number = 0; number < shape.nodes; number++) {
@@ -133,26 +162,36 @@ static struct cluster_sim_costs send_request(struct run *run,
     request.shard = ASK_SHARD + (uint32_t)number;
     run->success_count = 0;
     cluster_sim_send_native(run->connections[leader - 1], &request);
+    copy_count = 0;
+    is_counting = true;
     const struct cluster_sim_costs costs = run_for(run, REQUEST_NS);
+    is_counting = false;
     CHECK_INT(run->success_count, 1);
     return costs;
 }
 
-static void sample_produce(struct run *run, int32_t index)
+static struct cluster_sim_costs send_produce(struct run *run, int32_t index, size_t bytes)
 {
-    static const uint8_t value[VALUE_BYTES];
-    uint8_t memory[2 * VALUE_BYTES];
+    static uint8_t memory[2 * BULK_BYTES];
+    static uint8_t value[BULK_BYTES];
+    memset(value, 0, bytes);
+    memcpy(value + bytes / 2, marker, sizeof marker);
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    const struct record record = {.timestamp = 1, .value = {value, sizeof value}};
+    const struct record record = {.timestamp = 1, .value = {value, bytes}};
     CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     const struct wire_message produce = {
         .kind = WIRE_PRODUCE,
         .payload = {batch.data, batch.count},
         .as.produce = {.acks = 2, .timeout_ms = 5000, .token = -1, .expected_end = -1}};
+    return send_request(run, index / SERIES, produce);
+}
 
-    struct cluster_sim_costs costs = send_request(run, index / SERIES, produce);
+static void sample_produce(struct run *run, int32_t index)
+{
+    struct cluster_sim_costs costs = send_produce(run, index, VALUE_BYTES);
+    run->samples[COUNT_produce_copies][index] = copy_count;
     run->samples[COUNT_produce_messages][index] = (uint32_t)costs.messages;
     run->samples[COUNT_produce_sent_bytes][index] = (uint32_t)costs.message_bytes;
     run->samples[COUNT_produce_handoffs][index] = (uint32_t)costs.handoffs;
@@ -164,10 +203,12 @@ static void sample_produce(struct run *run, int32_t index)
 
 static void sample_fetch(struct run *run, int32_t index)
 {
-    const struct wire_message fetch = {.kind = WIRE_FETCH,
-                                       .as.fetch = {.offset = index % SERIES, .bytes_max = 65536}};
+    const struct wire_message fetch = {
+        .kind = WIRE_FETCH,
+        .as.fetch = {.offset = index % SERIES, .bytes_max = 3 * VALUE_BYTES / 2}};
 
     struct cluster_sim_costs costs = send_request(run, index / SERIES, fetch);
+    run->samples[COUNT_fetch_copies][index] = copy_count;
     run->samples[COUNT_fetch_messages][index] = (uint32_t)costs.messages;
     run->samples[COUNT_fetch_handoffs][index] = (uint32_t)costs.handoffs;
     run->samples[COUNT_fetch_wakeups][index] = (uint32_t)costs.wakeups;
@@ -203,7 +244,12 @@ static void measure(struct shape shape, double *ret_counts)
     for (int32_t index = 0; index < REQUESTS; index++) {
         sample_fetch(&run, index);
     }
+    for (int32_t index = 0; index < REQUESTS; index++) {
+        (void)send_produce(&run, index, BULK_BYTES);
+        run.samples[COUNT_bulk_copies][index] = copy_count;
+    }
     cluster_sim_destroy(run.cluster);
+    CHECK_INT(run.samples[COUNT_produce_copies][0] > 0, COUNTS_COPIES);
     for (int32_t count = 0; count < COUNT_END; count++) {
         ret_counts[count] = interquartile_mean(run.samples[count]);
     }
@@ -215,7 +261,7 @@ static void measure(struct shape shape, double *ret_counts)
 /* -- The table -- */
 
 struct table {
-    char comment[16 * LINE_BYTES];
+    char comment[32 * LINE_BYTES];
     double counts[SHAPE_COUNT][COUNT_END]; /* 0 if the file has no entry. */
 };
 
@@ -258,7 +304,13 @@ static void write_table(const struct table *table)
     CHECK(file);
     (void)fprintf(file, "%s\n%-20s", table->comment, "nodes x shards");
     for (int32_t shape = 0; shape < SHAPE_COUNT; shape++) {
-        (void)fprintf(file, " %4d x %2u", shapes[shape].nodes, shapes[shape].shards);
+        char name[32];
+        const struct shape *at = &shapes[shape];
+        (void)snprintf(name, sizeof name, "%d x %u-%u", at->nodes, at->shards, at->shards_max);
+        if (at->shards == at->shards_max) {
+            *strchr(name, '-') = '\0';
+        }
+        (void)fprintf(file, " %9s", name);
     }
     for (int32_t count = 0; count < COUNT_END; count++) {
         (void)fprintf(file, "\n%-20s", count_names[count]);
@@ -275,7 +327,8 @@ static int32_t count_regressions(struct shape shape, const double *actual, const
 {
     int32_t regressions = 0;
     for (int32_t count = 0; count < COUNT_END; count++) {
-        double tolerance = expected[count] * TOLERANCE_PERCENT / 100 + 0.3;
+        bool is_exact = strstr(count_names[count], "_copies") != NULL;
+        double tolerance = (is_exact ? 0 : expected[count] * TOLERANCE_PERCENT / 100) + 0.3;
         bool has_grown = actual[count] > expected[count] + tolerance;
         if (has_grown || actual[count] < expected[count] - tolerance) {
             (void)printf("# %d nodes with %u shards: %s has %s from %.1f to %.1f; see costs.txt\n",
@@ -289,7 +342,7 @@ static int32_t count_regressions(struct shape shape, const double *actual, const
 
 TEST(costs, have_not_grown)
 {
-    struct table table = {0};
+    static struct table table;
     bool is_writing = getenv("PYRALOG_COSTS_WRITE") != NULL;
     int32_t regressions = 0;
     read_table(&table);
@@ -299,7 +352,7 @@ TEST(costs, have_not_grown)
         double counts[COUNT_END];
         if (is_writing) {
             measure(shape, table.counts[index]);
-        } else if ((uint64_t)shape.nodes * shape.shards <= case_scale(512)) {
+        } else if ((uint64_t)shape.nodes * shape.shards_max <= case_scale(512)) {
             /* A shortened run leaves out the clusters with the most shards. */
             measure(shape, counts);
             regressions += count_regressions(shape, counts, table.counts[index]);
