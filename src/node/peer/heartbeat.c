@@ -507,10 +507,13 @@ static void notify_follower(struct broker_shard *broker,
      * replica's own log includes the replica. */
     bool is_member = replica_consensus(hosted->replica)->peer != QUORUM_NO_MEMBER;
     /* That cannot happen to the metadata log, whose replicas are never deleted. An observer of that
-     * log withholds its confirmation to ask for the batches that it lacks. */
-    bool is_observing =
-        hosted_is_metadata(hosted) && led->committed <= hosted->partition->offset_committed;
-    heartbeats_in_follow(in, &led->log, led->epoch, is_followed && (is_member || is_observing),
+     * log withholds its confirmation to ask for the batches that it lacks. So does a learner, which
+     * may have become an observer without knowing it. */
+    bool may_confirm = hosted_is_metadata(hosted)
+                           ? replica_consensus(hosted->replica)->number != QUORUM_NO_MEMBER ||
+                                 led->committed <= hosted->partition->offset_committed
+                           : is_member;
+    heartbeats_in_follow(in, &led->log, led->epoch, is_followed && may_confirm,
                          replica_consensus(hosted->replica)->promised_epoch_durable);
 }
 

@@ -85,8 +85,11 @@ void observer_on_response(struct replica *replica, const struct peer_msg *msg)
         !log_id_equal(&msg->envelope.log, &replica->partition->id)) {
         return;
     }
-    if (response->outcome == CONSENSUS_OUTCOME_MATCHED && response->durable >= 0 &&
-        response->durable < consensus->committed) {
+    if (response->outcome == CONSENSUS_OUTCOME_UNKNOWN) {
+        /* A voter that has missed its removal still confirms heartbeats, and asks only so. */
+        observer_send(replica, &msg->envelope.from, consensus->committed);
+    } else if (response->outcome == CONSENSUS_OUTCOME_MATCHED && response->durable >= 0 &&
+               response->durable < consensus->committed) {
         observer_send(replica, &msg->envelope.from, response->durable);
     } else if (response->outcome == CONSENSUS_OUTCOME_DIVERGED && response->position > 0 &&
                response->position <= consensus->committed && response->epoch_end.end >= 0) {

@@ -59,6 +59,13 @@ static void create_topic(struct large *large, uint32_t partitions)
     CHECK_INT(ask_topic_change(large->cluster, large->nodes, &create), PYR_OK);
 }
 
+static void decommission(const struct large *large, int32_t number)
+{
+    struct wire_message leave = {.kind = WIRE_NODE_LEAVE,
+                                 .as.node_leave = {.node = {number + 1}, .timeout_ms = 2000}};
+    CHECK_INT(ask_topic_change(large->cluster, large->nodes, &leave), PYR_OK);
+}
+
 static const struct metadata_view *view_of(const struct large *large, int32_t number)
 {
     return service_metadata(cluster_sim_broker(large->cluster, number, 0));
@@ -220,9 +227,7 @@ TEST(large_cluster, observer_follows_a_controller_that_it_has_never_heard_of)
 
     /* All members of the metadata log leave, so five observers become its voters. */
     for (int32_t number = 0; number < METADATA_MEMBERS_MAX; number++) {
-        struct wire_message leave = {.kind = WIRE_NODE_LEAVE,
-                                     .as.node_leave = {.node = {number + 1}, .timeout_ms = 2000}};
-        CHECK_INT(ask_topic_change(large.cluster, COUNT, &leave), PYR_OK);
+        decommission(&large, number);
     }
     cluster_sim_run(large.cluster, 12 * NS_PER_S);
     for (int32_t number = 0; number < METADATA_MEMBERS_MAX - 1; number++) {
@@ -234,6 +239,32 @@ TEST(large_cluster, observer_follows_a_controller_that_it_has_never_heard_of)
     settle(&large);
     CHECK(view_of(&large, COUNT - 1)->controller.value > METADATA_MEMBERS_MAX);
     CHECK_INT(view_of(&large, COUNT - 1)->topic_count, 2);
+    cluster_sim_destroy(large.cluster);
+}
+
+/* Their own logs still list these nodes as members, but the controller's log does not. */
+TEST(large_cluster, members_that_were_removed_while_down_become_observers)
+{
+    static const int32_t removed[] = {0, METADATA_VOTERS_MAX}; /* A voter and a learner. */
+    struct large large = large_start(SOME_NODES, 5);
+    create_topic(&large, 1);
+    for (size_t index = 0; index < 2; index++) {
+        cluster_sim_crash(large.cluster, removed[index]);
+    }
+    for (size_t index = 0; index < 2; index++) {
+        decommission(&large, removed[index]);
+    }
+    cluster_sim_run(large.cluster, 3 * NS_PER_S);
+
+    for (size_t index = 0; index < 2; index++) {
+        cluster_sim_start(large.cluster, removed[index]);
+    }
+
+    settle(&large);
+    for (size_t index = 0; index < 2; index++) {
+        CHECK_INT(replica_consensus(metadata_log_of(&large, removed[index]))->peer,
+                  QUORUM_NO_MEMBER);
+    }
     cluster_sim_destroy(large.cluster);
 }
 
