@@ -52,7 +52,8 @@ class Failover(unittest.TestCase):
 
     def test_many_nodes(self):
         """failover: a cluster of 18 nodes serves every partition, also after kill -9 of a node"""
-        self.begin(18, {"storage.shards": 1, "storage.cache_config.max_size": "32MiB"})
+        self.begin(18, {"storage.shards": 1, "storage.cache_config.max_size": "32MiB",
+                        "replication.heartbeat_ms": 200, "replication.election_timeout_ms": 1000})
         self.run_one("topic", "create", "orders", "--partitions=18")
         lines = "".join(f"{number}\n" for number in range(180))
         self.cluster.kill(1)
