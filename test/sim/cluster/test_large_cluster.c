@@ -66,6 +66,13 @@ static void decommission(const struct large *large, int32_t number)
     CHECK_INT(ask_topic_change(large->cluster, large->nodes, &leave), PYR_OK);
 }
 
+static void isolate(const struct large *large, int32_t number, bool is_cut)
+{
+    for (int32_t other = 0; other < large->nodes; other++) {
+        cluster_sim_cut(large->cluster, number, other, is_cut);
+    }
+}
+
 static const struct metadata_view *view_of(const struct large *large, int32_t number)
 {
     return service_metadata(cluster_sim_broker(large->cluster, number, 0));
@@ -132,9 +139,7 @@ static void fail_node(struct large *large, int32_t victim, uint64_t kind, const 
     } else if (kind != ISOLATION) {
         cluster_sim_crash(cluster, victim);
     }
-    for (int32_t other = 0; other < large->nodes; other++) {
-        cluster_sim_cut(cluster, victim, other, kind == ISOLATION);
-    }
+    isolate(large, victim, kind == ISOLATION);
     cluster_sim_run(cluster, 2 * NS_PER_S);
     create_topic(large, 4);
     CHECK(ask_append(cluster, large->nodes, log, "x") >= 0);
@@ -147,9 +152,7 @@ static void fail_node(struct large *large, int32_t victim, uint64_t kind, const 
     if (kind <= STOP) {
         cluster_sim_start(cluster, victim);
     }
-    for (int32_t other = 0; other < large->nodes; other++) {
-        cluster_sim_cut(cluster, victim, other, false);
-    }
+    isolate(large, victim, false);
 }
 
 TEST(large_cluster, has_leaders_before_and_after_faults)
@@ -243,13 +246,13 @@ TEST(large_cluster, observer_follows_a_controller_that_it_has_never_heard_of)
 }
 
 /* Their own logs still list these nodes as members, but the controller's log does not. */
-TEST(large_cluster, members_that_were_removed_while_down_become_observers)
+TEST(large_cluster, members_that_were_removed_while_cut_off_become_observers)
 {
-    static const int32_t removed[] = {0, METADATA_VOTERS_MAX}; /* A voter and a learner. */
+    static const int32_t removed[] = {2, METADATA_VOTERS_MAX}; /* A voter and a learner. */
     struct large large = large_start(SOME_NODES, 5);
     create_topic(&large, 1);
     for (size_t index = 0; index < 2; index++) {
-        cluster_sim_crash(large.cluster, removed[index]);
+        isolate(&large, removed[index], true);
     }
     for (size_t index = 0; index < 2; index++) {
         decommission(&large, removed[index]);
@@ -257,7 +260,7 @@ TEST(large_cluster, members_that_were_removed_while_down_become_observers)
     cluster_sim_run(large.cluster, 3 * NS_PER_S);
 
     for (size_t index = 0; index < 2; index++) {
-        cluster_sim_start(large.cluster, removed[index]);
+        isolate(&large, removed[index], false);
     }
 
     settle(&large);
