@@ -64,6 +64,11 @@ enum pyr_err segment_bypass_reserve(struct segment_log *log)
     return err;
 }
 
+size_t segment_bypass_lead(const struct segment_log *log, int64_t position)
+{
+    return position == log->bypass.run_end ? (size_t)(position % BLOCK_BYTES) : 0;
+}
+
 void segment_bypass_add(struct segment_log *log, int64_t position, size_t bytes)
 {
     struct segment_bypass *bypass = &log->bypass;
@@ -75,6 +80,7 @@ void segment_bypass_add(struct segment_log *log, int64_t position, size_t bytes)
     if (first < end) {
         bypass->ranges[bypass->count++] = (struct write_skip){first, end};
         bypass->pinned_end = end;
+        bypass->run_end = (uint32_t)position + (uint32_t)bytes;
     }
 }
 
@@ -82,6 +88,7 @@ bool segment_bypass_truncate(struct segment_log *log, int64_t position)
 {
     struct segment_bypass *bypass = &log->bypass;
     int64_t end = (int64_t)align_down((uint64_t)position, BLOCK_BYTES);
+    bypass->run_end = 0;
     while (bypass->count > 0 && bypass->ranges[bypass->count - 1].first >= end) {
         bypass->count--;
     }
@@ -102,6 +109,13 @@ enum pyr_err segment_bypass_plan(struct segment_log *log, struct segment_append 
     job->pinned_end = segment_bypass_is_pinned(log) ? bypass->pinned_end : 0;
     job->expects_bypass = bypass->is_wanted || bypass->pinned_end > 0;
     bypass->is_wanted = false;
+    uint64_t end = segment_log_end(log).bytes;
+    for (size_t index = 0; index < job->part_count; index++) {
+        end += job->parts[index].count;
+    }
+    if (end > align_down(bypass->run_end, BLOCK_BYTES)) {
+        bypass->run_end = 0; /* This append writes the block, so the next run must not. */
+    }
     if (bypass->count == 0 || MUTANT(bypass_rewritten)) {
         return PYR_OK;
     }

@@ -44,6 +44,11 @@ struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass
 /** Reserve memory for segment_bypass_add(). segment_bypass_open() does this too. */
 MUST_CHECK enum pyr_err segment_bypass_reserve(struct segment_log *log);
 
+/** Return how many bytes of the previous run share a block with a run at @position, if the caller
+ * may write that block too; otherwise 0. The caller must then not append the previous run until its
+ * write has completed. */
+size_t segment_bypass_lead(const struct segment_log *log, int64_t position);
+
 /** Record that the whole blocks of the @bytes at @position are in the file, or will be before the
  * caller appends them. */
 void segment_bypass_add(struct segment_log *log, int64_t position, size_t bytes);

@@ -13,7 +13,8 @@ struct segment_bypass {
     size_t count;
     size_t capacity;
     uint32_t pinned_end; /* The end of those blocks, or of truncated ones; 0 if there are none. */
-    bool is_wanted;      /* A batch has tried to bypass the WAL since the last append began. */
+    uint32_t run_end; /* The end of the newest run; 0 once an append has reached its last block. */
+    bool is_wanted;   /* A batch has tried to bypass the WAL since the last append began. */
     bool is_append_compatible; /* The running append neither rolls nor dirties the page cache. */
     bool is_unknown;           /* Recovery has not yet found the blocks; see `keeps_tail`. */
     bool is_closing;           /* Roll as soon as the segment is no longer pinned. */

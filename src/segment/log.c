@@ -254,6 +254,7 @@ enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_error *reterr)
 {
     struct segment *last = segment_log_last(log);
     log->bypass.is_unknown = false;
+    log->bypass.run_end = 0; /* A replayed run may be partly flushed, or split in the cache. */
     if (!last || last->state != SEGMENT_STATE_OPEN) {
         return PYR_OK;
     }

@@ -31,25 +31,30 @@ static void blocks_complete(struct io_transfer *transfer)
 
 void wal_bypass_start(struct wal *wal, struct wal_flush *flush, const struct wal_blocks *blocks)
 {
-    ASSERT(blocks->data.count % BLOCK_BYTES == 0 && blocks->position % BLOCK_BYTES == 0);
-    ASSERT(flush->used + flush->bypass_bytes + blocks->data.count <= flush->capacity);
+    const struct bytes *parts = blocks->parts;
+    size_t count = parts[0].count + parts[1].count;
+    ASSERT(count % BLOCK_BYTES == 0 && blocks->position % BLOCK_BYTES == 0);
+    ASSERT(flush->used + flush->bypass_bytes + count <= flush->capacity);
     ASSERT(flush->bypass_count < WAL_BYPASS_WRITES_MAX);
 
-    flush->bypass_bytes += (uint32_t)blocks->data.count;
+    flush->bypass_bytes += (uint32_t)count;
     struct io_transfer *transfer = &flush->bypass[flush->bypass_count++];
     *transfer = (struct io_transfer){
         .kind = IO_OP_WRITE,
         .is_durable = !MUTANT(bypass_not_synced),
         .file = blocks->file,
         .data = flush->data + flush->capacity - flush->bypass_bytes,
-        .count = blocks->data.count,
+        .count = count,
         .position = blocks->position,
         .complete = blocks_complete,
         .ctx = flush,
     };
-    memcpy(transfer->data, blocks->data.data, blocks->data.count);
+    if (parts[0].count > 0) {
+        memcpy(transfer->data, parts[0].data, parts[0].count);
+    }
+    memcpy(transfer->data + parts[0].count, parts[1].data, parts[1].count);
     flush->bypass_running++;
     wal->bypass_running++;
-    wal->counters.bytes_bypassed += blocks->data.count;
+    wal->counters.bytes_bypassed += count;
     io_transfer_start(wal->loop, transfer);
 }

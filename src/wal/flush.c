@@ -375,7 +375,7 @@ enum pyr_err wal_flush_append(struct wal *wal,
 {
     uint64_t bytes = wal_entry_bytes(entry);
     bool is_repeated = wal_kind_is_state(entry->kind);
-    uint64_t space = bytes + entry->blocks.data.count;
+    uint64_t space = bytes + entry->blocks.parts[0].count + entry->blocks.parts[1].count;
     if (!gathering_has_space(wal, space, class)) {
         enum pyr_err err = gathering_open(wal, space, class, reterr);
         if (err != PYR_OK) {

@@ -126,8 +126,8 @@ struct wal_segment_ref {
 
 /* Whole blocks to write durably before the entry that refers to them. */
 struct wal_blocks {
-    struct io_file *file; /* Opened for direct I/O. The WAL closes it if the append succeeds. */
-    struct bytes data;    /* Borrowed. */
+    struct io_file *file;  /* Opened for direct I/O. The WAL closes it if the append succeeds. */
+    struct bytes parts[2]; /* Borrowed. Together they are a whole number of blocks. */
     int64_t position;
 };
 

@@ -13,11 +13,12 @@
 #include "lib/case.h"
 #include "partition/log/bypass.h"
 #include "partition/shard/internal.h"
+#include "segment/bypass.h"
 
 enum {
     LARGE = 50, /* Records; about 15 KiB. */
     SMALL = 3,
-    BATCHES_MAX = 1024,
+    BATCHES_MAX = 2048,
     STEPS = 160,
     SEGMENT_BYTES = 512 << 10,
     TICKS_MAX = 10000,
@@ -259,7 +260,7 @@ TEST(bypass, power_loss_at_any_point_loses_nothing_durable)
     (void)printf("# %" PRIu64 " images\n", images);
 }
 
-/* Append 20 times @batches batches of @records, and return the bytes written per 100 appended. */
+/* Append 60 times @batches batches of @records, and return the bytes written per 100 appended. */
 static uint64_t written_percent(bool is_replicated, size_t records, size_t batches)
 {
     static struct rig rig;
@@ -268,8 +269,8 @@ static uint64_t written_percent(bool is_replicated, size_t records, size_t batch
     set_segment_bytes(&rig, 8 * MIB);
     uint64_t written = 0;
     uint64_t appended = 0;
-    for (int round = 0; round < 30; round++) {
-        if (round == 10) { /* The WAL has grown, and the segment has space allocated. */
+    for (int round = 0; round < 100; round++) {
+        if (round == 40) { /* The WAL has grown, and the segment has space allocated. */
             save(&rig);
             written = sim_write_bytes(rig.fixture.sim);
             appended = rig.log->appends_bytes;
@@ -367,6 +368,75 @@ TEST(bypass, slow_write_delays_the_wal_and_the_flush)
     CHECK_INT(rig.log->offset_written, offset); /* PAR-13 */
     save(&rig);
     CHECK_INT(rig.log->offset_synced, offset + LARGE);
+    shard_case_end(&rig.fixture);
+    sim_disk_destroy(disk);
+}
+
+TEST(bypass, flush_does_not_write_the_blocks_that_batches_share)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare(&rig, disk, true);
+    for (int batch = 0; batch < 12; batch++) {
+        append(&rig, LARGE, 1);
+    }
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+    commit(&rig, rig.log->offset_end);
+    uint64_t writes = sim_count(rig.fixture.sim, SIM_WRITE);
+
+    CHECK_INT(flush_now(rig.fixture.shard, rig.log, NULL), PYR_OK);
+
+    /* The first block, the last block and the three index files. */
+    CHECK_INT(sim_count(rig.fixture.sim, SIM_WRITE) - writes, 5);
+    save(&rig);
+    shard_case_end(&rig.fixture);
+    CHECK_INT(rig_open(&rig, disk, true, 2), PYR_OK);
+    CHECK(shard_case_check(&rig.fixture, 0, false));
+    shard_case_end(&rig.fixture);
+    sim_disk_destroy(disk);
+}
+
+/* PAR-13 */
+TEST(bypass, slow_write_delays_the_flush_of_the_batch_that_shares_its_block)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare(&rig, disk, true);
+    append(&rig, LARGE, 1);
+    append(&rig, LARGE, 1);
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+    int64_t offset = rig.log->offset_end;
+    sim_fault_add(rig.fixture.sim, &(struct sim_fault){.kind = SIM_WRITE,
+                                                       .name = SEGMENT_PATH,
+                                                       .effect = SIM_SLOW,
+                                                       .delay_ns = 100000000});
+    append(&rig, LARGE, 1);
+    commit(&rig, rig.log->offset_end);
+    for (int turn = 0; turn < 50; turn++) {
+        shard_flush_request(rig.fixture.shard);
+        tick(&rig);
+    }
+    CHECK_INT(rig.log->offset_durable, offset);
+    CHECK_INT(rig.log->offset_written, offset - LARGE);
+    save(&rig);
+    CHECK_INT(rig.log->offset_synced, offset + LARGE);
+    shard_case_end(&rig.fixture);
+    sim_disk_destroy(disk);
+}
+
+TEST(bypass, recovered_batch_does_not_share_its_block)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare(&rig, disk, true);
+    append(&rig, LARGE, 1);
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+    CHECK(segment_bypass_lead(rig.log->segments, bypass_position(rig.log)) > 0);
+    shard_case_crash(&rig.fixture);
+
+    CHECK_INT(rig_open(&rig, disk, true, 2), PYR_OK);
+
+    CHECK_INT(segment_bypass_lead(rig.log->segments, bypass_position(rig.log)), 0);
     shard_case_end(&rig.fixture);
     sim_disk_destroy(disk);
 }

@@ -39,6 +39,18 @@ static bool has_recovery_point(struct partition *partition, size_t bytes)
     return false;
 }
 
+/* Return the last @count bytes of the log, which must be unflushed and in one cache chunk. */
+static struct bytes cached_tail(const struct partition *partition, size_t count)
+{
+    const struct cache_chunk *chunk = partition->cached.last;
+    if (count == 0) {
+        return (struct bytes){0};
+    }
+    chunk = chunk->bytes_used > 0 ? chunk : chunk->prev;
+    ASSERT(chunk->bytes_used - chunk->bytes_written >= count);
+    return (struct bytes){chunk->data + chunk->bytes_used - count, count};
+}
+
 enum pyr_err bypass_append(struct partition *partition,
                            struct wal_entry entry,
                            int64_t offset_end,
@@ -62,8 +74,13 @@ enum pyr_err bypass_append(struct partition *partition,
     entry.kind = WAL_ENTRY_APPEND_INDIRECT;
     entry.segment = (struct wal_segment_ref){segment_log_end(partition->segments).segment,
                                              run.position, (uint32_t)run.bytes, offset_end};
-    entry.blocks =
-        (struct wal_blocks){file, {batches.data + head, blocks}, run.position + (int64_t)head};
+    size_t lead = segment_bypass_lead(partition->segments, run.position);
+    lead = wal_can_bypass(partition->shard->wal, lead + run.bytes) ? lead : 0;
+    size_t first = lead > 0 ? 0 : head;
+    entry.blocks = (struct wal_blocks){
+        .file = file,
+        .parts = {cached_tail(partition, lead), {batches.data + first, head + blocks - first}},
+        .position = run.position + (int64_t)first - (int64_t)lead};
     entry.parts[0] = (struct bytes){batches.data, head};
     entry.parts[1] = (struct bytes){batches.data + head + blocks, run.bytes - head - blocks};
     struct shard *shard = partition->shard;
@@ -73,7 +90,7 @@ enum pyr_err bypass_append(struct partition *partition,
         io_close(shard->io, file);
         return err;
     }
-    segment_bypass_add(partition->segments, run.position, run.bytes);
+    segment_bypass_add(partition->segments, run.position - (int64_t)lead, run.bytes + lead);
     partition->bypass_pending = *ret_position;
     shard->bypassed_bytes += blocks;
     return PYR_OK;

@@ -9,6 +9,10 @@
  *   segment   | earlier batches |    |########|########|########|   |
  *   WAL entry         reference  head                            tail
  *
+ * If the previous batch also bypassed the WAL and is not flushed yet, the write includes the block
+ * that the two share, so that the file has no gap for the flush to fill. Recovery never reads that
+ * block, because the two WAL entries hold its bytes.
+ *
  * Everything else treats the batch as one that is in the WAL. It stays in the cache until it is
  * committed and flushed, and the blocks lie beyond the segment's end until then. Recovery reads
  * them back while it replays the entry. A follower that is catching up does the same with a run of
@@ -17,7 +21,8 @@
  * Invariants:
  *   PAR-12  Batches bypass the WAL only in the segment that holds the durable recovery point,
  *           because recovery deletes all later segments.
- *   PAR-13  While a bypass or its truncation is not durable, only durable batches are flushed.
+ *   PAR-13  While a bypass or its truncation is not durable, only durable batches are flushed,
+ *           and not the newest of those, whose last block the bypass may be writing.
  */
 #ifndef LOG_BYPASS_H
 #define LOG_BYPASS_H

@@ -44,6 +44,9 @@ void partition_commit_durable(struct partition *partition, int64_t offset_end)
     ASSERT(offset_end <= partition->offset_end);
     ASSERT(offset_end >= partition->offset_durable); /* SHD-2 */
 
+    if (offset_end > partition->offset_durable) {
+        partition->offset_durable_before = partition->offset_durable;
+    }
     partition->offset_durable = offset_end;
     commit_advance(partition);
 }

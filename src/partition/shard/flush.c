@@ -156,6 +156,7 @@ static int64_t write_end(const struct partition *partition)
     int64_t end = flush_end(partition);
     if (partition->bypass_pending != 0 && !MUTANT(bypass_flushed_early)) {
         end = partition->offset_durable < end ? partition->offset_durable : end;
+        end = partition->offset_durable_before < end ? partition->offset_durable_before : end;
     }
     return end > partition->offset_written ? end : partition->offset_written;
 }

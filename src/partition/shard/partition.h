@@ -146,8 +146,9 @@ struct partition {
     int64_t offset_end;
     int64_t offset_committed;
     int64_t offset_durable;
-    int64_t offset_written; /* End of the batches written to segment files, synced or not. */
-    int64_t offset_synced;  /* In segment files, synced. */
+    int64_t offset_durable_before; /* Where the batches of the newest durable WAL entry start. */
+    int64_t offset_written;        /* End of the batches written to segment files, synced or not. */
+    int64_t offset_synced;         /* In segment files, synced. */
 
     /* The highest leader epoch promised (Raft's current term); local appends use it. */
     int32_t epoch;
