@@ -250,6 +250,8 @@ static enum pyr_err write_parts(struct segment_append *job)
     struct write_buffer *stream = segment_writer_stream(&writer);
     if (direct) {
         write_buffer_set_direct(stream, direct, job->buffer);
+    } else {
+        write_buffer_set_in_place(stream);
     }
     if (direct && job->expects_bypass) {
         write_buffer_pad(stream);

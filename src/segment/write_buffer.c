@@ -37,6 +37,13 @@ void write_buffer_set_direct(struct write_buffer *stream,
     stream->lead = (size_t)(stream->position % BLOCK_BYTES);
 }
 
+void write_buffer_set_in_place(struct write_buffer *stream)
+{
+    ASSERT(!stream->direct && stream->count == 0);
+
+    stream->is_in_place = true;
+}
+
 void write_buffer_pad(struct write_buffer *stream)
 {
     ASSERT(stream->direct);
@@ -73,7 +80,8 @@ static int write_range(struct write_buffer *stream, struct io_file *file, size_t
     if (first == end) {
         return 0;
     }
-    struct bytes span = {.data = stream->buffer + first, .count = end - first};
+    const uint8_t *data = stream->is_in_place ? stream->pending : stream->buffer;
+    struct bytes span = {.data = data + first, .count = end - first};
     int64_t position = stream->position + (int64_t)(first - stream->lead);
     if (file == stream->direct) {
         ASSERT(position % BLOCK_BYTES == 0); /* SEG-12 */
@@ -128,7 +136,7 @@ static int read_lead(struct write_buffer *stream)
 
 int write_buffer_flush(struct write_buffer *stream)
 {
-    ASSERT(stream->buffer || stream->count == 0);
+    ASSERT(stream->buffer || stream->pending || stream->count == 0);
     ASSERT(stream->lead + stream->count <= stream->buffer_bytes);
 
     if (stream->count == 0) {
@@ -188,7 +196,9 @@ static int put(struct write_buffer *stream, struct bytes data)
         return put_direct(stream, data);
     }
     int number = 0;
-    if (stream->count + data.count > stream->buffer_bytes) {
+    bool is_apart =
+        stream->is_in_place && stream->count > 0 && data.data != stream->pending + stream->count;
+    if (is_apart || stream->count + data.count > stream->buffer_bytes) {
         number = write_buffer_flush(stream);
     }
     if (number != 0) {
@@ -198,6 +208,11 @@ static int put(struct write_buffer *stream, struct bytes data)
         ASSERT(stream->count == 0);
         number = io_write_whole(stream->io, stream->file, data, stream->position, false);
         return number == 0 ? advance(stream, data.count) : number;
+    }
+    if (stream->is_in_place) {
+        stream->pending = stream->count > 0 ? stream->pending : data.data;
+        stream->count += data.count;
+        return 0;
     }
     if (!stream->buffer) {
         stream->buffer = io_alloc_raw(stream->io, stream->buffer_bytes, BLOCK_BYTES);
@@ -239,7 +254,6 @@ int write_buffer_put(struct write_buffer *stream, struct bytes data)
 void write_buffer_deinit(struct write_buffer *stream)
 {
     ASSERT(stream->io || !stream->buffer);
-    ASSERT(stream->buffer || stream->count == 0);
 
     if (stream->buffer && !stream->is_borrowed) {
         io_free(stream->io, stream->buffer);

@@ -37,10 +37,12 @@ struct write_buffer {
     uint8_t *buffer; /* With direct I/O, the buffer starts at a block boundary of the file. */
     size_t buffer_bytes;
     bool is_borrowed;
-    size_t lead;      /* Unused bytes at the start of the buffer, for alignment. */
-    size_t count;     /* Bytes buffered after `lead`. */
-    int64_t position; /* File position of the buffered data. */
-    bool is_padded;   /* See write_buffer_pad(). */
+    size_t lead;            /* Unused bytes at the start of the buffer, for alignment. */
+    size_t count;           /* Bytes buffered after `lead`. */
+    int64_t position;       /* File position of the buffered data. */
+    bool is_padded;         /* See write_buffer_pad(). */
+    bool is_in_place;       /* See write_buffer_set_in_place(). */
+    const uint8_t *pending; /* If is_in_place: the caller's `count` bytes that are not written. */
     const struct write_skip *skips;
     size_t skip_count;
 };
@@ -56,6 +58,11 @@ void write_buffer_init(struct write_buffer *stream,
 void write_buffer_set_direct(struct write_buffer *stream,
                              struct io_file *direct,
                              struct bytes_mut buffer);
+
+/** Write from the caller's memory instead of a copy, with one write for pieces that are adjacent
+ * there. The data must stay valid until it is flushed. Call this on an empty @stream without direct
+ * I/O, which needs the copy for alignment. */
+void write_buffer_set_in_place(struct write_buffer *stream);
 
 /** Write partial blocks with direct I/O too, by reading the start of the first block and padding
  * the last one with zeros. Use this if others write to the file with direct I/O meanwhile: a page

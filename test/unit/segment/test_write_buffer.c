@@ -118,6 +118,30 @@ TEST(write_buffer, continues_after_a_mid_block_flush)
     teardown(&fixture);
 }
 
+TEST(write_buffer, writes_adjacent_pieces_in_place_with_one_write)
+{
+    static uint8_t data[] = "abcdefghi";
+    struct fixture fixture;
+    setup(&fixture, 1);
+    write_buffer_init(&fixture.stream, fixture.io, fixture.file, 1);
+    write_buffer_set_in_place(&fixture.stream);
+    uint64_t writes = backend_is_real() ? 0 : sim_count(sim_of(fixture.io), SIM_WRITE);
+
+    static const size_t starts[] = {0, 2, 5, 7};
+    for (size_t index = 0; index < 4; index++) {
+        CHECK_INT(write_buffer_put(&fixture.stream, (struct bytes){data + starts[index], 2}), 0);
+    }
+    CHECK_INT(write_buffer_flush(&fixture.stream), 0);
+
+    CHECK(!fixture.stream.buffer);
+    CHECK(backend_is_real() || sim_count(sim_of(fixture.io), SIM_WRITE) == writes + 2);
+    size_t count = 0;
+    uint8_t *on_disk = log_case_load(fixture.io, fixture.path, &count);
+    CHECK(count == 9 && memcmp(on_disk, "babcdfghi", count) == 0);
+    free(on_disk);
+    teardown(&fixture);
+}
+
 /* SEG-16. A failed writeback loses data, so even ENOSPC must be reported as EIO. */
 TEST(write_buffer, writes_back_each_complete_chunk)
 {
