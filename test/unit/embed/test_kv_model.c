@@ -26,7 +26,7 @@ enum { KEYS = 16, STEPS = 150, TXNS = 3, OPS_MAX = STEPS, SEEN_MAX = KEYS + 1 };
 
 /* -- The model -- */
 
-struct list {
+struct entry_list {
     int64_t value[KEYS];   /* 0 if the key does not exist. */
     int64_t written[KEYS]; /* The step that last changed each key. */
 };
@@ -48,7 +48,7 @@ struct op {
 };
 
 /* Return the next key of @list after @key in the range of @op, or -1. */
-static int list_next(const struct list *list, const struct op *op, int key)
+static int list_next(const struct entry_list *list, const struct op *op, int key)
 {
     int step = op->is_backward ? -1 : 1;
     for (int at = key + step; at >= op->first && at < op->end; at += step) {
@@ -68,7 +68,7 @@ static int list_begin(const struct op *op)
     return op->after >= op->first ? op->after : op->first - 1;
 }
 
-static int list_scan(struct list *list, const struct op *op, int64_t seen[SEEN_MAX])
+static int list_scan(struct entry_list *list, const struct op *op, int64_t seen[SEEN_MAX])
 {
     int count = 0;
     int key = list_next(list, op, list_begin(op));
@@ -83,7 +83,7 @@ static int list_scan(struct list *list, const struct op *op, int64_t seen[SEEN_M
 }
 
 /* Apply @op to @list. Stores the values read in @seen, and returns their number. */
-static int list_do(struct list *list, const struct op *op, int64_t seen[SEEN_MAX])
+static int list_do(struct entry_list *list, const struct op *op, int64_t seen[SEEN_MAX])
 {
     int count = 0;
     switch (op->kind) {
@@ -108,7 +108,7 @@ static int list_do(struct list *list, const struct op *op, int64_t seen[SEEN_MAX
 
 struct txn {
     struct pyr_kv_txn *txn;
-    struct list list; /* The transaction's view, including its own writes. */
+    struct entry_list list; /* The transaction's view, including its own writes. */
     int64_t began_at;
     int count;
     struct op ops[OPS_MAX];
@@ -120,16 +120,16 @@ struct step {
 
 struct run {
     struct pyr_kv *kv;
-    struct list list;
+    struct entry_list list;
     int64_t now;
     bool may_fail; /* One allocation fails during this run. */
     struct txn txns[TXNS];
     struct pyr_kv_watch *watch;
-    bool has_prefix;  /* Only keys that begin with WATCHED are watched. */
-    struct list copy; /* State rebuilt from the watcher's changes. */
+    bool has_prefix;        /* Only keys that begin with WATCHED are watched. */
+    struct entry_list copy; /* State rebuilt from the watcher's changes. */
     struct pyr_kv_reader *reader;
     bool is_pinned;
-    struct list pinned; /* The state that the pinned reader should see. */
+    struct entry_list pinned; /* The state that the pinned reader should see. */
 };
 
 /* Return one of a fixed, sorted set of keys of one to three bytes. */
@@ -223,7 +223,7 @@ static bool has_conflict(const struct run *run, const struct txn *txn)
 /* Replay @txn serially against the current model, and return whether it reads the same values. */
 static bool replay_serially(struct run *run, const struct txn *txn)
 {
-    struct list list = run->list;
+    struct entry_list list = run->list;
     bool is_good = true;
     for (int index = 0; index < txn->count; index++) {
         const struct op *op = &txn->ops[index];
@@ -314,21 +314,21 @@ static bool drain_watch(struct run *run)
     }
     for (int key = 0; key < KEYS; key++) {
         bool is_watched = !run->has_prefix || strncmp(key_of(key).data, WATCHED, 1) == 0;
-        const struct list *list = is_watched ? &run->list : &run->copy;
+        const struct entry_list *list = is_watched ? &run->list : &run->copy;
         is_good = is_good && run->copy.value[key] == list->value[key];
     }
     return is_good;
 }
 
 /* Return the sort position of @key in the index (by field, then key), or 0 if it does not exist. */
-static int64_t rank_of(const struct list *list, int key)
+static int64_t rank_of(const struct entry_list *list, int key)
 {
     return list->value[key] == 0 ? 0 : (list->value[key] & 0xff) * KEYS + key + 1;
 }
 
 /* Scan the index, and return whether it is ordered by the values' first byte. Halfway through, the
  * scan is resumed from its saved position. */
-static bool check_index_scan(const struct run *run, const struct list *list, bool is_backward)
+static bool check_index_scan(const struct run *run, const struct entry_list *list, bool is_backward)
 {
     struct pyr_kv_range range = {.index = "first", .is_backward = is_backward};
     struct pyr_kv_entry entry;
