@@ -224,9 +224,10 @@ TEST(transport, drains_send_queue_before_closing)
 
 TEST(transport, does_not_read_past_the_window)
 {
-    const struct transport_limits limits = {.window_bytes = 1 << 20};
+    /* The node reads nothing until all frames are queued, which must not cause a write timeout. */
+    const struct transport_limits limits = {.window_bytes = 1 << 20, .idle_ms = 120000};
     struct endpoint *node = endpoint_create(&limits);
-    struct endpoint *client = endpoint_create(&defaults);
+    struct endpoint *client = endpoint_create(&limits);
     node->is_holding = true;
     struct connection_id id = endpoint_connect(client, endpoint_listen_open(node));
 
