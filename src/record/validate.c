@@ -11,6 +11,9 @@
  * long time even though it produces little output. */
 enum { HUFFMAN_INPUT_COST = 16 };
 
+/* Half of the offsets that a segment can hold. */
+enum { GAP_OFFSETS_MAX = 1 << 30 };
+
 static size_t workspace_bytes(enum batch_codec codec)
 {
     return (size_t)align_up(compress_decode_workspace_bytes(codec), COMPRESS_WORKSPACE_ALIGNMENT);
@@ -39,10 +42,12 @@ static enum pyr_err read_header(struct bytes batch,
                        "%zu extra bytes after the batch: send one batch per request",
                        batch.count - header->bytes);
     }
-    err = batch_verify(batch, header, reterr);
-    if (err == PYR_OK) {
-        err = batch_check_produced(header, reterr);
-    }
+    return batch_verify(batch, header, reterr);
+}
+
+static enum pyr_err check_produced(const struct batch_header *header, struct pyr_error *reterr)
+{
+    enum pyr_err err = batch_check_produced(header, reterr);
     if (err == PYR_OK && batch_is_transactional(header)) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED,
                       "the batch has the transactional flag, but transactions are not supported");
@@ -53,20 +58,38 @@ static enum pyr_err read_header(struct bytes batch,
     return err;
 }
 
-enum pyr_err batch_validate_header(struct bytes batch,
-                                   struct batch_validation *ret_validation,
+static enum pyr_err check_restored(const struct batch_header *header,
+                                   int64_t offset,
                                    struct pyr_error *reterr)
 {
-    struct batch_validation validation = {.is_compacted = false};
-    enum pyr_err err = read_header(batch, &validation.header, reterr);
-    if (err != PYR_OK) {
-        return err;
+    if ((header->attributes & ~(BATCH_ATTRIBUTE_CODEC_MASK | BATCH_ATTRIBUTE_APPEND_TIME)) != 0 ||
+        header->producer_id != BATCH_PRODUCER_NONE) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a restored batch must have no producer ID, and no flag but LogAppendTime");
     }
+    if (header->record_count == 0 && batch_codec(header) != BATCH_CODEC_NONE) {
+        return err_set(reterr, PYR_ERR_INVALID, "an empty batch must not be compressed");
+    }
+    if (offset < 0 || offset >= RESTORED_OFFSET_MAX - header->last_offset_delta) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a restored batch needs an expected end offset from 0 to 2^53, got %" PRId64,
+                       offset);
+    }
+    return PYR_OK;
+}
+
+/* Complete @validation, which has the valid header of @batch, and store it in @ret_validation. */
+static enum pyr_err plan_validation(struct bytes batch,
+                                    struct batch_validation validation,
+                                    struct batch_validation *ret_validation,
+                                    struct pyr_error *reterr)
+{
     validation.records = batch_records(batch, &validation.header);
     enum batch_codec codec = batch_codec(&validation.header);
     if (codec != BATCH_CODEC_NONE) {
         size_t decoded_bytes = 0;
-        err = compress_decoded_bytes_max(codec, validation.records, &decoded_bytes, reterr);
+        enum pyr_err err =
+            compress_decoded_bytes_max(codec, validation.records, &decoded_bytes, reterr);
         if (err != PYR_OK) {
             return blame_producer(err, reterr);
         }
@@ -77,6 +100,66 @@ enum pyr_err batch_validate_header(struct bytes batch,
     }
     *ret_validation = validation;
     return PYR_OK;
+}
+
+enum pyr_err batch_validate_header(struct bytes batch,
+                                   struct batch_validation *ret_validation,
+                                   struct pyr_error *reterr)
+{
+    struct batch_validation validation = {.is_restored = false};
+    enum pyr_err err = read_header(batch, &validation.header, reterr);
+    err = err == PYR_OK ? check_produced(&validation.header, reterr) : err;
+    return err == PYR_OK ? plan_validation(batch, validation, ret_validation, reterr) : err;
+}
+
+enum pyr_err batch_validate_restored(struct bytes batch,
+                                     int64_t offset,
+                                     struct batch_validation *ret_validation,
+                                     struct pyr_error *reterr)
+{
+    struct batch_validation validation = {.is_restored = true};
+    enum pyr_err err = read_header(batch, &validation.header, reterr);
+    err = err == PYR_OK ? check_restored(&validation.header, offset, reterr) : err;
+    return err == PYR_OK ? plan_validation(batch, validation, ret_validation, reterr) : err;
+}
+
+int64_t batch_build_gap(struct bytes_mut batch, int64_t offset, int64_t offset_end)
+{
+    ASSERT(batch.count == BATCH_HEADER_BYTES);
+    ASSERT(offset < offset_end);
+
+    int64_t count = offset_end - offset < GAP_OFFSETS_MAX ? offset_end - offset : GAP_OFFSETS_MAX;
+    batch_seal(batch, &(struct batch_header){.base_offset = offset,
+                                             .epoch = -1,
+                                             .last_offset_delta = (int32_t)(count - 1),
+                                             .base_timestamp = -1,
+                                             .max_timestamp = -1,
+                                             .producer_id = BATCH_PRODUCER_NONE,
+                                             .producer_epoch = -1,
+                                             .base_sequence = -1});
+    return offset + count;
+}
+
+/* Like records_check_produced, but allow gaps. The iterator checks that offsets increase. */
+static enum pyr_err check_restored_records(struct batch_validation *validation,
+                                           struct bytes records,
+                                           struct pyr_error *reterr)
+{
+    struct record_iter walk;
+    struct record_view view;
+    int64_t max_timestamp = -1;
+
+    record_iter_init(&walk, &validation->header, records);
+    while (record_iter_next(&walk, &view)) {
+        if (validation->is_compacted && record_is_null(view.key)) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "record %" PRId32 " has no key, but a compacted topic requires one",
+                           view.offset_delta);
+        }
+        max_timestamp = view.timestamp > max_timestamp ? view.timestamp : max_timestamp;
+    }
+    validation->header.max_timestamp = max_timestamp;
+    return record_iter_end(&walk, reterr);
 }
 
 /* Check the timestamps of the valid, uncompressed @records. A record without a timestamp is
@@ -166,7 +249,9 @@ enum pyr_err batch_validate_records(struct batch_validation *validation,
                        "at most %zu; send smaller batches",
                        bytes, (size_t)BATCH_BYTES_MAX);
     }
-    if (err == PYR_OK) {
+    if (err == PYR_OK && validation->is_restored) {
+        err = check_restored_records(validation, records, reterr);
+    } else if (err == PYR_OK) {
         err =
             records_check_produced(&validation->header, records, validation->is_compacted, reterr);
     }

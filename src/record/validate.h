@@ -12,13 +12,17 @@
  *
  * Invariants:
  *   REC-10  If a batch passes both validation steps, a reader in the same build can decompress it
- *          and decode all its records, and their offsets have no gaps.
+ *          and decode all its records, and their offsets have no gaps unless it is restored.
  */
 #ifndef RECORD_VALIDATE_H
 #define RECORD_VALIDATE_H
 
 #include "record/iterator.h"
 #include "record/partitioner.h"
+
+/* An empty batch of 61 bytes can use up 2^31 offsets. This limit keeps a client that sends many of
+ * them far from overflowing any computation on offsets. */
+#define RESTORED_OFFSET_MAX (INT64_C(1) << 53)
 
 /* A partition of a served table. */
 struct table_partition {
@@ -35,6 +39,7 @@ struct batch_validation {
     /* An upper bound on the work of decompression: the decompressed size in bytes, plus a charge
      * for each input byte. 0 if the batch is not compressed. */
     size_t cost;
+    bool is_restored; /* The batch comes from a backup, so its offsets may have gaps. */
     /* The caller sets this for a compacted topic. Every record must then have a key, and the batch
      * must not exceed BATCH_BYTES_MAX when decompressed. */
     bool is_compacted;
@@ -62,6 +67,22 @@ struct batch_validation {
 MUST_CHECK enum pyr_err batch_validate_header(struct bytes batch,
                                               struct batch_validation *ret_validation,
                                               struct pyr_error *reterr);
+
+/**
+ * Like batch_validate_header, for a batch that is restored from a backup to the log end @offset.
+ *
+ * Such a batch looks as compaction leaves it: it may be empty, have gaps in its offsets, and have
+ * the LogAppendTime flag. It must have no producer ID, because gaps have no sequence numbers, and
+ * must end at or below RESTORED_OFFSET_MAX.
+ */
+MUST_CHECK enum pyr_err batch_validate_restored(struct bytes batch,
+                                                int64_t offset,
+                                                struct batch_validation *ret_validation,
+                                                struct pyr_error *reterr);
+
+/** Write an empty batch into the BATCH_HEADER_BYTES of @batch. It covers the offsets from @offset
+ * to @offset_end, or as many of them as one batch should. Returns the end offset of the batch. */
+int64_t batch_build_gap(struct bytes_mut batch, int64_t offset, int64_t offset_end);
 
 /**
  * Decompress the records of @validation, if needed, and check each of them.

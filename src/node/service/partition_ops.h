@@ -35,6 +35,7 @@ struct produce_op {
     /* True to refuse the batch if the log cannot rule out that it is a duplicate or out of order,
      * because it has no record of the producer (partition/state/producers.h). */
     bool is_strict;
+    bool is_restored; /* The batch comes from a backup; see batch_validate_restored(). */
     /* Normally 0. If the batch is refused with STATUS_UNKNOWN_PRODUCER, the leader returns its
      * commit offset here. The producer sends that offset back with its retry, to declare that the
      * log has no copy of the batch below it. */

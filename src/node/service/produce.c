@@ -169,7 +169,7 @@ static size_t batch_compress(struct broker_shard *broker,
 {
     struct batch_header header;
     if (batch_header_read(batch, &header, NULL) != PYR_OK ||
-        batch_codec(&header) != BATCH_CODEC_NONE) {
+        batch_codec(&header) != BATCH_CODEC_NONE || header.record_count == 0) {
         return 0;
     }
     uint64_t start_ns = io_now_mono_ns(broker->io);
@@ -231,7 +231,8 @@ enum pyr_err produce_reserve(struct hosted_partition *hosted,
     }
     ASSERT(buffer.count >= produce->batch.count);
     size_t bytes = batch_copy(hosted, produce->batch, buffer);
-    int64_t now_ms = hosted->limits.sets_append_time ? io_now_wall_ms(hosted->broker->io) : -1;
+    bool sets_time = hosted->limits.sets_append_time && !produce->is_restored;
+    int64_t now_ms = sets_time ? io_now_wall_ms(hosted->broker->io) : -1;
     if (now_ms >= 0) {
         batch_set_append_time((struct bytes_mut){buffer.data, bytes}, now_ms);
     } else {
@@ -253,6 +254,7 @@ enum pyr_err produce_submit(struct hosted_partition *hosted,
         .expected_end = raw_expected_end(hosted->partition, produce->expected_end),
         .since_ns = produce->op.since_ns,
         .is_strict = produce->is_strict,
+        .is_restored = produce->is_restored,
         .resume_position = produce->resume_position};
     enum pyr_err err =
         replica_append_if(hosted->replica, batch.count, &wanted, &produce->response, reterr);
@@ -328,6 +330,12 @@ static enum status append_op(struct hosted_partition *hosted,
     if (produce->op.kind == OP_DELETE_RECORDS) {
         return status_of(delete_records(hosted, produce, reterr));
     }
+    /* A table's leader numbers the records of a batch consecutively when it applies them. */
+    if (produce->is_restored && hosted->table && hosted->table->settings.is_enabled) {
+        return status_of(err_set(reterr, PYR_ERR_INVALID,
+                                 "cannot restore into '%s', which is already served as a table",
+                                 hosted->partition->name));
+    }
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
     bool is_table = produce->op.kind == OP_TABLE_WRITE;
     enum pyr_err err = is_table ? PYR_OK : validator_check(hosted->broker, produce, reterr);
@@ -381,14 +389,17 @@ static enum status check_batch(const struct hosted_partition *hosted,
     struct batch_header header;
 
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
-    enum pyr_err err = batch_validate_header(produce->batch, validation, reterr);
+    enum pyr_err err =
+        produce->is_restored
+            ? batch_validate_restored(produce->batch, produce->expected_end, validation, reterr)
+            : batch_validate_header(produce->batch, validation, reterr);
     if (err == PYR_OK && produce->batch.count > limits->batch_bytes_max) {
         err = err_set(reterr, PYR_ERR_TOO_LARGE,
                       "the batch has %zu bytes, but the topic's max.message.bytes is %" PRIu32
                       "; send smaller batches or raise the limit",
                       produce->batch.count, limits->batch_bytes_max);
     }
-    if (!limits->sets_append_time &&
+    if (!limits->sets_append_time && !produce->is_restored &&
         (limits->before_ms_max < INT64_MAX || limits->after_ms_max < INT64_MAX)) {
         int64_t now_ms = io_now_wall_ms(hosted->broker->io);
         validation->has_time_limits = true;

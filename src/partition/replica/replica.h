@@ -310,6 +310,7 @@ struct replica_request {
     /* If is_strict is true, a batch from a producer that the log does not know is refused if it
      * could be a duplicate or out of order. For resume_position, see struct producer_batch. */
     bool is_strict;
+    bool is_restored; /* The batch has passed batch_validate_restored(), and may have gaps. */
     int64_t resume_position;
 };
 

@@ -174,6 +174,7 @@ static enum pyr_err append_refusal(struct replica *replica,
  * cache. Check that a client may append it. */
 static enum pyr_err batch_read(const struct replica *replica,
                                size_t bytes,
+                               bool is_restored,
                                struct producer_batch *ret_batch,
                                struct pyr_error *reterr)
 {
@@ -189,7 +190,7 @@ static enum pyr_err batch_read(const struct replica *replica,
                       "the batch header declares %" PRIu32 " bytes, but the batch has %zu",
                       header.bytes, bytes);
     }
-    if (err == PYR_OK) {
+    if (err == PYR_OK && !is_restored) {
         err = batch_check_produced(&header, reterr);
     }
     if (err != PYR_OK) {
@@ -250,7 +251,7 @@ enum pyr_err replica_append_if(struct replica *replica,
         err = check_can_validate(replica, reterr);
     }
     if (err == PYR_OK) {
-        err = batch_read(replica, bytes, &batch, reterr);
+        err = batch_read(replica, bytes, request->is_restored, &batch, reterr);
     }
     if (err == PYR_OK) {
         batch.is_strict = request->is_strict;

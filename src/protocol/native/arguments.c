@@ -22,19 +22,23 @@ static void address(struct op *op, enum op_kind kind, const struct log_id *log, 
 
 /* -- Partitions -- */
 
+/* The value of `acks` in PRODUCE that marks a batch from a backup. Older nodes refuse it. */
+enum { WIRE_ACKS_RESTORE = 3 };
+
 static enum pyr_err produce_in(struct produce_op *produce,
                                const struct wire_message *message,
                                struct pyr_error *reterr)
 {
     const struct wire_produce *args = &message->as.produce;
 
-    if (args->acks > ACKS_ALL) {
-        return err_set(reterr, PYR_ERR_INVALID, "invalid acks %u: expected 0, 1 or 2 (all)",
-                       args->acks);
+    if (args->acks > WIRE_ACKS_RESTORE) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid acks %u: expected 0, 1, 2 (all) or 3 (restore)", args->acks);
     }
     address(&produce->op, OP_PRODUCE, &args->log, args->timeout_ms);
     produce->batch = message->payload;
-    produce->acks = (enum acks)args->acks;
+    produce->is_restored = args->acks == WIRE_ACKS_RESTORE;
+    produce->acks = produce->is_restored ? ACKS_ALL : (enum acks)args->acks;
     produce->token = args->token;
     produce->expected_end = args->expected_end;
     produce->is_strict = args->is_strict;
