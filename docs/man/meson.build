@@ -9,6 +9,7 @@ calls_of_pages = {
     'pyr_log_append_batch',
     'pyr_log_append_if',
     'pyr_log_append_start',
+    'pyr_log_backup',
     'pyr_log_close',
     'pyr_log_delete_before',
     'pyr_log_find_time',

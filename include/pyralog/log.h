@@ -354,6 +354,24 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_delete_before(struct pyr_log *log,
                                                           int64_t offset,
                                                           struct pyr_error *reterr);
 
+/**
+ * Copy @log, with its offsets, into the store in the directory @path, while other threads keep
+ * using it. For a table, pass pyr_kv_log(). Blocks. Thread-safe.
+ *
+ * The store is created if needed, and can hold the copies of many logs. Only the records that the
+ * copy lacks are copied, so calling this again updates a backup or resumes an interrupted one. On
+ * success, the copy durably has every record that was appended before the call, and the same log
+ * start offset. To restore, open that store in place of the original.
+ *
+ * Errors: those of pyr_store_open and pyr_log_append, and:
+ *   PYR_ERR_FOREIGN       @path has a copy of a different log with the same name.
+ *   PYR_ERR_OUT_OF_RANGE  Compaction has removed tombstones that the copy lacks; use a new
+ *                         directory. Or records were deleted during the call; retry.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_backup(struct pyr_log *log,
+                                                   const char *path,
+                                                   struct pyr_error *reterr);
+
 /** Find the first record with a timestamp at or after @timestamp_ms. If there is none,
  * @ret_position is the end of the log. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_find_time(struct pyr_log *log,

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 embed_sources = files(
   'append.c',
+  'backup.c',
   'delete.c',
   'find_time.c',
   'kv_open.c',

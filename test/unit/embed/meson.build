@@ -3,6 +3,7 @@
 embed_tests = executable('test_embed',
   'embed_case.c',
   'test_append.c',
+  'test_backup.c',
   'test_delete.c',
   'test_kv_threads.c',
   'test_metrics.c',

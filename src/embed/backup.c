@@ -1,0 +1,188 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Backs up an open log into another store, which can be opened in place of the original.
+ *
+ * The copy gets whole batches, and empty batches for the offsets that the source no longer has. Its
+ * own WAL makes it crash-safe, and its end is the offset at which the next backup continues. The
+ * log SOURCES_LOG of the backup store has the name and ID of each log that was copied, so that a
+ * different log of the same name is never appended to an old copy.
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "embed/log.h"
+#include "partition/log/partition.h"
+#include "record/validate.h"
+
+#define SOURCES_LOG "__backup_sources"
+
+/* Check that @store has no copy of another log with the name of @log, and record the ID of @log. */
+static enum pyr_err claim_name(struct pyr_store *store,
+                               const struct pyr_log *log,
+                               bool is_empty,
+                               struct pyr_error *reterr)
+{
+    const struct partition *source = log->partition;
+    const struct pyr_record own = {.key = source->name,
+                                   .key_bytes = strlen(source->name),
+                                   .value = source->id.value,
+                                   .value_bytes = LOG_ID_BYTES};
+    struct pyr_log *sources = NULL;
+    struct pyr_reader *reader = NULL;
+    struct pyr_record record;
+    bool is_own = false;
+
+    enum pyr_err err = pyr_store_log(store, SOURCES_LOG, 0, NULL, &sources, reterr);
+    err = err == PYR_OK ? pyr_reader_open(sources, PYR_READ_FIRST, &reader, reterr) : err;
+    while (err == PYR_OK) {
+        err = pyr_reader_next(reader, 0, &record, reterr);
+        if (err == PYR_OK && record.key_bytes == own.key_bytes &&
+            memcmp(record.key, own.key, own.key_bytes) == 0) {
+            is_own = record.value_bytes == LOG_ID_BYTES &&
+                     memcmp(record.value, own.value, LOG_ID_BYTES) == 0;
+        }
+    }
+    pyr_reader_close(reader);
+    if (err == PYR_ERR_TIMEOUT) { /* The end of the log. */
+        err = is_own ? PYR_OK
+              : is_empty
+                  ? pyr_log_append(sources, &own, NULL, reterr)
+                  : err_set(reterr, PYR_ERR_FOREIGN,
+                            "the backup has a different log of that name; use a new directory");
+    }
+    pyr_log_close(sources);
+    return err;
+}
+
+/* Append @batch to @copy unchanged, without waiting for the disk. */
+static enum pyr_err append_batch(struct pyr_log *copy, struct bytes batch, struct pyr_error *reterr)
+{
+    struct partition *partition = copy->partition;
+    struct bytes_mut space;
+    int64_t offset = 0;
+    enum pyr_err err = PYR_ERR_BUSY;
+
+    store_lock(copy->store);
+    while (err == PYR_ERR_BUSY) {
+        err = partition_reserve(partition, batch.count, &space, reterr);
+        if (err == PYR_OK) {
+            memcpy(space.data, batch.data, batch.count);
+            err = partition_append(partition, batch.count, 0, &offset, reterr);
+        }
+        if (err != PYR_OK && cache_is_reserved(&partition->cached)) {
+            partition_unreserve(partition);
+        }
+        if (err == PYR_ERR_BUSY && shard_space(partition->shard, reterr) != PYR_OK) {
+            err = PYR_ERR_DISK_FULL;
+        } else if (err == PYR_ERR_BUSY) {
+            store_wait_for_space(copy->store, partition->shard);
+        }
+    }
+    store_ensure_driver(copy->store);
+    store_unlock(copy->store);
+    return err;
+}
+
+/* Append empty batches to @copy, which ends at *@end, until it ends at @offset. */
+static enum pyr_err skip_to(struct pyr_log *copy,
+                            int64_t *end,
+                            int64_t offset,
+                            struct pyr_error *reterr)
+{
+    uint8_t gap[BATCH_HEADER_BYTES];
+    enum pyr_err err = PYR_OK;
+    while (err == PYR_OK && *end < offset) {
+        *end = batch_build_gap((struct bytes_mut){gap, sizeof gap}, *end, offset);
+        err = append_batch(copy, (struct bytes){gap, sizeof gap}, reterr);
+    }
+    return err;
+}
+
+/* Append the next batches of @reader to @copy, which ends at *@end. The source is synced first: if
+ * a crash took these batches back, it would use their offsets for other records. */
+static enum pyr_err copy_batches(struct pyr_log *log,
+                                 struct pyr_reader *reader,
+                                 struct pyr_log *copy,
+                                 int64_t *end,
+                                 struct pyr_error *reterr)
+{
+    const void *data = NULL;
+    size_t bytes = 0;
+    struct pyr_log_stat source;
+    enum pyr_err err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
+    int64_t next = pyr_reader_position(reader).offset;
+    err = err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* Compaction has removed the last batches. */
+    pyr_log_stat(log, &source);
+    err = err == PYR_OK && source.offset_durable < next ? pyr_log_sync(log, reterr) : err;
+
+    for (struct bytes rest = {data, bytes}; err == PYR_OK && rest.count > 0;) {
+        struct batch_header header = {0};
+        err = batch_header_read(rest, &header, reterr);
+        if (err == PYR_OK && header.base_offset < *end) {
+            return err_set(reterr, PYR_ERR_FOREIGN,
+                           "the copy ends at offset %" PRId64
+                           ", inside a batch of the log; use a new directory",
+                           *end);
+        }
+        err = err == PYR_OK ? skip_to(copy, end, header.base_offset, reterr) : err;
+        err = err == PYR_OK ? append_batch(copy, (struct bytes){rest.data, header.bytes}, reterr)
+                            : err;
+        *end += (int64_t)header.last_offset_delta + 1;
+        rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
+    }
+    return err == PYR_OK ? skip_to(copy, end, next, reterr) : err;
+}
+
+static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct pyr_error *reterr)
+{
+    struct pyr_log_stat source;
+    struct pyr_log_stat found;
+    struct pyr_reader *reader = NULL;
+
+    pyr_log_stat(copy, &found);
+    int64_t end = found.offset_end;
+    enum pyr_err err = claim_name(copy->store, log, end == 0, reterr);
+    err = err == PYR_OK ? pyr_log_sync(log, reterr) : err;
+    pyr_log_stat(log, &source);
+    int64_t first = source.offset_first;
+    err = err == PYR_OK ? pyr_reader_open(log, end > first ? end : first, &reader, reterr) : err;
+    if (err == PYR_OK && end > 0 && end >= first) {
+        log_reader_require_tombstones(reader);
+    }
+    while (err == PYR_OK && pyr_reader_position(reader).offset < source.offset_committed) {
+        /* Compaction may remove a record because of one that is appended during the backup. */
+        if (log->options.is_compacted) {
+            pyr_log_stat(log, &source);
+        }
+        err = copy_batches(log, reader, copy, &end, reterr);
+    }
+    pyr_reader_close(reader);
+    err = err == PYR_OK ? skip_to(copy, &end, first, reterr) : err;
+    err = err == PYR_OK ? pyr_log_sync(copy, reterr) : err;
+    return err == PYR_OK && first > found.offset_first ? pyr_log_delete_before(copy, first, reterr)
+                                                       : err;
+}
+
+enum pyr_err pyr_log_backup(struct pyr_log *log, const char *path, struct pyr_error *reterr)
+{
+    struct pyr_store *store = NULL;
+    struct pyr_log *copy = NULL;
+    struct pyr_log_options options;
+    char topic[LOG_NAME_BYTES_MAX];
+    const char *name = log->partition->name;
+
+    pyr_log_options_init(&options);
+    options.sync = PYR_SYNC_BATCH;
+    options.segment_max_size = log->options.segment_max_size;
+    (void)snprintf(topic, sizeof topic, "%.*s", (int)(strrchr(name, '-') - name), name);
+    enum pyr_err err = store_check_fork(log->store, reterr);
+    err = err == PYR_OK ? pyr_store_open(path, NULL, &store, reterr) : err;
+    err = err == PYR_OK ? pyr_store_log(store, topic, log->number, &options, &copy, reterr) : err;
+    err = err == PYR_OK ? copy_log(log, copy, reterr) : err;
+    pyr_log_close(copy);
+    pyr_store_close(store);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "back up log '%s'", name);
+    }
+    return err;
+}
