@@ -54,6 +54,9 @@ static const struct args_command *const commands[] = {
     &cluster_elect_command,
     &cluster_rebalance_command,
     &cluster_remove_command,
+    &backup_create_command,
+    &backup_verify_command,
+    &backup_restore_command,
     &config_check_command,
     &config_print_command,
     &config_schema_command,
@@ -73,6 +76,7 @@ static const struct {
     {"group", "manage consumer groups and their offsets"},
     {"kv", "read and write tables by key"},
     {"cluster", "inspect and administer a cluster"},
+    {"backup", "back up topics to a directory, and restore them"},
     {"config", "validate and print a node's configuration"},
     {"log", "inspect and repair a data directory offline"},
 };

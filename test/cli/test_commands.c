@@ -7,6 +7,9 @@
  * With cluster/test_doctor.py, covers admin/doctor.c, cli/cluster/doctor.c and
  * cli/cluster/bundle.c.
  *
+ * cluster/test_backup.py covers cli/backup/backup.c, cli/backup/create.c, cli/backup/directory.c
+ * and cli/backup/restore.c.
+ *
  * Covers cli/common/connect.c, admin/snapshot.c, cli/cluster/status.c, cli/data/topic.c,
  * cli/data/topic_trim.c, cli/data/topic_list.c, cli/common/topic_print.c, cli/data/produce.c,
  * cli/data/produce_input.c, cli/data/produce_receipt.c, cli/common/interrupt.c, cli/data/consume.c,

@@ -132,6 +132,10 @@ class Docs(unittest.TestCase):
         """docs: the guide to served tables matches the actual output"""
         self.follow("docs/guides/served-tables.md")
 
+    def test_backup(self):
+        """docs: the commands of the backup guide print what it shows"""
+        self.follow("docs/guides/backup.md")
+
     def test_sql(self):
         """docs: the SQL guide matches the actual output"""
         if not harness.has_sqlite():

@@ -26,8 +26,7 @@ enum {
 
 /* -- Start position -- */
 
-/* Parse @text as an RFC 3339 timestamp or a UTC date. Return false if it is neither. */
-static bool parse_time(const char *text, int64_t *ret_time_ms)
+bool consume_parse_time(const char *text, int64_t *ret_time_ms)
 {
     static const char *const formats[] = {"%Y-%m-%dT%H:%M:%SZ", "%Y-%m-%dT%H:%M:%S%z", "%Y-%m-%d"};
     for (size_t index = 0; index < sizeof formats / sizeof *formats; index++) {
@@ -64,7 +63,7 @@ enum pyr_err consume_resolve_offset(struct cli_session *reach,
     }
     if (parse_duration_ns(position, offsets, &ago_ns, NULL) == PYR_OK) {
         time_ms = io_now_wall_ms(reach->io) - ago_ns / NS_PER_MS;
-    } else if (!parse_time(position, &time_ms)) {
+    } else if (!consume_parse_time(position, &time_ms)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "%s: invalid position '%s'; use start, end, an offset, an age such as 10m, "
                        "or a time such as 2026-12-22T17:00:00Z",

@@ -61,6 +61,9 @@ MUST_CHECK enum pyr_err consume_resolve_offset(struct cli_session *reach,
                                                int64_t *ret_offset,
                                                struct pyr_error *reterr);
 
+/** Parse @text as an RFC 3339 timestamp or a UTC date. Return false if it is neither. */
+bool consume_parse_time(const char *text, int64_t *ret_time_ms);
+
 /** Start reading @partition at the committed offset in @share, the group's assignment. If @share is
  * NULL or has no committed offset, start where the command-line options say. Fails like
  * client_find_offset. The caller must close @source->reader. */

@@ -1,0 +1,495 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog backup create`: reads each partition like a consumer that remembers its position.
+ *
+ * The manifest keeps the offset, leader epoch and compaction mark of the last fetch. The leader
+ * thus tells the next run, as it tells any consumer, if the log no longer continues what was read.
+ *
+ * A topic's entry has the field "is_partial" while it is being copied. When the run completes, such
+ * an entry is replaced by that of the previous run, so a complete manifest has only whole topics.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/format.h"
+#include "base/time_units.h"
+#include "cli/backup/backup.h"
+#include "cli/common/topic_print.h"
+#include "client/admin/groups.h"
+#include "io/io.h"
+
+enum {
+    READ_BYTES_MAX = 4 << 20,
+    SAVE_INTERVAL_FACTOR = 10, /* Spend at most a tenth of the time on saving the manifest. */
+};
+
+struct creation {
+    struct backup *backup;
+    cJSON *group_offsets; /* Maps each topic to the rows for its field "groups". */
+    uint64_t save_due_ns;
+    struct bytes_mut pending; /* Fetched batches that are not in a file yet. */
+};
+
+/* The progress of copying one partition. */
+struct copy {
+    const char *topic;
+    const struct wire_partition *row;
+    struct client_partition *partition;
+    cJSON *entry;
+    bool is_compacted;
+    struct wire_fetch fetch; /* The next fetch. */
+    int64_t batch_end;       /* No new batch may start below this offset. */
+    int64_t target;          /* Copy up to this offset; -1 before the first response. */
+};
+
+static cJSON *hex_of(struct wire_uuid id)
+{
+    char text[(2 * sizeof id.value) + 1];
+    format_hex(id.value, sizeof id.value, text);
+    return cJSON_CreateString(text);
+}
+
+static bool has_id(const cJSON *object, const char *name, struct wire_uuid id)
+{
+    cJSON *text = hex_of(id);
+    bool is_same = cJSON_Compare(manifest_get(object, name), text, true);
+    cJSON_Delete(text);
+    return is_same;
+}
+
+/* -- Partitions -- */
+
+/* Write the pending batches to a file, and record the position after them. */
+static enum pyr_err copy_flush(struct creation *creation,
+                               struct copy *copy,
+                               struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    struct bytes batches = {creation->pending.data, creation->pending.count};
+    enum pyr_err err =
+        batches.count > 0 ? backup_file_write(backup, copy->entry, batches, reterr) : PYR_OK;
+    if (err != PYR_OK) {
+        return err;
+    }
+    creation->pending.count = 0;
+    manifest_set_number(copy->entry, "end", copy->fetch.offset);
+    manifest_set_number(copy->entry, "epoch", copy->fetch.epoch);
+    manifest_set_number(copy->entry, "cleaned_to", copy->fetch.cleaned_to);
+    uint64_t start_ns = io_now_mono_ns(backup->reach.io);
+    if (batches.count > 0 && start_ns >= creation->save_due_ns) {
+        err = manifest_save(backup, false, reterr);
+        creation->save_due_ns =
+            start_ns + (SAVE_INTERVAL_FACTOR * (io_now_mono_ns(backup->reach.io) - start_ns));
+    }
+    return err;
+}
+
+/* Handle a fetch that was out of range. PYR_ERR_CONDITION: the log does not continue the copy. */
+static enum pyr_err copy_out_of_range(struct backup *backup,
+                                      struct copy *copy,
+                                      const struct wire_fetch_response *response,
+                                      struct pyr_error *reterr)
+{
+    int64_t offset = copy->fetch.offset;
+    if (offset >= response->offset_start) {
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       response->has_diverged || offset > response->offset_end
+                           ? "the log was truncated, and lost records that the backup has below "
+                             "offset %" PRId64
+                           : "compaction removed tombstones after offset %" PRId64
+                             " before they were backed up",
+                       offset);
+    }
+    if (offset == 0) {
+        manifest_set_number(copy->entry, "first", response->offset_start);
+    } else {
+        struct pyr_error warning;
+        (void)err_set(&warning, PYR_ERR_OUT_OF_RANGE,
+                      "%s-%" PRIu32 ": offsets %" PRId64 " to %" PRId64
+                      " were deleted before they were backed up",
+                      copy->topic, copy->row->number, offset, response->offset_start - 1);
+        backup_warn(backup, &warning, false);
+    }
+    copy->fetch.offset = response->offset_start;
+    copy->fetch.epoch = 0;
+    copy->fetch.cleaned_to = INT64_MAX;
+    return PYR_OK;
+}
+
+/* Add the batches of a successful fetch to the pending ones. */
+static enum pyr_err copy_accept(struct creation *creation,
+                                struct copy *copy,
+                                const struct wire_message *message,
+                                struct pyr_error *reterr)
+{
+    const struct wire_fetch_response *response = &message->as.fetch_response;
+    struct bytes_mut *pending = &creation->pending;
+    struct batch_header last = {0};
+    enum pyr_err err =
+        backup_check_batches(creation->backup, message->payload, &copy->batch_end, &last, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (message->payload.count > 0) {
+        uint8_t *grown = realloc(pending->data, pending->count + message->payload.count);
+        ASSERT(grown);
+        memcpy(grown + pending->count, message->payload.data, message->payload.count);
+        *pending = (struct bytes_mut){grown, pending->count + message->payload.count};
+    }
+    int64_t next =
+        response->offset_next > copy->batch_end ? response->offset_next : copy->batch_end;
+    if (next > copy->fetch.offset) {
+        copy->fetch.offset = next;
+        copy->fetch.epoch = next == copy->batch_end ? last.epoch : 0;
+        copy->fetch.cleaned_to = response->cleaned_to;
+    }
+    /* Compaction may have removed a record because of one that was appended during this run. A
+     * compacted log is therefore read until a single response reaches its high watermark. */
+    if (copy->target < 0 || copy->is_compacted) {
+        copy->target = response->offset_committed;
+    }
+    manifest_set_number(copy->entry, "start",
+                        response->offset_start < copy->fetch.offset ? response->offset_start
+                                                                    : copy->fetch.offset);
+    return PYR_OK;
+}
+
+static enum pyr_err copy_step(struct creation *creation,
+                              struct copy *copy,
+                              struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    struct client_call call;
+    enum pyr_err err = backup_fetch(backup, copy->partition, copy->fetch, &call, reterr);
+    struct log_id log = client_partition_log(backup->reach.client, copy->partition);
+    if (!log_id_equal(&log, &copy->row->log)) {
+        err = err_set(reterr, PYR_ERR_NOT_FOUND, "the topic was deleted during the backup");
+    } else if (err == PYR_ERR_OUT_OF_RANGE && call.response.kind == WIRE_FETCH_RESPONSE) {
+        err = copy_out_of_range(backup, copy, &call.response.as.fetch_response, reterr);
+    } else if (err == PYR_OK) {
+        err = copy_accept(creation, copy, &call.response, reterr);
+    }
+    client_call_release(backup->reach.client, &call);
+    return err;
+}
+
+static enum pyr_err copy_partition(struct creation *creation,
+                                   struct copy *copy,
+                                   struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    size_t file_bytes = (size_t)backup->options.file_bytes;
+    uint64_t deadline_ns = client_deadline_ns(backup->reach.client, 0);
+    enum pyr_err err = PYR_OK;
+
+    copy->target = -1;
+    copy->batch_end = manifest_number(copy->entry, "end");
+    copy->fetch = (struct wire_fetch){
+        .offset = copy->batch_end,
+        .epoch = (int32_t)manifest_number(copy->entry, "epoch"),
+        .cleaned_to = copy->batch_end > 0 ? manifest_number(copy->entry, "cleaned_to") : INT64_MAX,
+        .bytes_max = file_bytes < READ_BYTES_MAX ? (uint32_t)file_bytes : READ_BYTES_MAX};
+    creation->pending.count = 0;
+    while (err == PYR_OK && (copy->target < 0 || copy->fetch.offset < copy->target)) {
+        int64_t before = copy->fetch.offset;
+        if (io_now_mono_ns(backup->reach.io) > deadline_ns) {
+            return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64, before);
+        }
+        err = copy_step(creation, copy, reterr);
+        if (err == PYR_OK && creation->pending.count >= file_bytes) {
+            err = copy_flush(creation, copy, reterr);
+        }
+        deadline_ns =
+            copy->fetch.offset > before ? client_deadline_ns(backup->reach.client, 0) : deadline_ns;
+        backup_progress(backup, "copying", copy->topic, 0);
+    }
+    backup_progress(backup, "copying", copy->topic, 1);
+    return err == PYR_OK ? copy_flush(creation, copy, reterr) : err;
+}
+
+/* -- Topics -- */
+
+static cJSON *topic_add(struct backup *backup, const char *name, const struct wire_topic *row)
+{
+    cJSON *topic =
+        manifest_set(manifest_get(backup->manifest, "topics"), name, cJSON_CreateObject());
+    manifest_set(topic, "id", hex_of(row->topic));
+    manifest_set(topic, "partitions", cJSON_CreateArray());
+    return topic;
+}
+
+static cJSON *partition_add(cJSON *topic, uint32_t number)
+{
+    cJSON *entry = manifest_set(manifest_get(topic, "partitions"), NULL, cJSON_CreateObject());
+    manifest_set_number(entry, "partition", number);
+    manifest_set_number(entry, "first", 0);
+    manifest_set(entry, "files", cJSON_CreateArray());
+    return entry;
+}
+
+/* Bring the entry @topic up to date. PYR_ERR_CONDITION: the topic does not continue the entry. */
+static enum pyr_err copy_topic(struct creation *creation,
+                               cJSON *topic,
+                               const struct wire_topic *row,
+                               struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    struct client *client = backup->reach.client;
+    struct client_topic *open = NULL;
+    const char *name = topic->string;
+
+    backup->records = backup->bytes = 0;
+    manifest_set(topic, "is_partial", cJSON_CreateTrue());
+    if (!has_id(topic, "id", row->topic)) {
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       "topic '%s' was deleted and created again since it was backed up", name);
+    }
+    enum pyr_err err = connect_open_topic(&backup->reach, name, &open, reterr);
+    if (err == PYR_OK && client_topic_partitions(client, open) < row->partition_count) {
+        err = err_set(reterr, PYR_ERR_BUSY, "topic '%s' is being changed; run the command again",
+                      name);
+    }
+    cJSON *entry = manifest_first(topic, "partitions");
+    for (uint32_t number = 0; err == PYR_OK && number < row->partition_count; number++) {
+        struct copy copy = {.topic = name,
+                            .row = &row->partitions[number],
+                            .partition = client_topic_partition(client, open, number),
+                            .entry = entry ? entry : partition_add(topic, number),
+                            .is_compacted = row->settings.cleanup_policy != PYR_CLEANUP_DELETE};
+        err = copy_partition(creation, &copy, reterr);
+        if (err != PYR_OK) {
+            err_wrap(reterr, "%s-%" PRIu32, name, number);
+        }
+        entry = copy.entry->next;
+    }
+    client_topic_close(client, open);
+    if (err == PYR_OK) {
+        cJSON *groups = cJSON_DetachItemFromObjectCaseSensitive(creation->group_offsets, name);
+        manifest_set(topic, "groups", groups ? groups : cJSON_CreateArray());
+        manifest_set(topic, "settings", manifest_of_settings(&row->settings));
+        manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->reach.io));
+        cJSON_DeleteItemFromObjectCaseSensitive(topic, "is_partial");
+        backup_report(backup, "copied", topic);
+    }
+    return err;
+}
+
+static enum pyr_err update_topic(struct creation *creation,
+                                 const char *name,
+                                 const struct wire_topic *row,
+                                 struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    struct pyr_error notice;
+    cJSON *topic = manifest_get(manifest_get(backup->manifest, "topics"), name);
+    enum pyr_err err =
+        copy_topic(creation, topic ? topic : topic_add(backup, name, row), row, reterr);
+    if (err != PYR_ERR_CONDITION) {
+        return err;
+    }
+    bool may_replace = backup->options.may_replace;
+    (void)err_set(
+        &notice, err, "%s; %s", reterr->message,
+        may_replace
+            ? "replacing its copy"
+            : "keeping its old copy; use a new directory, or --replace to discard that copy");
+    backup_warn(backup, &notice, !may_replace);
+    return may_replace ? copy_topic(creation, topic_add(backup, name, row), row, reterr) : PYR_OK;
+}
+
+/* -- The run -- */
+
+static void add_group_offsets(cJSON *by_topic, const char *name, const struct pyr_group *group)
+{
+    for (size_t index = 0; index < group->partition_count; index++) {
+        const struct pyr_group_partition *row = &group->partitions[index];
+        cJSON *rows = manifest_get(by_topic, row->topic);
+        if (row->offset >= 0) {
+            rows = rows ? rows : manifest_set(by_topic, row->topic, cJSON_CreateArray());
+            cJSON *entry = manifest_set(rows, NULL, cJSON_CreateObject());
+            manifest_set(entry, "group", cJSON_CreateString(name));
+            manifest_set_number(entry, "partition", row->partition);
+            manifest_set_number(entry, "offset", row->offset);
+        }
+    }
+}
+
+/* Group offsets are read before the records, so that they do not point past the backup's end. */
+static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_error *reterr)
+{
+    struct client *client = creation->backup->reach.client;
+    struct pyr_groups *groups = NULL;
+    enum pyr_err err = client_groups_read(client, &groups, reterr);
+    for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
+        struct pyr_group *group = NULL;
+        err = client_group_read(client, groups->groups[index].name, &group, reterr);
+        if (err == PYR_OK) {
+            add_group_offsets(creation->group_offsets, groups->groups[index].name, group);
+        }
+        pyr_group_free(group);
+        err = err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
+    }
+    pyr_groups_free(groups);
+    return err;
+}
+
+/* Start the manifest of a new backup, in a directory that has no other files. */
+static enum pyr_err manifest_begin(struct backup *backup,
+                                   struct wire_uuid cluster,
+                                   struct pyr_error *reterr)
+{
+    struct io_entries entries = {0};
+    int error = io_list(backup->reach.io, backup->dir, &entries);
+    for (size_t index = 0; index < entries.count; index++) {
+        const char *name = entries.rows[index].name;
+        bool is_harmless = strcmp(name, "lock") == 0 || strcmp(name, "manifest.tmp") == 0 ||
+                           strcmp(name, "lost+found") == 0;
+        error = is_harmless ? error : ENOTEMPTY;
+    }
+    io_entries_free(backup->reach.io, &entries);
+    if (error != 0) {
+        return err_set_errno(reterr, error,
+                             "'%s' has no " BACKUP_MANIFEST ", and cannot hold a new backup",
+                             backup->dir);
+    }
+    backup->manifest = cJSON_CreateObject();
+    manifest_set_number(backup->manifest, "format", BACKUP_FORMAT);
+    manifest_set(backup->manifest, "cluster", hex_of(cluster));
+    manifest_set_number(backup->manifest, "next_file", 0);
+    manifest_set(backup->manifest, "users", cJSON_CreateArray());
+    manifest_set(backup->manifest, "acls", cJSON_CreateArray());
+    manifest_set(backup->manifest, "topics", cJSON_CreateObject());
+    enum pyr_err err = manifest_save(backup, false, reterr);
+    error = err == PYR_OK ? io_sync_dir(backup->reach.io, backup_path(backup, "..").text) : 0;
+    return error && error != EACCES
+               ? err_set_errno(reterr, error, "cannot sync the parent of '%s'", backup->dir)
+               : err;
+}
+
+/* Load the manifest to continue from, and into *@ret_previous that of the last complete run. */
+static enum pyr_err manifest_open(struct backup *backup,
+                                  struct wire_uuid cluster,
+                                  cJSON **ret_previous,
+                                  struct pyr_error *reterr)
+{
+    enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, ret_previous, reterr);
+    if (err == PYR_OK || err == PYR_ERR_NOT_FOUND) {
+        err = manifest_load(backup, BACKUP_PARTIAL, &backup->manifest, reterr);
+    }
+    if (err == PYR_ERR_NOT_FOUND && *ret_previous) {
+        err = manifest_load(backup, BACKUP_MANIFEST, &backup->manifest, reterr);
+    } else if (err == PYR_ERR_NOT_FOUND) {
+        err = manifest_begin(backup, cluster, reterr);
+    }
+    if (err == PYR_OK && !has_id(backup->manifest, "cluster", cluster)) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "'%s' holds a backup of another cluster; use a new directory", backup->dir);
+    }
+    int error =
+        err == PYR_OK ? io_create_dir(backup->reach.io, backup_path(backup, "data").text) : 0;
+    return error && error != EEXIST
+               ? err_set_errno(reterr, error, "cannot create '%s/data'", backup->dir)
+               : err;
+}
+
+/* Complete the run. @live has a field for each topic of the cluster. */
+static enum pyr_err manifest_complete(struct backup *backup,
+                                      cJSON *previous,
+                                      const cJSON *live,
+                                      struct pyr_error *reterr)
+{
+    cJSON *topics = manifest_get(backup->manifest, "topics");
+    for (cJSON *topic = topics->child, *next = NULL; topic; topic = next) {
+        next = topic->next;
+        if (manifest_get(topic, "is_partial")) {
+            cJSON *old = cJSON_DetachItemFromObjectCaseSensitive(manifest_get(previous, "topics"),
+                                                                 topic->string);
+            cJSON_Delete(cJSON_DetachItemViaPointer(topics, topic));
+            (void)cJSON_AddItemToArray(topics, old); /* It keeps its name, and may be NULL. */
+        }
+    }
+    for (cJSON *topic = topics->child; topic; topic = topic->next) {
+        manifest_set(topic, "is_deleted", cJSON_CreateBool(!manifest_get(live, topic->string)));
+    }
+    enum pyr_err err = manifest_save(backup, true, reterr);
+    return err == PYR_OK ? backup_remove_unused(backup, reterr) : err;
+}
+
+/* Add a field with its index in @cluster to @live for each topic that a backup can hold. */
+static enum pyr_err list_topics(struct backup *backup,
+                                const struct wire_metadata_response *cluster,
+                                cJSON *live,
+                                struct pyr_error *reterr)
+{
+    const struct args_list *names = &backup->options.topics;
+    for (uint32_t index = 0; index < cluster->topic_count; index++) {
+        const struct wire_topic *row = &cluster->topics[index];
+        char name[TOPIC_NAME_BYTES_MAX + 1];
+        (void)snprintf(name, sizeof name, "%.*s", (int)row->name.count,
+                       (const char *)row->name.data);
+        if (!topic_is_internal(row)) {
+            manifest_set_number(live, name, index);
+            backup->progress_total += backup_is_selected(backup, name) ? row->partition_count : 0;
+        }
+    }
+    for (size_t index = 0; index < names->count; index++) {
+        if (!manifest_get(live, names->texts[index])) {
+            return err_set(reterr, PYR_ERR_NOT_FOUND,
+                           "topic '%s' not found; see pyralog topic list", names->texts[index]);
+        }
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err copy_cluster(struct backup *backup,
+                                 const struct wire_metadata_response *cluster,
+                                 struct pyr_error *reterr)
+{
+    struct creation creation = {.backup = backup, .group_offsets = cJSON_CreateObject()};
+    cJSON *live = cJSON_CreateObject();
+    cJSON *previous = NULL;
+    ASSERT(live && creation.group_offsets);
+
+    enum pyr_err err = list_topics(backup, cluster, live, reterr);
+    err = err == PYR_OK ? manifest_open(backup, cluster->cluster, &previous, reterr) : err;
+    err = err == PYR_OK ? read_group_offsets(&creation, reterr) : err;
+    for (const cJSON *topic = live->child; topic && err == PYR_OK; topic = topic->next) {
+        if (backup_is_selected(backup, topic->string)) {
+            err = update_topic(&creation, topic->string, &cluster->topics[topic->valueint], reterr);
+        }
+    }
+    err = err == PYR_OK ? manifest_complete(backup, previous, live, reterr) : err;
+    free(creation.pending.data);
+    cJSON_Delete(creation.group_offsets);
+    cJSON_Delete(previous);
+    cJSON_Delete(live);
+    return err;
+}
+
+enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
+{
+    struct io *io = backup->reach.io;
+    struct io_file *lock = NULL;
+    struct client_call call;
+    int64_t holder = 0;
+
+    int error = io_create_dir(io, backup->dir);
+    error = error == 0 || error == EEXIST
+                ? io_lock(io, backup_path(backup, "lock").text, &holder, &lock)
+                : error;
+    if (error == EWOULDBLOCK) {
+        return err_set(reterr, PYR_ERR_LOCKED,
+                       "process %" PRId64 " is already writing a backup to '%s'", holder,
+                       backup->dir);
+    }
+    if (error != 0) {
+        return err_set_errno(reterr, error, "cannot write to '%s'", backup->dir);
+    }
+    enum pyr_err err = connect_get_metadata(&backup->reach, NULL, &call, reterr);
+    err = err == PYR_OK ? copy_cluster(backup, &call.response.as.metadata_response, reterr) : err;
+    client_call_release(backup->reach.client, &call);
+    io_close(io, lock);
+    return err;
+}

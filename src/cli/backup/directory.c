@@ -1,0 +1,448 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reads, writes and verifies the files of a backup directory.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/checksum.h"
+#include "cli/backup/backup.h"
+#include "io/full_io.h"
+
+/* The first line of a manifest holds the checksum of all other lines. */
+#define CHECKSUM_LINE "{\"checksum\": \"%016" PRIx64 "\",\n"
+#define DATA_NAME     "%012" PRId64 ".batches"
+
+/* cJSON does not print larger numbers exactly, so they are stored as strings. */
+#define EXACT_NUMBER_MAX INT64_C(999999999999999)
+
+enum { CHECKSUM_LINE_BYTES = 33, NAME_BYTES = 48, DECIMAL = 10 };
+
+/* The numeric fields of struct wire_settings. */
+#define SETTINGS(FIELD)                     \
+    FIELD(uint32_t, replication_factor)     \
+    FIELD(uint32_t, write_quorum)           \
+    FIELD(uint32_t, read_quorum)            \
+    FIELD(bool, unclean_election)           \
+    FIELD(uint8_t, sync)                    \
+    FIELD(uint32_t, sync_interval_ms)       \
+    FIELD(uint8_t, compression)             \
+    FIELD(uint64_t, segment_bytes)          \
+    FIELD(uint64_t, retention_ms)           \
+    FIELD(uint64_t, retention_bytes)        \
+    FIELD(uint8_t, cleanup_policy)          \
+    FIELD(uint64_t, min_compaction_lag_ms)  \
+    FIELD(uint64_t, max_compaction_lag_ms)  \
+    FIELD(uint64_t, tombstone_retention_ms) \
+    FIELD(uint32_t, dirty_percent)          \
+    FIELD(uint8_t, table)                   \
+    FIELD(uint8_t, table_partitioner)       \
+    FIELD(uint64_t, table_memory_bytes)
+
+/* -- Files -- */
+
+struct backup_path backup_path(const struct backup *backup, const char *name)
+{
+    struct backup_path path;
+    (void)snprintf(path.text, sizeof path.text, "%s/%s", backup->dir, name);
+    return path;
+}
+
+static struct backup_path data_path(const struct backup *backup, int64_t number)
+{
+    char name[NAME_BYTES];
+    (void)snprintf(name, sizeof name, "data/" DATA_NAME, number);
+    return backup_path(backup, name);
+}
+
+static enum pyr_err file_read(struct io *io,
+                              const char *path,
+                              struct bytes_mut *ret_data,
+                              struct pyr_error *reterr)
+{
+    struct io_file *file = NULL;
+    struct bytes_mut data = {0};
+    int64_t bytes = 0;
+    int error = io_open(io, path, IO_OPEN_READ, &file);
+    error = error ? error : io_bytes(io, file, &bytes);
+    if (error == 0) {
+        data = (struct bytes_mut){malloc((size_t)bytes + 1), (size_t)bytes};
+        error = data.data ? io_read_whole(io, file, data, 0, &data.count) : ENOMEM;
+    }
+    io_close(io, file);
+    if (error != 0) {
+        free(data.data);
+        return err_set_errno(reterr, error, "cannot read '%s'", path);
+    }
+    *ret_data = data;
+    return PYR_OK;
+}
+
+/* Replace the contents of the file at @path with @head and @rest, and sync the file. */
+static enum pyr_err file_write(struct io *io,
+                               const char *path,
+                               struct bytes head,
+                               struct bytes rest,
+                               struct pyr_error *reterr)
+{
+    struct io_file *file = NULL;
+    int error = io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
+    error = error ? error : io_truncate(io, file, 0);
+    error = error ? error : io_write_whole(io, file, head, 0, false);
+    if (error == 0 && rest.count > 0) {
+        error = io_write_whole(io, file, rest, (int64_t)head.count, false);
+    }
+    error = error ? error : io_sync(io, file);
+    io_close(io, file);
+    return error ? err_set_errno(reterr, error, "cannot write '%s'", path) : PYR_OK;
+}
+
+/* -- The manifest -- */
+
+cJSON *manifest_get(const cJSON *object, const char *name)
+{
+    return cJSON_GetObjectItemCaseSensitive(object, name);
+}
+
+cJSON *manifest_first(const cJSON *object, const char *name)
+{
+    const cJSON *item = manifest_get(object, name);
+    return item ? item->child : NULL;
+}
+
+int64_t manifest_number(const cJSON *object, const char *name)
+{
+    const cJSON *item = manifest_get(object, name);
+    bool is_exact = cJSON_IsNumber(item) && item->valuedouble >= -(double)EXACT_NUMBER_MAX &&
+                    item->valuedouble <= (double)EXACT_NUMBER_MAX;
+    return is_exact ? (int64_t)item->valuedouble
+                    : strtoll(manifest_text(object, name), NULL, DECIMAL);
+}
+
+const char *manifest_text(const cJSON *object, const char *name)
+{
+    const char *text = cJSON_GetStringValue(manifest_get(object, name));
+    return text ? text : "";
+}
+
+cJSON *manifest_set(cJSON *parent, const char *name, cJSON *item)
+{
+    bool is_set = !name ? cJSON_AddItemToArray(parent, item)
+                  : manifest_get(parent, name)
+                      ? cJSON_ReplaceItemInObjectCaseSensitive(parent, name, item)
+                      : cJSON_AddItemToObject(parent, name, item);
+    ASSERT(is_set);
+    return item;
+}
+
+void manifest_set_number(cJSON *object, const char *name, int64_t value)
+{
+    char text[NAME_BYTES];
+    (void)snprintf(text, sizeof text, "%" PRId64, value);
+    bool is_exact = value >= -EXACT_NUMBER_MAX && value <= EXACT_NUMBER_MAX;
+    manifest_set(object, name,
+                 is_exact ? cJSON_CreateNumber((double)value) : cJSON_CreateString(text));
+}
+
+cJSON *manifest_of_settings(const struct wire_settings *settings)
+{
+    char indexes[TABLE_INDEXES_BYTES_MAX + 1];
+    struct strbuf text = strbuf_of(indexes, sizeof indexes);
+    cJSON *object = cJSON_CreateObject();
+#define STORE(type, name) manifest_set_number(object, #name, (int64_t)settings->name);
+    SETTINGS(STORE)
+    strbuf_put_bytes(&text, settings->table_indexes);
+    manifest_set(object, "table_indexes", cJSON_CreateString(indexes));
+    return object;
+}
+
+struct wire_settings manifest_settings(const cJSON *topic)
+{
+    const cJSON *object = manifest_get(topic, "settings");
+    struct wire_settings settings = {.table_indexes =
+                                         bytes_of_text(manifest_text(object, "table_indexes"))};
+#define LOAD(type, name) settings.name = (type)manifest_number(object, #name);
+    SETTINGS(LOAD)
+    return settings;
+}
+
+enum pyr_err manifest_load(const struct backup *backup,
+                           const char *name,
+                           cJSON **ret_manifest,
+                           struct pyr_error *reterr)
+{
+    const struct backup_path path = backup_path(backup, name);
+    struct bytes_mut data = {0};
+    char line[CHECKSUM_LINE_BYTES + 1];
+    cJSON *manifest = NULL;
+    enum pyr_err err = file_read(backup->reach.io, path.text, &data, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (data.count > CHECKSUM_LINE_BYTES) {
+        struct bytes rest = {data.data + CHECKSUM_LINE_BYTES, data.count - CHECKSUM_LINE_BYTES};
+        (void)snprintf(line, sizeof line, CHECKSUM_LINE, checksum_hash64(0, rest));
+        bool is_intact = memcmp(line, data.data, CHECKSUM_LINE_BYTES) == 0;
+        manifest = is_intact ? cJSON_ParseWithLength((const char *)data.data, data.count) : NULL;
+    }
+    free(data.data);
+    int64_t format = manifest_number(manifest, "format");
+    if (!manifest ||
+        (format == BACKUP_FORMAT && !cJSON_IsObject(manifest_get(manifest, "topics")))) {
+        cJSON_Delete(manifest);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s' is damaged: its checksum or structure is wrong", path.text);
+    }
+    if (format != BACKUP_FORMAT) {
+        cJSON_Delete(manifest);
+        return err_set(reterr, PYR_ERR_VERSION,
+                       "'%s' has format %" PRId64
+                       ", but this version of pyralog reads only format %d",
+                       path.text, format, BACKUP_FORMAT);
+    }
+    cJSON_DeleteItemFromObjectCaseSensitive(manifest, "checksum");
+    *ret_manifest = manifest;
+    return PYR_OK;
+}
+
+enum pyr_err manifest_save(const struct backup *backup, bool is_complete, struct pyr_error *reterr)
+{
+    struct io *io = backup->reach.io;
+    const struct backup_path temporary = backup_path(backup, "manifest.tmp");
+    const struct backup_path partial = backup_path(backup, BACKUP_PARTIAL);
+    char line[CHECKSUM_LINE_BYTES + 1];
+    char *text = cJSON_Print(backup->manifest);
+    ASSERT(text);
+
+    struct bytes rest = bytes_of_text(text + strlen("{\n"));
+    (void)snprintf(line, sizeof line, CHECKSUM_LINE, checksum_hash64(0, rest));
+    enum pyr_err err = file_write(io, temporary.text, bytes_of_text(line), rest, reterr);
+    cJSON_free(text);
+    if (err != PYR_OK) {
+        return err;
+    }
+    /* A new backup gets its data directory only after its first manifest. */
+    int error = io_sync_dir(io, backup_path(backup, "data").text);
+    error = error == 0 || error == ENOENT ? io_rename(io, temporary.text, partial.text) : error;
+    if (error == 0 && is_complete) {
+        error = io_rename(io, partial.text, backup_path(backup, BACKUP_MANIFEST).text);
+    }
+    error = error ? error : io_sync_dir(io, backup->dir);
+    return error ? err_set_errno(reterr, error, "cannot save the manifest in '%s'", backup->dir)
+                 : PYR_OK;
+}
+
+/* -- Data files -- */
+
+enum pyr_err backup_check_batches(struct backup *backup,
+                                  struct bytes batches,
+                                  int64_t *offset,
+                                  struct batch_header *ret_last,
+                                  struct pyr_error *reterr)
+{
+    while (batches.count > 0) {
+        struct batch_header header;
+        if (batch_header_read(batches, &header, reterr) != PYR_OK ||
+            batch_verify(batches, &header, reterr) != PYR_OK) {
+            return err_recode(reterr, PYR_ERR_CORRUPT);
+        }
+        if (header.base_offset < *offset) {
+            return err_set(reterr, PYR_ERR_CORRUPT,
+                           "the batch at offset %" PRId64
+                           " overlaps the previous one, which ends at %" PRId64,
+                           header.base_offset, *offset);
+        }
+        *offset = batch_offset_end(&header);
+        *ret_last = header;
+        backup->records += (uint64_t)header.record_count;
+        backup->bytes += header.bytes;
+        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+    }
+    return PYR_OK;
+}
+
+enum pyr_err backup_file_write(struct backup *backup,
+                               cJSON *partition,
+                               struct bytes batches,
+                               struct pyr_error *reterr)
+{
+    int64_t number = manifest_number(backup->manifest, "next_file");
+    char checksum[NAME_BYTES];
+    enum pyr_err err = file_write(backup->reach.io, data_path(backup, number).text, batches,
+                                  (struct bytes){0}, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    cJSON *file = manifest_set(manifest_get(partition, "files"), NULL, cJSON_CreateObject());
+    (void)snprintf(checksum, sizeof checksum, "%016" PRIx64, checksum_hash64(0, batches));
+    manifest_set_number(file, "number", number);
+    manifest_set_number(file, "bytes", (int64_t)batches.count);
+    manifest_set(file, "checksum", cJSON_CreateString(checksum));
+    manifest_set_number(backup->manifest, "next_file", number + 1);
+    return PYR_OK;
+}
+
+enum pyr_err backup_file_read(const struct backup *backup,
+                              const cJSON *file,
+                              struct bytes_mut *ret_batches,
+                              struct pyr_error *reterr)
+{
+    const struct backup_path path = data_path(backup, manifest_number(file, "number"));
+    struct bytes_mut data = {0};
+    char checksum[NAME_BYTES];
+    enum pyr_err err = file_read(backup->reach.io, path.text, &data, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    (void)snprintf(checksum, sizeof checksum, "%016" PRIx64,
+                   checksum_hash64(0, (struct bytes){data.data, data.count}));
+    if ((int64_t)data.count != manifest_number(file, "bytes")) {
+        err = err_set(reterr, PYR_ERR_CORRUPT,
+                      "'%s' is damaged: it has %zu bytes instead of %" PRId64, path.text,
+                      data.count, manifest_number(file, "bytes"));
+    } else if (strcmp(checksum, manifest_text(file, "checksum")) != 0) {
+        err = err_set(reterr, PYR_ERR_CORRUPT, "'%s' is damaged: its checksum does not match",
+                      path.text);
+    }
+    if (err != PYR_OK) {
+        free(data.data);
+        return err;
+    }
+    *ret_batches = data;
+    return PYR_OK;
+}
+
+/* Set the element of @is_used, which has @count + 1 elements, for each data file of @topic. */
+static void mark_used(const cJSON *topic, bool *is_used, int64_t count)
+{
+    for (const cJSON *partition = manifest_first(topic, "partitions"); partition;
+         partition = partition->next) {
+        for (const cJSON *file = manifest_first(partition, "files"); file; file = file->next) {
+            int64_t number = manifest_number(file, "number");
+            is_used[number >= 0 && number < count ? number : count] = true;
+        }
+    }
+}
+
+enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr)
+{
+    struct io *io = backup->reach.io;
+    struct io_entries entries = {0};
+    int64_t count = manifest_number(backup->manifest, "next_file");
+    bool *is_used = calloc((size_t)count + 1, sizeof *is_used);
+    ASSERT(is_used);
+
+    for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic;
+         topic = topic->next) {
+        mark_used(topic, is_used, count);
+    }
+    int error = io_list(io, backup_path(backup, "data").text, &entries);
+    for (size_t index = 0; error == 0 && index < entries.count; index++) {
+        char name[NAME_BYTES];
+        int64_t number = strtoll(entries.rows[index].name, NULL, DECIMAL);
+        (void)snprintf(name, sizeof name, DATA_NAME, number);
+        if (number >= 0 && strcmp(name, entries.rows[index].name) == 0 &&
+            (number >= count || !is_used[number])) {
+            error = io_remove(io, data_path(backup, number).text);
+        }
+    }
+    io_entries_free(io, &entries);
+    free(is_used);
+    return error ? err_set_errno(reterr, error, "cannot remove unused files from '%s/data'",
+                                 backup->dir)
+                 : PYR_OK;
+}
+
+/* -- Verification -- */
+
+static uint64_t count_files(const cJSON *topic)
+{
+    uint64_t count = 0;
+    for (const cJSON *partition = manifest_first(topic, "partitions"); partition;
+         partition = partition->next) {
+        count += (uint64_t)cJSON_GetArraySize(manifest_get(partition, "files"));
+    }
+    return count;
+}
+
+/* Print each damaged file of @partition, and return their number. */
+static uint64_t verify_partition(struct backup *backup, const cJSON *topic, const cJSON *partition)
+{
+    uint64_t damaged_count = 0;
+    int64_t offset = 0;
+    for (const cJSON *file = manifest_first(partition, "files"); file; file = file->next) {
+        struct pyr_error error;
+        struct batch_header last;
+        struct bytes_mut data = {0};
+        enum pyr_err err = backup_file_read(backup, file, &data, &error);
+        if (err == PYR_OK && backup_check_batches(backup, (struct bytes){data.data, data.count},
+                                                  &offset, &last, &error) != PYR_OK) {
+            err = PYR_ERR_CORRUPT;
+            err_wrap(&error, "'%s' is damaged",
+                     data_path(backup, manifest_number(file, "number")).text);
+        }
+        free(data.data);
+        if (err != PYR_OK) {
+            err_wrap(&error, "%s-%" PRId64, topic->string, manifest_number(partition, "partition"));
+            backup_warn(backup, &error, false);
+            damaged_count++;
+        }
+        backup_progress(backup, "verifying", topic->string, 1);
+    }
+    return damaged_count;
+}
+
+/* Load the manifest of the last complete run, which must have every topic that --topic names. */
+static enum pyr_err load_complete(struct backup *backup, struct pyr_error *reterr)
+{
+    const struct args_list *names = &backup->options.topics;
+    enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, &backup->manifest, reterr);
+    if (err == PYR_ERR_NOT_FOUND) {
+        return err_set(
+            reterr, err,
+            "'%s' has no " BACKUP_MANIFEST
+            "; if a backup was interrupted, run pyralog backup create again to complete it",
+            backup->dir);
+    }
+    for (size_t index = 0; err == PYR_OK && index < names->count; index++) {
+        if (!manifest_get(manifest_get(backup->manifest, "topics"), names->texts[index])) {
+            err = err_set(reterr, PYR_ERR_NOT_FOUND, "the backup has no topic '%s'",
+                          names->texts[index]);
+        }
+    }
+    return err;
+}
+
+enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error *reterr)
+{
+    uint64_t damaged_count = 0;
+    enum pyr_err err = load_complete(backup, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    const cJSON *first = manifest_first(backup->manifest, "topics");
+    for (const cJSON *topic = first; topic; topic = topic->next) {
+        backup->progress_total +=
+            backup_is_selected(backup, topic->string) ? count_files(topic) : 0;
+    }
+    for (const cJSON *topic = first; topic; topic = topic->next) {
+        uint64_t before = damaged_count;
+        if (!backup_is_selected(backup, topic->string)) {
+            continue;
+        }
+        for (const cJSON *partition = manifest_first(topic, "partitions"); partition;
+             partition = partition->next) {
+            damaged_count += verify_partition(backup, topic, partition);
+        }
+        if (reports && damaged_count == before) {
+            backup_report(backup, "verified", topic);
+        }
+        backup->records = backup->bytes = 0;
+    }
+    return damaged_count == 0
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_CORRUPT, "the backup in '%s' has %s", backup->dir,
+                         plural(damaged_count, "damaged or missing file").text);
+}

@@ -1,0 +1,453 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog backup restore`: appends the batches of a backup at their original offsets.
+ *
+ * A topic is created as a plain log that deletes nothing, and gets its real settings, which may
+ * make it a table, once it has all its records. Empty batches fill the offsets that have no batch
+ * in the backup. Every append is conditional on the log's end, so a retry, a failover or another
+ * writer cannot put a record at a wrong offset.
+ *
+ * The log's end is also the only record of progress. The same backup always yields the same
+ * batches, so a resumed restore skips those below the end, after it has compared the last one.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/time_units.h"
+#include "cli/backup/backup.h"
+#include "client/admin/groups.h"
+#include "io/io.h"
+#include "record/validate.h"
+
+enum {
+    WIRE_ACKS_RESTORE = 3,
+    WIRE_COMPRESSION_NONE = 1,
+    WINDOW_BATCHES_MAX = 128,
+    WINDOW_BYTES_MAX = 4 << 20,
+    RETRY_PAUSE_NS = 20000000,
+};
+
+/* Appends the batches of one partition, a window at a time. */
+struct writer {
+    struct backup *backup;
+    struct client_partition *partition;
+    int64_t start;  /* The log start offset to restore. */
+    int64_t offset; /* The end of the batches that were sent, skipped or put in the window. */
+    int64_t found;  /* The log's end when this run began. */
+    bool has_reached_time; /* A batch was newer than --until. */
+    uint32_t count;
+    size_t bytes;
+    struct bytes batches[WINDOW_BATCHES_MAX];
+    uint8_t gaps[WINDOW_BATCHES_MAX][BATCH_HEADER_BYTES];
+    struct client_request requests[WINDOW_BATCHES_MAX];
+};
+
+/* -- Appending -- */
+
+static struct batch_header header_of(struct bytes batch)
+{
+    struct batch_header header;
+    enum pyr_err err = batch_header_read(batch, &header, NULL);
+    ASSERT(err == PYR_OK); /* backup_verify() has checked a file with the same checksum. */
+    return header;
+}
+
+static enum pyr_err fail_foreign(int64_t end, struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_FOREIGN,
+                   "the log has records below offset %" PRId64
+                   " that this restore did not write; delete the topic, or restore only the others "
+                   "with --topic",
+                   end);
+}
+
+/* Check that the log has @batch, unless that batch is below the log start. */
+static enum pyr_err compare_batch(struct writer *writer,
+                                  struct bytes batch,
+                                  struct pyr_error *reterr)
+{
+    const struct batch_header own = header_of(batch);
+    const struct wire_fetch fetch = {.offset = batch_offset_last(&own),
+                                     .bytes_max = 1,
+                                     .cleaned_to = INT64_MAX};
+    struct batch_header found;
+    struct client_call call;
+    enum pyr_err err = backup_fetch(writer->backup, writer->partition, fetch, &call, reterr);
+    struct bytes data = call.response.payload;
+    if (err == PYR_OK &&
+        (batch_header_read(data, &found, NULL) != PYR_OK || found.base_offset != own.base_offset ||
+         found.base_timestamp != own.base_timestamp ||
+         !bytes_equal(batch_records(data, &found), batch_records(batch, &own)))) {
+        err = fail_foreign(batch_offset_end(&own), reterr);
+    }
+    client_call_release(writer->backup->reach.client, &call);
+    return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
+}
+
+/* Send the window from batch *@first on, and advance *@first past the batches that succeed. */
+static enum pyr_err window_send(struct writer *writer, uint32_t *first, struct pyr_error *reterr)
+{
+    struct client *client = writer->backup->reach.client;
+    struct client_stream stream = {0};
+    uint32_t count = writer->count - *first;
+    enum pyr_err err = PYR_OK;
+
+    for (uint32_t index = 0; index < count; index++) {
+        struct bytes batch = writer->batches[*first + index];
+        writer->requests[index] = (struct client_request){
+            .call = {.target = CLIENT_LEADER,
+                     .partition = writer->partition,
+                     .stream = &stream,
+                     .is_idempotent = true},
+            .message = {.kind = WIRE_PRODUCE,
+                        .payload = batch,
+                        .as.produce = {.log = client_partition_log(client, writer->partition),
+                                       .acks = WIRE_ACKS_RESTORE,
+                                       .timeout_ms = client_request_timeout_ms(client),
+                                       .token = -1,
+                                       .expected_end = header_of(batch).base_offset}}};
+    }
+    client_call_sync_all(client, writer->requests, count);
+    for (uint32_t index = 0; index < count; index++) {
+        struct client_call *call = &writer->requests[index].call;
+        if (err == PYR_OK && call->error.code != PYR_OK) {
+            *reterr = call->error;
+            err = reterr->code;
+        }
+        *first += err == PYR_OK;
+        client_call_release(client, call);
+    }
+    return err;
+}
+
+/* Advance *@first past the batches that the log has, although their appends seemed to fail. */
+static enum pyr_err window_skip_committed(struct writer *writer,
+                                          uint32_t *first,
+                                          struct pyr_error *reterr)
+{
+    int64_t end = 0;
+    uint32_t before = *first;
+    enum pyr_err err = client_find_offset(writer->backup->reach.client, writer->partition,
+                                          CLIENT_POSITION_END, 0, &end, reterr);
+    while (err == PYR_OK && *first < writer->count &&
+           header_of(writer->batches[*first]).base_offset < end) {
+        ++*first;
+    }
+    return *first > before ? compare_batch(writer, writer->batches[*first - 1], reterr) : err;
+}
+
+/* Append the batches of the window. Retry until there has been no progress for --timeout. */
+static enum pyr_err window_flush(struct writer *writer, struct pyr_error *reterr)
+{
+    struct cli_session *reach = &writer->backup->reach;
+    uint64_t deadline_ns = client_deadline_ns(reach->client, 0);
+    enum pyr_err err = PYR_OK;
+
+    for (uint32_t first = 0; first < writer->count && err == PYR_OK;) {
+        uint32_t before = first;
+        err = window_send(writer, &first, reterr);
+        bool may_retry = err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
+                         err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER;
+        if (may_retry && (first > before || io_now_mono_ns(reach->io) < deadline_ns)) {
+            (void)nanosleep(&(struct timespec){.tv_nsec = RETRY_PAUSE_NS}, NULL);
+            err = window_skip_committed(writer, &first, reterr);
+        }
+        deadline_ns = first > before ? client_deadline_ns(reach->client, 0) : deadline_ns;
+    }
+    writer->count = 0;
+    writer->bytes = 0;
+    return err;
+}
+
+/* Add @batch, which starts at writer->offset and must stay valid until the window is flushed. */
+static enum pyr_err writer_add(struct writer *writer, struct bytes batch, struct pyr_error *reterr)
+{
+    const struct batch_header header = header_of(batch);
+    ASSERT(header.base_offset == writer->offset);
+
+    writer->offset = batch_offset_end(&header);
+    if (header.base_offset < writer->found) {
+        return writer->offset < writer->found    ? PYR_OK
+               : writer->offset == writer->found ? compare_batch(writer, batch, reterr)
+                                                 : fail_foreign(writer->found, reterr);
+    }
+    writer->backup->records += (uint64_t)header.record_count;
+    writer->backup->bytes += batch.count;
+    writer->batches[writer->count++] = batch;
+    writer->bytes += batch.count;
+    bool is_full = writer->count == WINDOW_BATCHES_MAX || writer->bytes >= WINDOW_BYTES_MAX;
+    return is_full ? window_flush(writer, reterr) : PYR_OK;
+}
+
+/* Add empty batches up to @offset. */
+static enum pyr_err writer_skip_to(struct writer *writer, int64_t offset, struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    while (err == PYR_OK && writer->offset < offset) {
+        struct bytes_mut gap = {writer->gaps[writer->count], BATCH_HEADER_BYTES};
+        (void)batch_build_gap(gap, writer->offset, offset);
+        err = writer_add(writer, (struct bytes){gap.data, gap.count}, reterr);
+    }
+    return err;
+}
+
+/* -- Partitions -- */
+
+static enum pyr_err restore_file(struct writer *writer, const cJSON *file, struct pyr_error *reterr)
+{
+    struct bytes_mut data = {0};
+    enum pyr_err err = backup_file_read(writer->backup, file, &data, reterr);
+
+    for (size_t at = 0; err == PYR_OK && at < data.count && !writer->has_reached_time;) {
+        struct batch_header header = header_of((struct bytes){data.data + at, data.count - at});
+        struct bytes_mut batch = {data.data + at, header.bytes};
+        at += header.bytes;
+        if (header.record_count == 0 || batch_offset_end(&header) <= writer->start) {
+            continue;
+        }
+        writer->has_reached_time = header.max_timestamp > writer->backup->until_ms;
+        if (!writer->has_reached_time) {
+            /* The new cluster issues the same producer IDs to other producers. */
+            header.producer_id = BATCH_PRODUCER_NONE;
+            header.producer_epoch = -1;
+            header.base_sequence = -1;
+            header.attributes &= BATCH_ATTRIBUTE_CODEC_MASK | BATCH_ATTRIBUTE_APPEND_TIME;
+            batch_seal(batch, &header);
+            err = writer_skip_to(writer, header.base_offset, reterr);
+            err = err == PYR_OK
+                      ? writer_add(writer, (struct bytes){batch.data, batch.count}, reterr)
+                      : err;
+        }
+    }
+    err = err == PYR_OK ? window_flush(writer, reterr) : err;
+    free(data.data);
+    return err;
+}
+
+/* Restore the manifest's entry @partition, and set its start and end to those of the new log. */
+static enum pyr_err restore_partition(struct writer *writer,
+                                      const char *topic,
+                                      cJSON *partition,
+                                      struct pyr_error *reterr)
+{
+    struct backup *backup = writer->backup;
+    struct client *client = backup->reach.client;
+    int64_t start = 0;
+
+    writer->start =
+        manifest_number(partition, backup->options.includes_deleted ? "first" : "start");
+    writer->offset = 0;
+    writer->has_reached_time = false;
+    enum pyr_err err = client_find_offset(client, writer->partition, CLIENT_POSITION_END, 0,
+                                          &writer->found, reterr);
+    for (const cJSON *file = manifest_first(partition, "files"); file && err == PYR_OK;
+         file = file->next) {
+        err = writer->has_reached_time ? PYR_OK : restore_file(writer, file, reterr);
+        backup_progress(backup, "restoring", topic, 1);
+    }
+    int64_t end = writer->has_reached_time ? writer->start : manifest_number(partition, "end");
+    err = err == PYR_OK ? writer_skip_to(writer, end, reterr) : err;
+    err = err == PYR_OK ? window_flush(writer, reterr) : err;
+    if (err == PYR_OK && writer->found > writer->offset) {
+        return fail_foreign(writer->found, reterr);
+    }
+    if (err == PYR_OK && writer->start > 0) {
+        err =
+            client_find_offset(client, writer->partition, CLIENT_POSITION_START, 0, &start, reterr);
+    }
+    if (err == PYR_OK && start < writer->start) {
+        err = client_trim(client, writer->partition, writer->start, reterr);
+    }
+    manifest_set_number(partition, "start", writer->start);
+    manifest_set_number(partition, "end", writer->offset);
+    return err;
+}
+
+/* -- Topics -- */
+
+/* Commit the group offsets of @topic, limited to the restored range. One request covers the
+ * consecutive partitions of a group. */
+static void restore_groups(struct backup *backup, const cJSON *topic, struct client_topic *open)
+{
+    const cJSON *partitions = manifest_get(topic, "partitions");
+    int64_t *offsets = calloc((size_t)cJSON_GetArraySize(partitions) + 1, sizeof *offsets);
+    struct client_group_offsets run = {.topic = open, .offsets = offsets};
+    ASSERT(offsets);
+
+    for (const cJSON *row = manifest_first(topic, "groups"); row; row = row->next) {
+        const char *group = manifest_text(row, "group");
+        int number = (int)manifest_number(row, "partition");
+        const cJSON *partition = cJSON_GetArrayItem(partitions, number);
+        int64_t offset = manifest_number(row, "offset");
+        int64_t start = manifest_number(partition, "start");
+        int64_t end = manifest_number(partition, "end");
+        struct pyr_error error;
+        if (partition) {
+            run.first = run.count == 0 ? (uint32_t)number : run.first;
+            offsets[run.count++] = offset < start ? start : offset > end ? end : offset;
+        }
+        if (run.count == 0 || (strcmp(manifest_text(row->next, "group"), group) == 0 &&
+                               manifest_number(row->next, "partition") == (int64_t)number + 1)) {
+            continue;
+        }
+        if (client_group_reset(backup->reach.client, group, &run, &error) != PYR_OK) {
+            err_wrap(&error, "cannot restore the group offsets of topic '%s'", topic->string);
+            backup_warn(backup, &error, true);
+        }
+        run.count = 0;
+    }
+    free(offsets);
+}
+
+/* Return the final settings of @topic in a cluster of @node_count nodes. */
+static struct wire_settings settings_for(const struct backup *backup,
+                                         const cJSON *topic,
+                                         uint32_t node_count)
+{
+    struct wire_settings settings = manifest_settings(topic);
+    uint32_t replicas =
+        settings.replication_factor < node_count ? settings.replication_factor : node_count;
+    replicas = backup->options.replicas > 0 ? (uint32_t)backup->options.replicas : replicas;
+    if (replicas != settings.replication_factor) {
+        settings.replication_factor = replicas;
+        settings.write_quorum = settings.read_quorum = 0; /* A majority. */
+    }
+    return settings;
+}
+
+/* Create @name as a log that syncs every batch, and neither changes nor deletes any. */
+static enum pyr_err create_plain(struct backup *backup,
+                                 const char *name,
+                                 uint32_t partition_count,
+                                 const struct wire_settings *final,
+                                 struct pyr_error *reterr)
+{
+    struct client *client = backup->reach.client;
+    struct wire_message message = {
+        .kind = WIRE_TOPIC_CREATE,
+        .as.topic_create = {.request = client_request_id(client),
+                            .name = bytes_of_text(name),
+                            .partition_count = partition_count,
+                            .settings = {.replication_factor = final->replication_factor,
+                                         .write_quorum = final->write_quorum,
+                                         .read_quorum = final->read_quorum,
+                                         .unclean_election = final->unclean_election,
+                                         .sync = PYR_SYNC_ALWAYS,
+                                         .compression = WIRE_COMPRESSION_NONE,
+                                         .segment_bytes = final->segment_bytes,
+                                         .retention_ms = UINT64_MAX,
+                                         .retention_bytes = UINT64_MAX,
+                                         .cleanup_policy = PYR_CLEANUP_DELETE},
+                            .timeout_ms = client_request_timeout_ms(client)}};
+    enum pyr_err err = client_call_controller(client, &message, reterr);
+    err = err == PYR_ERR_EXISTS && backup->options.may_resume ? PYR_OK : err;
+    return err == PYR_OK ? client_topic_await_leaders(client, name, reterr) : err;
+}
+
+static enum pyr_err apply_settings(struct client *client,
+                                   struct client_topic *open,
+                                   const struct wire_settings *settings,
+                                   struct pyr_error *reterr)
+{
+    const struct log_id log = client_partition_log(client, client_topic_partition(client, open, 0));
+    struct wire_message message = {
+        .kind = WIRE_TOPIC_ALTER,
+        .as.topic_alter = {.request = client_request_id(client),
+                           .settings = *settings,
+                           .timeout_ms = client_request_timeout_ms(client)}};
+    memcpy(message.as.topic_alter.topic.value, log.value, LOG_ID_TOPIC_BYTES);
+    return client_call_controller(client, &message, reterr);
+}
+
+static enum pyr_err restore_topic(struct writer *writer,
+                                  const cJSON *topic,
+                                  uint32_t node_count,
+                                  struct pyr_error *reterr)
+{
+    struct backup *backup = writer->backup;
+    struct client *client = backup->reach.client;
+    struct client_topic *open = NULL;
+    const struct wire_settings settings = settings_for(backup, topic, node_count);
+    uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
+    cJSON *partition = manifest_first(topic, "partitions");
+
+    enum pyr_err err = create_plain(backup, topic->string, count, &settings, reterr);
+    err = err == PYR_OK ? client_topic_open(client, topic->string, 0, &open, reterr) : err;
+    if (err == PYR_OK && client_topic_partitions(client, open) != count) {
+        err = err_set(reterr, PYR_ERR_FOREIGN, "it exists, but does not have the backup's %s",
+                      plural(count, "partition").text);
+    }
+    for (uint32_t number = 0; err == PYR_OK && number < count;
+         number++, partition = partition->next) {
+        writer->partition = client_topic_partition(client, open, number);
+        err = restore_partition(writer, topic->string, partition, reterr);
+        if (err != PYR_OK) {
+            err_wrap(reterr, "partition %" PRIu32, number);
+        }
+    }
+    err = err == PYR_OK ? apply_settings(client, open, &settings, reterr) : err;
+    if (err == PYR_OK) {
+        restore_groups(backup, topic, open);
+        backup_report(backup, "restored", topic);
+    } else {
+        err_wrap(reterr, "topic '%s'", topic->string);
+    }
+    client_topic_close(client, open);
+    return err;
+}
+
+/* A topic that was deleted from the backed-up cluster is restored only on request. */
+static bool is_wanted(const struct backup *backup, const cJSON *topic)
+{
+    return topic && backup_is_selected(backup, topic->string) &&
+           (backup->options.topics.count > 0 || backup->options.includes_deleted ||
+            !cJSON_IsTrue(manifest_get(topic, "is_deleted")));
+}
+
+/* Check that no topic to restore exists, unless the restore is resumed, and count the nodes. */
+static enum pyr_err check_cluster(struct backup *backup,
+                                  uint32_t *ret_node_count,
+                                  struct pyr_error *reterr)
+{
+    struct client_call call;
+    const struct wire_metadata_response *cluster = &call.response.as.metadata_response;
+    enum pyr_err err = connect_get_metadata(&backup->reach, NULL, &call, reterr);
+
+    for (uint32_t index = 0; err == PYR_OK && index < cluster->node_count; index++) {
+        *ret_node_count += !cluster->nodes[index].is_leaving;
+    }
+    for (uint32_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
+        char name[TOPIC_NAME_BYTES_MAX + 1];
+        struct bytes text = cluster->topics[index].name;
+        (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
+        if (!backup->options.may_resume &&
+            is_wanted(backup, manifest_get(manifest_get(backup->manifest, "topics"), name))) {
+            err = err_set(reterr, PYR_ERR_EXISTS,
+                          "topic '%s' already exists; delete it, or add --resume to continue an "
+                          "interrupted restore",
+                          name);
+        }
+    }
+    client_call_release(backup->reach.client, &call);
+    return err;
+}
+
+enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)
+{
+    uint32_t node_count = 0;
+    struct writer *writer = calloc(1, sizeof *writer);
+    ASSERT(writer);
+
+    writer->backup = backup;
+    enum pyr_err err = backup_verify(backup, false, reterr);
+    err = err == PYR_OK ? check_cluster(backup, &node_count, reterr) : err;
+    backup->progress_done = 0;
+    for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic && err == PYR_OK;
+         topic = topic->next) {
+        err = is_wanted(backup, topic) ? restore_topic(writer, topic, node_count, reterr) : PYR_OK;
+    }
+    free(writer);
+    return err;
+}

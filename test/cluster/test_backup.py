@@ -1,0 +1,305 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests `pyralog backup` on real nodes.
+
+Covers cli/backup, and the validation of restored batches.
+"""
+import contextlib
+import gzip
+import json
+import os
+import shutil
+import struct
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+import clients
+import harness
+import wire
+
+SECONDS_MAX = 120
+RESTORE = 3  # The value of `acks` for a restored batch.
+GZIP, APPEND_TIME, TRANSACTIONAL, CONTROL = 1, 0x08, 0x10, 0x20
+COMPACTED = {"cleanup_policy": 2, "segment_bytes": 4096, "tombstone_retention_ms": 3600000, "dirty_percent": 1}
+
+
+def sparse(deltas, last_delta, attributes=0, producer=(-1, -1, -1)):
+    """Return a batch that covers @last_delta + 1 offsets, with a record that has a header at each of @deltas."""
+    records = b""
+    for delta in deltas:
+        record = (b"\0" + wire.varint(delta % 7) + wire.varint(delta) + wire.field_bytes(b"k%d" % delta) + wire.field_bytes(b"v")
+                  + wire.varint(1) + wire.field_bytes(b"header") + wire.field_bytes(b"h"))
+        records += wire.varint(len(record)) + record
+    records = gzip.compress(records) if attributes & GZIP else records
+    checked = struct.pack(">hiqqqhii", attributes, last_delta, 1000, 2000, *producer, len(deltas)) + records
+    return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, wire.crc32c(checked)) + checked
+
+
+def run(cluster, *words, lines=""):
+    done = cluster.type(*words, lines=lines)
+    if done.returncode:
+        raise AssertionError(f"{words}: {done.stderr}")
+    return done.stdout
+
+
+def objects(cluster, *words):
+    return [json.loads(line) for line in run(cluster, *words, "--json").splitlines()]
+
+
+def produce(cluster, topic, batch, number=0, acks=2, end=-1):
+    """Send @batch to the leader until it is accepted or refused as invalid, and return the name of the result."""
+    def attempt():
+        row = clients.find_partition(cluster, topic, number)
+        with cluster.connect(row["leader"], SECONDS_MAX) as client:
+            client.partition(topic, number)
+            fields, _ = client.ask("PRODUCE", batch, log=row["log"], acks=acks, timeout_ms=60000, token=-1, expected_end=end)
+        error = wire.TABLES.errors[fields["error"]]
+        return error not in ("PYR_ERR_NOT_LEADER", "PYR_ERR_BUSY", "PYR_ERR_NOT_FOUND") and error
+
+    return harness.wait_for("a produce is answered", attempt, SECONDS_MAX)
+
+
+def partition_state(cluster, topic, number=0):
+    """Return the start and end offsets of a partition."""
+    def attempt():
+        row = clients.find_partition(cluster, topic, number)
+        with contextlib.suppress(OSError, wire.WireError), cluster.connect(row["leader"]) as client:
+            client.partition(topic, number)
+            found = [client.ask("FIND_OFFSET", log=row["log"], at=at)[0] for at in (0, 1)]
+            return not any(fields["error"] for fields in found) and [fields["offset"] for fields in found]
+        return None
+
+    return harness.wait_for("the offsets are known", attempt, SECONDS_MAX)
+
+
+def topics_of(cluster):
+    """Return the topics that node 1 knows, which may lag behind the controller."""
+    with cluster.connect(1, SECONDS_MAX) as client:
+        return {topic["name"]: topic for topic in client.ask("METADATA")[0]["topics"]}
+
+
+def records(cluster, topic):
+    """Return the records of @topic, with everything that a restore must keep."""
+    return [{name: value for name, value in record.items() if name != "epoch"} for record in objects(cluster, "consume", topic)]
+
+
+class Backup(unittest.TestCase):
+    """Backs up a node, and restores into three."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.source = cls.enterClassContext(harness.Cluster(1, with_proxy=False))
+        cls.target = cls.enterClassContext(harness.Cluster(3, with_proxy=False))
+        cls.source.launch()
+        cls.target.start()
+        cls.source.wait_ready()
+
+    def setUp(self):
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory())) / "backup"
+
+    def create(self, topic, *options):
+        """Back up @topic, and return the number of records that were copied."""
+        return objects(self.source, "backup", "create", "-t", topic, *options, self.directory)[0]["records"]
+
+    def restore(self, topic, *options):
+        return objects(self.target, "backup", "restore", "-t", topic, *options, self.directory)[0]["records"]
+
+    def verify(self):
+        return subprocess.run([harness.program(), "backup", "verify", self.directory], capture_output=True, text=True,
+                              timeout=SECONDS_MAX, check=False)
+
+    def check_fails(self, done, *texts):
+        self.assertNotEqual(done.returncode, 0, done.stdout)
+        for text in texts:
+            self.assertIn(text, done.stderr)
+
+    def write(self, topic, values, timestamp_ms=None):
+        self.assertEqual(produce(self.source, topic, wire.batch_of(values, timestamp_ms=timestamp_ms)), "PYR_OK")
+
+    def group_offsets(self, group):
+        return [row["offset"] for row in objects(self.target, "group", "describe", group)[0]["partitions"]]
+
+    def test_whole_cluster(self):
+        """backup: topics, compacted tables, settings and group offsets come back, also on another number of nodes"""
+        source, target = self.source, self.target
+        run(source, "topic", "create", "--partitions=3", "--retention=48h", "--compression=lz4", "--sync=batch", "orders")
+        run(source, "produce", "-p0", "orders", lines="".join(f"order {n}\n" for n in range(500)))
+        for batch, end in [(sparse([], 2 ** 31 - 1), 0), (sparse([1, 5], 9, GZIP), 2 ** 31), (sparse([0, 3], 3, APPEND_TIME), 2 ** 31 + 10)]:
+            self.assertEqual(produce(source, "orders", batch, 1, RESTORE, end), "PYR_OK")
+        run(source, "topic", "trim", "--before=123", "orders-0")
+        run(source, "topic", "trim", f"--before={2 ** 31 + 3}", "orders-1")
+        run(source, "group", "reset", "--to=200", "billing", "orders-0")
+        run(source, "group", "reset", "--to=end", "billing", "orders-1")
+        clients.create_topic(source, "users", 1, {**COMPACTED, "table": 2, "table_partitioner": 2, "table_indexes": "all:text"})
+        self.write("users", [(b"hot", b"0"), (b"cold", b"1"), (b"gone", b"2"), (b"hot", b"3")])
+
+        def is_compacted():
+            self.write("users", [(b"hot", os.urandom(2000).hex().encode())])
+            return [record["offset"] for record in records(source, "users")[:3]] not in ([0, 1, 2], [1, 2, 3], [1, 2, 4])
+
+        harness.wait_for("compaction leaves gaps", is_compacted, SECONDS_MAX)
+        both = ["-t", "orders", "-t", "users", self.directory]
+        run(source, "backup", "create", *both)
+        run(source, "kv", "del", "users", "gone")
+        run(source, "produce", "-p0", "orders", lines="late\n")
+        self.assertEqual([row["records"] for row in objects(source, "backup", "create", *both)], [1, 1])
+        self.assertEqual(self.verify().returncode, 0)
+
+        run(target, "backup", "restore", "--replicas=3", self.directory)
+        self.check_fails(target.type("backup", "restore", self.directory), "already exists")
+        for name in ("orders", "users"):
+            wanted = {**topics_of(source)[name]["settings"], "replication_factor": 3, "write_quorum": 2, "read_quorum": 2}
+            harness.wait_for(f"the settings are {wanted}", lambda: topics_of(target).get(name, {}).get("settings") == wanted, SECONDS_MAX)
+        self.assertEqual(self.group_offsets("billing"), [200, 2 ** 31 + 14])
+        for is_restarted in (False, True):
+            if is_restarted:
+                target.kill(*target.nodes)
+                target.start()
+            self.assertEqual(records(target, "orders"), records(source, "orders"))
+            self.assertEqual(objects(target, "kv", "scan", "users"), objects(source, "kv", "scan", "users"))
+            for place in [("orders", 0), ("orders", 1), ("orders", 2), ("users", 0)]:
+                self.assertEqual(partition_state(target, *place), partition_state(source, *place))
+        for cluster in (source, target):
+            run(cluster, "kv", "put", "users", "new", "1")
+        self.assertEqual(*([(row["key"], row["version"]) for row in objects(cluster, "kv", "scan", "users")] for cluster in (source, target)))
+
+        shutil.rmtree(self.directory)
+        run(target, "backup", "create", "-t", "users", self.directory)
+        self.check_fails(source.type("backup", "create", self.directory), "another cluster")
+        expected = objects(target, "kv", "scan", "users")
+        run(source, "topic", "delete", "users")
+        run(source, "backup", "restore", self.directory)
+        self.assertEqual(objects(source, "kv", "scan", "users"), expected)
+
+    def test_point_in_time(self):
+        """backup: --until ends a log and limits its group offsets, and --include-deleted undoes a trim"""
+        clients.create_topic(self.source, "times", 1)
+        for second in (1, 2, 4, 3):
+            self.write("times", [b"a", b"b"], second * 1000)
+        run(self.source, "group", "reset", "--to=end", "audit", "times")
+        expected = records(self.source, "times")[:4]
+        self.create("times")
+        self.write("times", [b"missed"])
+        run(self.source, "topic", "trim", "--before=end", "times")
+        done = self.source.type("backup", "create", "-t", "times", self.directory)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertIn("times-0: offsets 8 to 8 were deleted before they were backed up", done.stderr)
+
+        self.restore("times", "--until=1970-01-01T00:00:03Z", "--include-deleted")
+        self.assertEqual(records(self.target, "times"), expected)
+        self.assertEqual((partition_state(self.target, "times"), self.group_offsets("audit")), ([0, 4], [4]))
+        run(self.target, "topic", "delete", "times")
+        self.assertEqual(self.restore("times"), 0)
+        self.assertEqual(partition_state(self.target, "times"), [9, 9])
+
+    def test_damage(self):
+        """backup: a damaged, shortened or missing file is named, and nothing is restored"""
+        clients.create_topic(self.source, "fragile", 1)
+        self.write("fragile", [b"value"])
+        self.create("fragile")
+        for path in (next((self.directory / "data").iterdir()), self.directory / "manifest.json"):
+            intact = path.read_bytes()
+            # The last byte of a batch's base offset is not covered by the batch's own checksum.
+            for damaged in (intact[:7] + b"\1" + intact[8:], intact.replace(b"l", b"L"), intact[:-1], None):
+                path.unlink() if damaged is None else path.write_bytes(damaged)
+                self.check_fails(self.verify(), path.name)
+                self.check_fails(self.target.type("backup", "restore", self.directory), path.name)
+            if path.suffix == ".json":
+                self.check_fails(self.source.type("backup", "create", self.directory), "cannot hold a new backup")
+            path.write_bytes(intact)
+        self.assertNotIn("fragile", topics_of(self.target))
+
+    def test_changed_history(self):
+        """backup: a log that was truncated, recreated or purged of tombstones keeps its old copy until --replace"""
+        def check_noticed(text):
+            before = self.verify().stdout
+            self.check_fails(self.source.type("backup", "create", "-t", "history", self.directory), text, "--replace")
+            self.assertEqual(self.verify().stdout, before)
+            self.create("history", "--replace")
+            self.assertEqual(len(list((self.directory / "data").iterdir())), 1)
+
+        clients.create_topic(self.source, "history", 1)
+        self.write("history", [b"kept"])
+        data, saved = self.source.nodes[1].data, self.directory.parent / "saved"
+        self.source.stop()
+        shutil.copytree(data, saved)
+        self.source.start()
+        self.write("history", [b"lost"])
+        self.create("history")
+        self.source.stop()
+        shutil.rmtree(data)
+        shutil.move(saved, data)
+        self.source.start()
+        check_noticed("history-0: the log was truncated")
+
+        run(self.source, "topic", "delete", "history")
+        clients.create_topic(self.source, "history", 1, {**COMPACTED, "tombstone_retention_ms": 1})
+        self.write("history", [(b"victim", b"1")])
+        check_noticed("deleted and created again")
+
+        def is_purged():
+            self.write("history", [(b"hot", bytes(3000))])
+            return all(record["key"] != "victim" for record in records(self.source, "history"))
+
+        self.write("history", [(b"victim", None)])
+        harness.wait_for("the tombstone is purged", is_purged, SECONDS_MAX)
+        check_noticed("compaction removed tombstones")
+
+    def test_interruptions(self):
+        """backup: an interrupted backup and restore resume, and a restore survives the death of the leader"""
+        clients.create_topic(self.source, "long", 1)
+        for number in range(60):
+            self.write("long", [b"%d" % number * 600] * 2, number * 1000)
+        clients.create_topic(self.source, "short", 1)
+        self.create("short")
+        blocked = self.directory / "data" / f"{30:012}.batches"
+        blocked.mkdir()
+        self.check_fails(self.source.type("backup", "create", "-t", "long", "--file-size=1KiB", self.directory), blocked.name)
+        self.assertEqual([line.split(":")[0] for line in self.verify().stdout.splitlines()], ["short"])
+        blocked.rmdir()
+        self.assertLess(self.create("long", "--file-size=1KiB"), 120)
+
+        expected = records(self.source, "long")
+        for victim in ("restore", "leader"):
+            with subprocess.Popen(self.target.command("backup", "restore", "-t", "long", "--replicas=3", "--resume", "--timeout=120s", self.directory),
+                                  stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
+                harness.wait_for("the topic exists", lambda: "long" in topics_of(self.target), SECONDS_MAX)
+                before = partition_state(self.target, "long")[1] if victim == "leader" else 0
+                leader = clients.find_partition(self.target, "long", 0)["leader"]
+                harness.wait_for("the restore advances", lambda: process.poll() is not None or partition_state(self.target, "long")[1] > before,
+                                 SECONDS_MAX)
+                process.kill() if victim == "restore" else self.target.kill(leader)
+                errors = process.communicate(timeout=SECONDS_MAX)[1]
+        self.target.launch(leader)
+        self.target.wait_ready()
+        self.assertEqual(process.returncode, 0, errors)
+        self.assertEqual(records(self.target, "long"), expected)
+
+        # The kill above may come too late. --until leaves a prefix of the log for certain.
+        run(self.source, "topic", "delete", "long")
+        restore = ["backup", "restore", "-t", "long", "--resume", self.directory]
+        self.assertEqual(objects(self.source, *restore, "--until=1970-01-01T00:00:09Z")[0]["records"], 20)
+        self.assertEqual(objects(self.source, *restore)[0]["records"], 100)
+        self.assertEqual(records(self.source, "long"), expected)
+
+        run(self.source, "topic", "delete", "long")
+        run(self.source, "topic", "create", "long")
+        self.write("long", [b"foreign"] * 2)
+        self.check_fails(self.source.type(*restore), "did not write")
+
+    def test_restored_batches(self):
+        """backup: a node accepts gaps only in a well-formed restored batch at the expected offset"""
+        clients.create_topic(self.source, "strict", 1, {"cleanup_policy": 2})
+        clients.create_topic(self.source, "served", 1, {"table": 2})
+        invalid = [sparse([2, 1], 5), sparse([1, 1], 5), sparse([6], 5), sparse([], -1), sparse([], 5, GZIP), sparse([1], 5, CONTROL),
+                   sparse([1], 5, TRANSACTIONAL), sparse([1], 5, producer=(7, 0, 0)), wire.batch_of([b"no key"]),
+                   wire.seal(b"garbage garbage", 1, 1)]
+        for batch in invalid:
+            self.assertEqual(produce(self.source, "strict", batch, acks=RESTORE, end=0), "PYR_ERR_INVALID", batch)
+        for topic, acks, end, error in [("strict", 2, 0, "INVALID"), ("strict", 4, 0, "INVALID"), ("strict", RESTORE, -1, "INVALID"),
+                                        ("strict", RESTORE, 2 ** 53 - 3, "INVALID"), ("strict", RESTORE, 1, "CONDITION"),
+                                        ("served", RESTORE, 0, "INVALID")]:
+            self.assertEqual(produce(self.source, topic, sparse([1], 5), acks=acks, end=end), "PYR_ERR_" + error)
+        self.assertEqual(produce(self.source, "strict", sparse([1], 5), acks=RESTORE, end=0), "PYR_OK")
+        self.assertEqual(partition_state(self.source, "strict"), [0, 6])
