@@ -8,9 +8,10 @@
 #
 # The levels are:
 #   run     build and run Pyralog
+#   package run, plus the tools that build the Debian packages
 #   test    run, plus the test suite
 #   peers   test, plus the systems that the benchmarks compare against
-#   interop test, plus the tools that install the Kafka clients for `tools/test.sh --interop`
+#   interop test, plus the tools that install the Kafka clients and the packages for `tools/test.sh --interop`
 #   long    interop, plus the file systems, cross compilers and emulator for `tools/test.sh --long`
 #
 # The script runs apt-get as root or through `sudo -n`. If neither is possible, it prints the command
@@ -27,13 +28,16 @@ packages_run=(
     liburing-dev liblz4-dev libcjson-dev libnng-dev libisal-dev libxxhash-dev zlib1g-dev libzstd-dev
     libsnappy-dev libmicrohttpd-dev libjs-dygraphs libsqlite3-dev
 )
+packages_package=(debhelper dpkg-dev)
 packages_test=(
     chromium sqlite3
+    python3-dev python3-cffi python3-setuptools python3-pytest
     g++ binutils clang-14 clang-format-14 clang-tidy-14 llvm-14 libclang-rt-14-dev
     libcmocka-dev librdkafka-dev kcat mandoc cppcheck spin e2fsprogs mount util-linux procps prometheus
 )
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
 packages_interop=(ca-certificates make patch dpkg-dev rapidjson-dev python3-venv openjdk-17-jdk-headless maven)
+packages_interop+=(debhelper lintian debootstrap systemd iproute2 curl python3-yaml mypy)
 # Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
 command -v go >/dev/null || packages_interop+=(golang-go)
 command -v npm >/dev/null || packages_interop+=(npm)
@@ -42,7 +46,7 @@ packages_long=(
 )
 
 usage() {
-    printf 'usage: %s [run|test|peers|interop|long] | --list LEVEL\n' "${0##*/}" >&2
+    printf 'usage: %s [run|package|test|peers|interop|long] | --list LEVEL\n' "${0##*/}" >&2
     exit 2
 }
 
@@ -50,6 +54,7 @@ usage() {
 level_packages() {
     case "$1" in
     run) printf '%s\n' "${packages_run[@]}" ;;
+    package) printf '%s\n' "${packages_run[@]}" "${packages_package[@]}" ;;
     test) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" ;;
     peers) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" "${packages_peers[@]}" ;;
     interop) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" "${packages_interop[@]}" ;;

@@ -32,11 +32,12 @@ class Case(unittest.TestCase):
     def run_program(self, words, status=0, **options):
         """Run a program, check that it exits with @status, and return its output."""
         options.setdefault("stdin", subprocess.DEVNULL)
+        options.setdefault("timeout", SECONDS_MAX)
         if "input" in options:
             del options["stdin"]
         done = subprocess.run([str(word) for word in words], stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, errors="replace",
-                              timeout=SECONDS_MAX, check=False, **options)
+                              check=False, **options)
         command = " ".join(str(word) for word in words)
         self.assertEqual(done.returncode, status, f"{command}\n{done.stdout}")
         return done.stdout

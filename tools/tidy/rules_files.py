@@ -15,11 +15,11 @@ ROOT_FILES = {
     "meson_options.txt", ".clang-format", ".clang-tidy", ".gitignore", ".git",
 }
 ROOT_DIRECTORIES = {
-    ".ci", ".git", "bench", "build", "configs", "docs", "examples", "include", "src", "test",
-    "tools",
+    ".ci", ".git", "bench", "bindings", "build", "configs", "docs", "examples", "include",
+    "packaging", "src", "test", "tools",
 }
 SCRIPT_SUFFIXES = {".py", ".sh", ".build", ".ini"}
-SCRIPT_DIRECTORIES = (".ci", "bench", "examples", "include", "src", "test", "tools")
+SCRIPT_DIRECTORIES = (".ci", "bench", "bindings", "examples", "include", "src", "test", "tools")
 # Directories outside src/ whose README.md must mention each C or Python file.
 README_DIRECTORIES = ("test/lib", "test/sim", "bench", "examples", "tools")
 

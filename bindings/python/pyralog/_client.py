@@ -1,0 +1,152 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The cluster client, producers and consumers."""
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+from ._handle import Resource, call
+from ._native import ffi, lib
+from ._options import Option, encode_name, make_options
+from ._records import FIRST, Data, Headers, Receipt, Record, encode, receipt_from_c, record_from_c, records_to_c
+from ._table import Table
+from .errors import GapError
+
+
+class Producer(Resource):
+    """Appends to one topic, as returned by Client.producer. Thread-safe. By default, the key selects the partition."""
+
+    def __init__(self, client: Resource, topic: str, options: Mapping[str, Option]) -> None:
+        keep: list[object] = []
+        super().__init__("producer", client, lib.pyr_producer_open, encode_name(topic),
+                         make_options("pyr_producer_options", options, keep), flush=lib.pyr_producer_flush, keep=keep)
+
+    def append(self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0,
+               partition: int | None = None) -> Receipt:
+        """Append one record and wait for its acknowledgement. After TimedOutError, the outcome is unknown."""
+        return self.append_batch([Record(encode(value), encode(key), headers, timestamp_ms)], partition=partition)
+
+    def append_batch(self, records: Iterable[Record | Data], *, partition: int | None = None,
+                     expected_end: int | None = None) -> Receipt:
+        """Append records atomically to one partition, by default that of the first record. See Log.append_batch."""
+        keep: list[object] = []
+        array, receipt = records_to_c(records, keep), ffi.new("struct pyr_receipt *")
+        request = ffi.new("struct pyr_append *", {
+            "records": array, "record_count": len(array),
+            "partition": lib.PYR_PARTITION_ANY if partition is None else partition,
+            "expected_end": lib.PYR_END_ANY if expected_end is None else expected_end})
+        self._handle.call(lib.pyr_producer_append_if, request, receipt)
+        return receipt_from_c(receipt)
+
+    def send(self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0,
+             partition: int | None = None) -> None:
+        """Append one record without waiting. The next flush() or close() raises an error if the append failed."""
+        keep: list[object] = []
+        array = records_to_c([Record(encode(value), encode(key), headers, timestamp_ms)], keep)
+        self._handle.call(lib.pyr_producer_start, lib.PYR_PARTITION_ANY if partition is None else partition,
+                          array, ffi.NULL, ffi.NULL)
+
+    def flush(self) -> None:
+        """Wait for all records that were sent, and raise the first error since the last flush."""
+        self._handle.call(lib.pyr_producer_flush)
+
+
+class Consumer(Resource):
+    """Reads partitions, alone or in a group, as returned by Client.consumer. Only close() is thread-safe."""
+
+    def __init__(self, client: Resource, options: Mapping[str, Option]) -> None:
+        if "records_max" in options:
+            raise TypeError("option records_max cannot be set, because a poll returns one record")
+        keep: list[object] = []
+        # A commit covers all records that the C library has returned. Buffering records here would
+        # commit some that the program has not seen. The library still fetches whole batches.
+        c_options = make_options("pyr_consumer_options", {**options, "records_max": 1}, keep)
+        super().__init__("consumer", client, lib.pyr_consumer_open, c_options, is_shared=False, keep=keep)
+
+    def assign(self, topic: str, partition: int | None = None, offset: int = FIRST) -> None:
+        """Read one partition, or all, from `offset`. For a partition that is already assigned, this is a seek."""
+        self._handle.call(lib.pyr_consumer_assign, encode_name(topic),
+                          lib.PYR_PARTITION_ALL if partition is None else partition, offset)
+
+    def subscribe(self, *topics: str, group: str, **options: Option) -> None:
+        """Join `group`, whose members share the topics. `options` are the fields of struct pyr_group_options."""
+        keep: list[object] = []
+        c_options = make_options("pyr_group_options", options, keep)
+        names = [ffi.new("char[]", encode_name(topic)) for topic in topics]
+        array = ffi.new("char *[]", names)
+        c_options.topics, c_options.topic_count = array, len(array)
+        self._handle.call(lib.pyr_consumer_join, encode_name(group), c_options)
+
+    def poll(self, timeout: float | None = None) -> Record | None:
+        """Return the next record, or None after `timeout` seconds. Raises GapError once for missing records."""
+        return self._handle.wait(self._poll, timeout)
+
+    def __iter__(self) -> Iterator[Record]:
+        """Iterate over the records, and wait for new ones forever."""
+        while (record := self.poll()) is not None:
+            yield record
+
+    def commit(self) -> None:
+        """Commit the group's offsets for all records that were returned so far."""
+        self._handle.call(lib.pyr_consumer_commit)
+
+    @staticmethod
+    def _poll(consumer: Any, timeout_ms: int) -> Record | None:
+        batch = ffi.new("struct pyr_batch *")
+        while call(lib.pyr_consumer_poll, consumer, timeout_ms, batch, allow=lib.PYR_ERR_TIMEOUT):
+            if batch.gap != lib.PYR_GAP_NONE:
+                raise _gap_error(batch)
+            if batch.record_count:
+                return record_from_c(batch.records[0], ffi.string(batch.topic).decode(), batch.partition)
+            timeout_ms = 0  # The batch only reported the end of a partition. Another one may have records.
+        return None
+
+
+def _gap_error(batch: Any) -> GapError:
+    topic, is_lost = ffi.string(batch.topic).decode(), batch.gap == lib.PYR_GAP_LOST
+    error = GapError(f"{topic}-{batch.partition}: records from offset {batch.gap_first} were "
+                     f"{'lost' if is_lost else 'deleted'}; the next poll continues at offset {batch.offset_next}")
+    error.topic, error.partition, error.is_lost = topic, batch.partition, is_lost
+    error.offset, error.offset_next = batch.gap_first, batch.offset_next
+    return error
+
+
+class Client(Resource):
+    """A connection to the cluster at "host:port,host:port". Thread-safe. The first request reports connection errors.
+
+    `options` are the fields of struct pyr_client_options.
+    """
+
+    def __init__(self, addresses: str = "127.0.0.1:9192", **options: Option) -> None:
+        keep: list[object] = []
+        super().__init__("client", None, lib.pyr_client_open, encode_name(addresses),
+                         make_options("pyr_client_options", options, keep), keep=keep)
+
+    def create_topic(self, name: str, *, exist_ok: bool = False, **options: Option) -> None:
+        """Create a topic. `options` are the fields of struct pyr_topic_options."""
+        keep: list[object] = []
+        self._handle.call(lib.pyr_topic_create, encode_name(name), make_options("pyr_topic_options", options, keep),
+                          allow=lib.PYR_ERR_EXISTS if exist_ok else lib.PYR_OK)
+
+    def create_table(self, name: str, *, exist_ok: bool = False, table: Mapping[str, Option] | None = None,
+                     **options: Option) -> None:
+        """Create a served table, like create_topic. `table` has the fields of struct pyr_table_options."""
+        self.create_topic(name, exist_ok=exist_ok, table={**(table or {}), "is_enabled": True}, **options)
+
+    def delete_topic(self, name: str) -> None:
+        """Delete a topic or a served table."""
+        self._handle.call(lib.pyr_topic_delete, encode_name(name))
+
+    def delete_before(self, topic: str, partition: int, offset: int) -> None:
+        """Permanently delete the records of a partition below `offset`."""
+        self._handle.call(lib.pyr_topic_delete_before, encode_name(topic), partition, offset)
+
+    def producer(self, topic: str, **options: Option) -> Producer:
+        """Open a producer. `options` are the fields of struct pyr_producer_options."""
+        return Producer(self, topic, options)
+
+    def consumer(self, **options: Option) -> Consumer:
+        """Open a consumer without partitions. `options` are the fields of struct pyr_consumer_options."""
+        return Consumer(self, options)
+
+    def table(self, name: str, *, level: str = "leader") -> Table:
+        """Connect to a served table. The read level is "leader", "quorum" or "local"."""
+        return Table(self, lib.pyr_kv_connect, name, {"level": level})

@@ -1,0 +1,80 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Producers and consumers, and the examples of the README."""
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pyralog
+import pytest
+
+SECONDS_MAX = 120
+
+
+def test_produce_and_consume(client, name):
+    client.create_topic(name, partitions=2)
+    with client.producer(name, linger_ms=60_000) as producer:
+        receipt = producer.append("first", key="k", headers=[("h", b"v")], timestamp_ms=17, partition=1)
+        assert (receipt.partition, receipt.offset, receipt.replicas_durable) == (1, 0, 1)
+        with pytest.raises(pyralog.ConditionError):
+            producer.append_batch(["late"], partition=1, expected_end=0)
+        for number in range(500):
+            producer.send(str(number), partition=0)
+    consumer = client.consumer()
+    consumer.assign(name)
+    records = sorted((consumer.poll(SECONDS_MAX) for _ in range(501)), key=lambda record: record.partition)
+    assert [int(record.value) for record in records[:500]] == list(range(500))
+    assert records[500] == pyralog.Record(b"first", b"k", (("h", b"v"),), 17, 0, 1, name)
+    assert consumer.poll(0.01) is None
+
+
+def test_topic_errors(client, name):
+    client.create_topic(name)
+    client.create_topic(name, exist_ok=True)
+    with pytest.raises(pyralog.ExistsError):
+        client.create_topic(name)
+    client.delete_topic(name)
+    with pytest.raises(pyralog.NotFoundError, match=f"no-{name}"):
+        client.producer(f"no-{name}")
+
+
+def test_closing_the_client_reports_a_failed_send(client, name):
+    client.create_topic(name, cleanup_policy="compact")
+    producer = client.producer(name)
+    producer.send("a compacted topic refuses a record without a key")
+    with pytest.raises(pyralog.InvalidError):
+        client.close()
+    assert client.closed and producer.closed
+
+
+def test_commit_covers_only_the_returned_records(client, name):
+    client.create_topic(name)
+    client.producer(name).append_batch("abc")
+    for expected in (b"a", b"b"):
+        with client.consumer() as consumer:
+            consumer.subscribe(name, group=name, commit_ms=0)
+            assert consumer.poll(SECONDS_MAX).value == expected
+            consumer.commit()
+            assert consumer.poll(SECONDS_MAX)  # This one is not committed, so the next member gets it again.
+
+
+def test_gap_is_reported(client, name):
+    client.create_topic(name)
+    client.producer(name).append_batch("abc")
+    client.delete_before(name, 0, 2)
+    consumer = client.consumer()
+    consumer.assign(name, 0, 0)
+    with pytest.raises(pyralog.GapError) as raised:
+        consumer.poll(SECONDS_MAX)
+    gap = raised.value
+    assert (gap.topic, gap.partition, gap.offset, gap.offset_next, gap.is_lost) == (name, 0, 0, 2, False)
+    assert consumer.poll(SECONDS_MAX).value == b"c"
+
+
+def test_readme_examples_print_what_their_comments_say(address, tmp_path):
+    examples = re.findall(r"^```python\n(.*?)^```", (Path(__file__).parents[1] / "README.md").read_text(), re.M | re.S)
+    assert len(examples) == 2
+    for example in examples:
+        output = subprocess.check_output([sys.executable, "-c", example.replace("127.0.0.1:9192", address)],
+                                         cwd=tmp_path, text=True, timeout=SECONDS_MAX)
+        assert output.splitlines() == re.findall(r"print\(.*  # (.*)", example)

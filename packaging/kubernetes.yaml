@@ -1,0 +1,132 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# Three nodes without authentication, for Kubernetes 1.31 or later. Set `image` to the image that you
+# built from packaging/Dockerfile and pushed to your own registry. See docs/guides/install.md.
+apiVersion: v1
+kind: Service
+metadata:
+  name: pyralog
+spec:
+  clusterIP: None
+  # A node is ready only after it has reached the others, so their names must resolve before that.
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: pyralog}
+  ports:
+    - {name: kafka, port: 9092}
+    - {name: native, port: 9192}
+    - {name: peer, port: 9193}
+    - {name: http, port: 9194}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: pyralog
+spec:
+  serviceName: pyralog
+  replicas: 3
+  # The ordinal is the node id, and node ids start at 1.
+  ordinals: {start: 1}
+  # All nodes must be up for the first start.
+  podManagementPolicy: Parallel
+  # A ready node may still be catching up. Run `pyralog cluster check` before you delete each pod.
+  updateStrategy: {type: OnDelete}
+  selector:
+    matchLabels: {app.kubernetes.io/name: pyralog}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: pyralog}
+    spec:
+      automountServiceAccountToken: false
+      # The variables of a service named pyralog-log, for example, would be read as configuration keys.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 900
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: pyralog}
+      containers:
+        - name: pyralog
+          image: localhost/pyralog
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: PYRALOG_NODE_NODE_ID
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            - name: DOMAIN
+              value: pyralog.$(POD_NAMESPACE).svc
+            - name: PYRALOG_NODE_CLUSTER_NODES
+              value: 1=pyralog-1.$(DOMAIN):9193,2=pyralog-2.$(DOMAIN):9193,3=pyralog-3.$(DOMAIN):9193
+            - name: PYRALOG_NETWORK_ADVERTISED_ADDRESS
+              value: $(POD_NAME).$(DOMAIN):9192
+            - name: PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS
+              value: $(POD_NAME).$(DOMAIN):9092
+            - {name: PYRALOG_NETWORK_PEER_ADDRESS, value: "0.0.0.0:9193"}
+            - {name: PYRALOG_NETWORK_CLIENT_ADDRESS, value: "0.0.0.0:9192"}
+            - {name: PYRALOG_NETWORK_KAFKA_ADDRESS, value: "0.0.0.0:9092"}
+            - {name: PYRALOG_NETWORK_HTTP_ADDRESS, value: "0.0.0.0:9194"}
+            - {name: PYRALOG_NETWORK_ALLOW_INSECURE, value: "true"}
+            # The defaults follow the cores of the host, and not the resources of the pod.
+            - {name: PYRALOG_STORAGE_SHARDS, value: "1"}
+            - {name: PYRALOG_STORAGE_CACHE_CONFIG_MAX_SIZE, value: 256MiB}
+          ports:
+            - {name: kafka, containerPort: 9092}
+            - {name: native, containerPort: 9192}
+            - {name: peer, containerPort: 9193}
+            - {name: http, containerPort: 9194}
+          # There is no liveness probe: /health also fails under overload, which a restart makes worse.
+          readinessProbe:
+            httpGet: {path: /ready, port: http}
+            periodSeconds: 5
+          resources:
+            requests: {cpu: "1", memory: 2Gi}
+            limits: {memory: 2Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/pyralog}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 20Gi}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: pyralog
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: pyralog}
+---
+# Only the nodes, and pods of this namespace with the label pyralog-client=true, may connect.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: pyralog
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: pyralog}
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: pyralog}
+    - from:
+        - podSelector:
+            matchLabels: {pyralog-client: "true"}
+      ports: [{port: 9092}, {port: 9192}, {port: 9194}]

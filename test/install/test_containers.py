@@ -1,0 +1,149 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Test the Dockerfile, the compose file and the Kubernetes manifest without a container engine.
+
+The last stage of the Dockerfile is executed in a clean Debian 12 chroot, with the package that
+tools/package.sh has built. Each container is then a process in that chroot, with its own network
+namespace, and with the command, user, environment and volume that the files give it. A hosts file
+stands in for DNS.
+"""
+import json
+import os
+import re
+import shutil
+import subprocess
+
+import yaml
+from chroot import Chroot, Network, Server, package, run
+from shared import ROOT, Case
+
+PACKAGING = ROOT / "packaging"
+
+
+def build_image(chroot):
+    """Execute the last stage of the Dockerfile, and return its other instructions as a dict."""
+    text = re.sub(r"^#.*\n|\\\n", "", (PACKAGING / "Dockerfile").read_text(), flags=re.M)
+    image = {}
+    for instruction, argument in re.findall(r"^(\w+) (.*)", text[text.rindex("FROM "):], re.M):
+        if instruction == "COPY":
+            stage, source, target = argument.split()
+            (path,) = ROOT.glob(source.removeprefix("/src/"))
+            assert (stage, path) == ("--from=build", package("pyralog"))
+            shutil.copy(path, f"{chroot.root}{target}")
+        elif instruction == "RUN":
+            chroot.shell(argument)
+        else:
+            image[instruction] = argument
+    assert set(image) == {"FROM", "USER", "WORKDIR", "VOLUME", "EXPOSE", "ENTRYPOINT", "CMD"}, "the test ignores one"
+    return image
+
+
+def pod_environment(container, name, ordinal):
+    """Return the environment of a pod in the namespace "shop", as the kubelet computes it."""
+    fields = {"metadata.name": name, "metadata.namespace": "shop",
+              "metadata.labels['apps.kubernetes.io/pod-index']": str(ordinal)}
+    environment = {}
+    for item in container["env"]:
+        environment[item["name"]] = (fields[item["valueFrom"]["fieldRef"]["fieldPath"]] if "valueFrom" in item else
+                                     re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], item["value"]))
+    return environment
+
+
+class Containers(Case):
+    chroot = image = None  # The first test builds them.
+
+    def setUp(self):
+        super().setUp()
+        if not self.chroot:
+            chroot = Chroot(self.addClassCleanup)
+            type(self).image, type(self).chroot = build_image(chroot), chroot
+        self.host = Network(self.addCleanup)
+        self.host.ip("link add name br0 type bridge", "address add 10.0.0.1/24 dev br0", "link set br0 up")
+        self.hosts, self.addresses, self.servers, self.options = self.directory / "hosts", {}, {}, {}
+        self.hosts.touch(0o644)
+        self.launch_count = 0
+
+    def launch(self, name, environment):
+        """Start the container @name at a new IP address. Its name resolves only from now on."""
+        self.launch_count += 1
+        network, number = Network(self.addCleanup), 1 + self.launch_count
+        self.host.ip(f"link add name veth{number} type veth peer name eth0 netns {network.holder.pid}",
+                     f"link set veth{number} master br0 up")
+        network.ip(f"address add 10.0.0.{number}/24 dev eth0", "link set eth0 up")
+        self.addresses[name] = f"10.0.0.{number}"
+        self.hosts.write_text("".join(f"{address} {host}\n" for host, address in self.addresses.items()))
+        volume = self.directory / name
+        (volume / "lost+found").mkdir(parents=True, exist_ok=True)
+        os.chown(volume, *map(int, self.image["USER"].split(":")))
+        self.options[name] = {"network": network, "user": self.image["USER"], "environment": environment,
+                              "directory": self.image["WORKDIR"],
+                              "mounts": {self.image["VOLUME"]: volume, "/etc/hosts": self.hosts}}
+        words = json.loads(self.image["ENTRYPOINT"]) + json.loads(self.image["CMD"])
+        self.servers[name] = Server(self.addCleanup, self.chroot.command(words, **self.options[name]))
+
+    def execute(self, name, script):
+        return self.chroot.shell(script, **self.options[name])
+
+    def wait_ready(self, path="/ready", port=9194):
+        for name, server in self.servers.items():
+            probe = [*self.host.enter, "curl", "--noproxy", "*", "-fsm5", f"http://{self.addresses[name]}:{port}{path}"]
+            server.wait_for(name, lambda: subprocess.run(probe, capture_output=True, check=False).returncode == 0)
+
+    def check_cluster(self, environments, **probe):
+        """Form a cluster, replace each container in turn, and return the brokers that Kafka clients see."""
+        for name, environment in environments.items():
+            self.launch(name, environment)
+        self.wait_ready(**probe)
+        first, *_, last = environments
+        self.execute(first, "pyralog topic create orders -p 3 -r 3; echo hello | pyralog produce orders")
+        for name, environment in environments.items():
+            self.execute(first, "timeout 120 sh -c 'until pyralog cluster check; do sleep 0.2; done'")
+            self.servers[name].stop()
+            self.launch(name, environment)
+            self.wait_ready(**probe)
+        self.assertIn("hello\n", self.execute(last, "pyralog consume orders"))
+        listing = json.loads(run(*self.host.enter, "kcat", "-LJ", "-m60", "-Xlog_level=0", "-b", self.addresses[first]))
+        return sorted(broker["name"] for broker in listing["brokers"])
+
+    def test_image(self):
+        """containers: the image runs a single node by default"""
+        self.launch("single", {})
+        self.execute("single", "timeout 120 sh -c 'until pyralog topic create orders; do sleep 0.2; done'")
+        self.servers["single"].stop()
+
+    def test_compose(self):
+        """containers: the compose file forms a cluster that advertises its published ports"""
+        compose = yaml.safe_load((PACKAGING / "compose.yaml").read_text())
+        services = compose["services"]
+        for service in services.values():
+            self.assertTrue((PACKAGING / service["build"]["context"] / service["build"]["dockerfile"]).exists())
+            self.assertFalse({"command", "entrypoint", "user"} & set(service))
+            self.assertTrue(all(port.startswith("127.0.0.1:") for port in service["ports"]))
+        self.assertEqual([service["volumes"] for service in services.values()],
+                         [[f"{volume}:{self.image['VOLUME']}"] for volume in compose["volumes"]])
+        brokers = self.check_cluster({name: service["environment"] for name, service in services.items()})
+        self.assertEqual(brokers, [port.removesuffix(":9092") for service in services.values()
+                                   for port in service["ports"] if port.endswith(":9092")])
+
+    def test_kubernetes(self):
+        """containers: the StatefulSet forms a cluster, passes its probe, and survives new pod addresses"""
+        objects = {item["kind"]: item for item in yaml.safe_load_all((PACKAGING / "kubernetes.yaml").read_text())}
+        service, spec = objects["Service"], objects["StatefulSet"]["spec"]
+        pod, labels = spec["template"]["spec"], spec["template"]["metadata"]["labels"]
+        (container,) = pod["containers"]
+        self.assertEqual([labels] * 4, [service["spec"]["selector"], spec["selector"]["matchLabels"],
+                                        objects["PodDisruptionBudget"]["spec"]["selector"]["matchLabels"],
+                                        objects["NetworkPolicy"]["spec"]["podSelector"]["matchLabels"]])
+        self.assertEqual(spec["serviceName"], service["metadata"]["name"])
+        self.assertFalse({"command", "args"} & set(container))
+        self.assertEqual("{runAsUser}:{runAsGroup}".format(**pod["securityContext"]), self.image["USER"])
+        self.assertEqual(container["volumeMounts"], [{"name": claim["metadata"]["name"], "mountPath": self.image["VOLUME"]}
+                                                     for claim in spec["volumeClaimTemplates"]])
+        ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+        self.assertEqual(ports, {port["name"]: port["port"] for port in service["spec"]["ports"]})
+        environments = {}
+        for ordinal in range(spec["ordinals"]["start"], spec["ordinals"]["start"] + spec["replicas"]):
+            name = f"{objects['StatefulSet']['metadata']['name']}-{ordinal}"
+            environments[f"{name}.{spec['serviceName']}.shop.svc"] = pod_environment(container, name, ordinal)
+        probe = container["readinessProbe"]["httpGet"]
+        brokers = self.check_cluster(environments, path=probe["path"], port=ports[probe["port"]])
+        self.assertEqual(brokers, [f"{name}:{ports['kafka']}" for name in environments])

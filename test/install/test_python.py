@@ -1,0 +1,19 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Build bindings/python with Debian's Python packages, without a network, and run its tests."""
+import os
+
+from shared import ROOT, Case
+
+PACKAGE = ROOT / "bindings" / "python"
+PYTHON = "/usr/bin/python3"  # Another python3 on the PATH would not find Debian's packages.
+
+
+class Python(Case):
+    def test_pytest(self):
+        """python: the package builds from the current headers and passes its tests"""
+        library = self.directory / "library"
+        env = dict(os.environ, PYTHONPATH=str(library), PYTHONDONTWRITEBYTECODE="1", PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+        self.run_program([PYTHON, "setup.py", "build", f"--build-lib={library}", f"--build-temp={self.directory}"],
+                         cwd=PACKAGE, env=env, timeout=600)
+        self.run_program([PYTHON, "-m", "pytest", "-q", f"--basetemp={self.directory / 'tests'}", PACKAGE],
+                         cwd=self.directory, env=env, timeout=600)
