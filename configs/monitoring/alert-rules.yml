@@ -91,6 +91,14 @@ groups:
           summary: "Node {{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
           description: "Read the node's log, and check the kernel log for the OOM killer."
 
+      - alert: PyralogCertificateExpiring
+        expr: pyralog_tls_certificate_expiry_seconds < 14 * 86400 and pyralog_tls_enabled == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Renew the node's certificate or its CA, and send SIGHUP. Once it has expired, new connections fail."
+
       - alert: PyralogConsumerLag
         expr: max by (job, group, topic) (pyralog_group_lag_records) > 100000
         for: 10m

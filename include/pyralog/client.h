@@ -50,6 +50,14 @@ struct pyr_client_options {
      * than 1 can help at throughputs above 1 GB/s. */
     uint32_t connections;
     uint64_t memory_bytes_max; /* Limit on memory for in-flight requests and responses. */
+    /* PEM file with the certificate authorities to trust. If it is set, every connection uses TLS,
+     * and a node's certificate must name the host in its address. NULL: plaintext. */
+    const char *tls_ca_file;
+    /* PEM files with the client's certificate chain and private key, for nodes that require a
+     * client certificate. Other users must not be able to read the key. pyr_client_open reads all
+     * three files once. */
+    const char *tls_cert_file;
+    const char *tls_key_file;
 };
 
 struct pyr_client;
@@ -63,7 +71,7 @@ PYR_API void pyr_client_options_init(struct pyr_client_options *options);
  *
  * @options may be NULL. The caller must close the client with pyr_client_close. Does not block:
  * connection errors are reported by the first request. PYR_ERR_INVALID: @addresses is empty or
- * malformed.
+ * malformed, or a TLS file cannot be used.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_client_open(const char *addresses,
                                                     const struct pyr_client_options *options,

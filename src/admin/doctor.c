@@ -9,6 +9,7 @@
 
 #include "admin/format.h"
 #include "base/time_units.h"
+#include "security/tls_context.h"
 #include "transport/http_client.h"
 
 enum { MEASURES_MAX = 5, TEXT_BYTES = 512, PAGE_BYTES_MAX = 32 << 20, PAGE_TIMEOUT_MS = 10000 };
@@ -89,6 +90,7 @@ enum pyr_err doctor_add_cluster(struct doctor *doctor,
         }
         struct doctor_node *node = &doctor->nodes[doctor->count++];
         node->id = seen->row->node.value;
+        node->tls = tls_context_retain(client_tls(client));
         memcpy(node->address, seen->http_address, sizeof node->address);
         if (!seen->is_up) {
             (void)err_set(&node->error, PYR_ERR_IO, "%s", seen->trouble);
@@ -104,8 +106,9 @@ enum pyr_err doctor_fetch(const struct doctor_node *node,
                           struct pyr_error *reterr)
 {
     char url[ADDRESS_BYTES_MAX + TEXT_BYTES];
-    (void)snprintf(url, sizeof url, "http://%s%s", node->address, path);
-    struct http_call call = {.url = url,
+    (void)snprintf(url, sizeof url, "%s://%s%s", http_scheme(node->tls), node->address, path);
+    struct http_call call = {.tls = node->tls,
+                             .url = url,
                              .timeout_ms = PAGE_TIMEOUT_MS,
                              .out = out,
                              .out_bytes_max = PAGE_BYTES_MAX};
@@ -202,6 +205,7 @@ void doctor_release(struct doctor *doctor)
     for (uint32_t index = 0; index < doctor->count; index++) {
         free(doctor->nodes[index].before);
         free(doctor->nodes[index].after);
+        tls_context_release(doctor->nodes[index].tls);
     }
 }
 

@@ -24,6 +24,7 @@ struct doctor_node {
     struct pyr_error error;              /* Why the node cannot be read; PYR_OK if it can. */
     char *before;
     char *after;
+    struct tls_context *tls; /* NULL: plaintext. The node holds a reference. */
 };
 
 /* Starts zeroed. The caller must call doctor_release. */

@@ -3,8 +3,8 @@
  * `pyralog serve`: runs one node and handles process-wide concerns.
  *
  * Startup blocks signals, loads the configuration, raises resource limits, opens the log file,
- * starts the node and notifies systemd. SIGHUP reopens the log file and reloads the log level.
- * SIGTERM or SIGINT starts a clean shutdown; a second signal exits immediately.
+ * starts the node and notifies systemd. SIGHUP reopens the log file, and reloads the log level and
+ * the TLS files. SIGTERM or SIGINT starts a clean shutdown; a second signal exits immediately.
  *
  * If the node fails, the process exits without a clean shutdown, because further writes could make
  * bad state look valid. The next start recovers from disk.
@@ -78,6 +78,9 @@ static enum pyr_err log_open(struct serving *serving, struct pyr_error *reterr)
 static void warn_if_insecure(const struct serving *serving)
 {
     const struct config_node *config = &serving->settings->loaded.config.node;
+    if (config->tls_require_client_cert) {
+        return;
+    }
     if (!config_is_local(config->client_address) || !config_is_local(config->peer_address) ||
         !config_is_local(config->http_address) ||
         (config_has_kafka(config) && !config_is_local(config->kafka_address))) {
@@ -88,11 +91,12 @@ static void warn_if_insecure(const struct serving *serving)
 }
 
 /* Reload the settings that can change at run time. */
-static void reload(struct serving *serving)
+static void reload(struct serving *serving, const struct server *server)
 {
     struct settings *settings = NULL;
     notify_service_manager(serving, "RELOADING=1");
     logger_reopen(serving->logger);
+    server_reload_tls(server);
     int status = config_args_load(serving->command, serving->options.file,
                                   &serving->options.assignments, &settings);
     if (status < 0) {
@@ -121,7 +125,7 @@ static bool run(struct serving *serving, const struct server *server)
             return true;
         }
         if (news == SIGNALS_RELOAD) {
-            reload(serving);
+            reload(serving, server);
         }
         if (timeout_ms > 0 && !server_health(server)) {
             notify_service_manager(serving, "WATCHDOG=1");
@@ -232,7 +236,8 @@ static const char *const serve_usage[] = {"pyralog serve [--config=FILE] [--set=
                                           NULL};
 static const char *const serve_about[] = {
     "Runs one node. SIGTERM or SIGINT (Ctrl-C) transfers its leaderships and stops",
-    "it; a second signal exits immediately. SIGHUP reopens the log file.", NULL};
+    "it; a second signal exits immediately. SIGHUP reopens the log file and reloads",
+    "the TLS certificates.", NULL};
 static const char *const serve_examples[] = {
     "pyralog serve --config=/etc/pyralog/node1.json",
     "pyralog serve --set=node.data_dir=./data --set=log.level=debug", NULL};

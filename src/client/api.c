@@ -8,6 +8,7 @@
 #include "base/time_units.h"
 #include "io/fork_guard.h"
 #include "io/io.h"
+#include "security/tls_context.h"
 
 void pyr_client_options_init(struct pyr_client_options *options)
 {
@@ -29,6 +30,7 @@ static void api_client_free(struct pyr_client *client)
 static enum pyr_err api_client_init(struct pyr_client *client,
                                     const char *addresses,
                                     const struct pyr_client_options *options,
+                                    struct tls_context *tls,
                                     struct pyr_error *reterr)
 {
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
@@ -44,6 +46,7 @@ static enum pyr_err api_client_init(struct pyr_client *client,
     const struct client_options inner = {.io = client->io,
                                          .addresses = addresses,
                                          .name = options->name,
+                                         .tls = tls,
                                          .connections = options->connections,
                                          .timeout_ms = options->timeout_ms,
                                          .memory_bytes_max = options->memory_bytes_max,
@@ -53,8 +56,9 @@ static enum pyr_err api_client_init(struct pyr_client *client,
     return client_open(&inner, &client->client, reterr);
 }
 
-enum pyr_err pyr_client_open(const char *addresses,
+enum pyr_err api_client_open(const char *addresses,
                              const struct pyr_client_options *options,
+                             struct tls_context *tls,
                              struct pyr_client **ret_client,
                              struct pyr_error *reterr)
 {
@@ -71,13 +75,30 @@ enum pyr_err pyr_client_open(const char *addresses,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }
     (void)pthread_mutex_init(&client->lock, NULL);
-    enum pyr_err err = api_client_init(client, addresses, given, reterr);
+    enum pyr_err err = api_client_init(client, addresses, given, tls, reterr);
     if (err != PYR_OK) {
         api_client_free(client);
         return err;
     }
     *ret_client = client;
     return PYR_OK;
+}
+
+enum pyr_err pyr_client_open(const char *addresses,
+                             const struct pyr_client_options *options,
+                             struct pyr_client **ret_client,
+                             struct pyr_error *reterr)
+{
+    struct tls_options files = {.node = 0};
+    struct tls_context *tls = NULL;
+    if (options) {
+        files.files =
+            (struct tls_files){options->tls_ca_file, options->tls_cert_file, options->tls_key_file};
+    }
+    enum pyr_err err = tls_context_open(&files, &tls, reterr);
+    err = err ? err : api_client_open(addresses, options, tls, ret_client, reterr);
+    tls_context_release(tls);
+    return err;
 }
 
 void pyr_client_close(struct pyr_client *client)

@@ -38,6 +38,13 @@ struct pyr_client {
     struct table_session sessions[TABLE_SESSIONS_MAX]; /* Idle; least recently used first. */
 };
 
+/** Like pyr_client_open, but use @tls, which may be NULL, instead of the TLS files in @options. */
+MUST_CHECK enum pyr_err api_client_open(const char *addresses,
+                                        const struct pyr_client_options *options,
+                                        struct tls_context *tls,
+                                        struct pyr_client **ret_client,
+                                        struct pyr_error *reterr);
+
 /** Return PYR_OK, or PYR_ERR_FORKED in a child of the process that opened @client. Thread-safe. */
 enum pyr_err api_check_fork(const struct pyr_client *client, struct pyr_error *reterr);
 

@@ -206,6 +206,7 @@ enum pyr_err client_open(const struct client_options *options,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }
     client->io = io;
+    client->tls = options->tls;
     client->lanes = lane_of(options->connections > 0 ? options->connections : 1, false);
     client->timeout_ms = options->timeout_ms > 0 ? options->timeout_ms : CLIENT_TIMEOUT_MS_DEFAULT;
     client->prng = prng_of(io_random_seed(io), 0);
@@ -217,6 +218,7 @@ enum pyr_err client_open(const struct client_options *options,
     const struct transport_options transport = {
         .io = io,
         .backend = options->backend,
+        .tls = options->tls,
         .limits = {.buffer_bytes_max = memory_bytes,
                    .window_bytes = memory_bytes / CLIENT_WINDOW_PARTS,
                    .connections_max = 1},
@@ -234,6 +236,11 @@ enum pyr_err client_open(const struct client_options *options,
     }
     *ret_client = client;
     return PYR_OK;
+}
+
+struct tls_context *client_tls(const struct client *client)
+{
+    return client->tls;
 }
 
 void client_abort(struct client *client)

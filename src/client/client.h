@@ -55,6 +55,7 @@ struct client_options {
     uint32_t timeout_ms;       /* Default timeout of calls. */
     uint64_t memory_bytes_max; /* Limit for in-flight frames. */
     enum transport_backend backend;
+    struct tls_context *tls; /* NULL: plaintext. The client takes its own reference. */
 };
 
 /**
@@ -70,6 +71,9 @@ MUST_CHECK enum pyr_err client_open(const struct client_options *options,
  * may be using it, and all topics, batches and responses must have been released. Blocks
  * briefly. */
 void client_close(struct client *client);
+
+/** Return the TLS context of @client, valid as long as @client, or NULL if it uses plaintext. */
+struct tls_context *client_tls(const struct client *client);
 
 /** Make all current and future calls of @client expire at once, so that the threads that wait for
  * them return and @client can be closed. */

@@ -314,6 +314,9 @@ enum pyr_err links_check_addresses(const struct client *client, struct pyr_error
         }
         wrong = node->has_dropped_handshake ? node : wrong;
     }
+    if (client->tls_error.code != PYR_OK) {
+        return err_set(reterr, PYR_ERR_IO, "%s", client->tls_error.message);
+    }
     if (!wrong || client->was_rejected) {
         return PYR_OK; /* client->last_error has the reason. */
     }

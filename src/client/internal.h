@@ -127,6 +127,8 @@ struct client {
 
     struct pyr_error last_error; /* Why the last attempt to connect failed. */
     bool was_rejected;           /* A node has closed a connection with an error frame. */
+    struct tls_context *tls;     /* NULL: plaintext. The transport holds the reference. */
+    struct pyr_error tls_error;  /* Why TLS has last failed. */
 };
 
 /** Lock @client. */

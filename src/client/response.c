@@ -343,6 +343,10 @@ void calls_on_response(struct client *client,
 void calls_on_closed(struct client *client, struct connection_id connection, const char *reason)
 {
     client_lock(client);
+    if (strstr(reason, "TLS")) { /* From tls_error, on this end or in the node's rejection. */
+        (void)err_set(&client->tls_error, PYR_ERR_IO, "%s", reason);
+        client->last_error = client->tls_error;
+    }
     links_on_closed(client, connection.value);
     for (uint32_t index = 0; index < client->slots_used; index++) {
         struct client_call *call = client->slots[index].call;

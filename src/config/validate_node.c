@@ -2,8 +2,8 @@
 /*
  * Validates a node's peers and listeners.
  *
- * Default addresses are filled in here so that `pyralog config print` shows them. There is no
- * authentication, so listening on a non-loopback address requires network.allow_insecure.
+ * Default addresses are filled in here so that `pyralog config print` shows them. Unless clients
+ * need a certificate, listening on a non-loopback address requires network.allow_insecure.
  */
 #include <inttypes.h>
 
@@ -68,7 +68,8 @@ bool config_is_local(const char *address)
     return false;
 }
 
-/* Reject a non-loopback @address unless network.allow_insecure is set. */
+/* Reject a non-loopback @address unless clients need a certificate or network.allow_insecure is
+ * set. */
 static void check_listener(const struct config_target *target,
                            const char *path,
                            const char *address,
@@ -77,7 +78,8 @@ static void check_listener(const struct config_target *target,
     const struct config *config = target->values;
     /* The address can be empty: it gets no default if node.node_id is invalid. */
     bool is_set = address[0] != '\0';
-    if (is_set && !config->node.allow_insecure && !config_is_local(address)) {
+    if (is_set && !config->node.allow_insecure && !config->node.tls_require_client_cert &&
+        !config_is_local(address)) {
         config_report_invalid(
             target, path,
             "a loopback address such as 127.0.0.1:9193; or set network.allow_insecure to "
@@ -109,6 +111,23 @@ static void check_kafka_advertised(const struct config_target *target,
     }
 }
 
+static void check_tls(const struct config_target *target, struct config_problems *problems)
+{
+    const struct config_node *node = &((const struct config *)target->values)->node;
+    const char *const files[][2] = {{"tls.cert_file", node->tls_cert_file},
+                                    {"tls.key_file", node->tls_key_file},
+                                    {"tls.ca_file", node->tls_ca_file}};
+    bool is_wanted =
+        node->tls_require_client_cert || files[0][1][0] || files[1][1][0] || files[2][1][0];
+    for (size_t index = 0; is_wanted && index < sizeof files / sizeof *files; index++) {
+        if (files[index][1][0] == '\0') {
+            config_report_invalid(
+                target, files[index][0],
+                "the path of a PEM file, because another key of section tls is set", problems);
+        }
+    }
+}
+
 void config_validate_node(struct config_target *target, struct config_problems *problems)
 {
     struct config *config = target->values;
@@ -125,6 +144,7 @@ void config_validate_node(struct config_target *target, struct config_problems *
         config_report_invalid(target, "topics.defaults.write_through",
                               "false: only an embedded store supports this key", problems);
     }
+    check_tls(target, problems);
     check_listener(target, "network.peer_address", config->node.peer_address, problems);
     check_listener(target, "network.client_address", config->node.client_address, problems);
     if (config_has_kafka(&config->node)) {

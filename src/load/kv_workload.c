@@ -17,6 +17,7 @@
 #include "base/assert.h"
 #include "base/histogram.h"
 #include "base/time_units.h"
+#include "cli/common/connect.h"
 #include "load/kv_mix.h"
 #include "load/preset.h"
 
@@ -366,7 +367,7 @@ static enum pyr_err connect_table(struct kv_workload *workload, struct pyr_error
 {
     const struct load_options *options = workload->options;
     struct pyr_client_options client;
-    pyr_client_options_init(&client);
+    connect_init_client_options(&options->tls, &client);
     client.name = "pyralog-load";
     client.timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS);
     struct pyr_topic_options topic;

@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/time_units.h"
+#include "cli/common/connect.h"
 #include "client/producer/partition_producer.h"
 #include "load/kv_mix.h"
 #include "load/record.h"
@@ -109,6 +110,7 @@ static const struct args_option load_table[] = {
      "read level: leader (committed records), quorum (confirmed by a read quorum), or local (any "
      "replica; may lag)",
      ARGS_CHOICE, FIELD(level), NAMES(level_names)},
+    TLS_ROWS(offsetof(struct load_options, tls)),
     {"timeout", "TIME", "30s", "fail if an append takes longer than this", ARGS_DURATION,
      FIELD(timeout_ns), .range = {NS_PER_MS, TIMEOUT_MAX_NS}},
     {"table", "MIX", "none",

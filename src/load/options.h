@@ -9,6 +9,7 @@
 
 #include "cli/common/args.h"
 #include "load/sizes.h"
+#include "security/tls_context.h"
 
 enum load_mode {
     LOAD_MODE_APPEND,
@@ -35,6 +36,7 @@ enum load_report_kind {
 struct load_options {
     const char *dir;
     const char *cluster; /* Node addresses; NULL for an embedded store. */
+    struct tls_files tls;
     const char *ack_file;
     const char *verify_against;
     const char *topic;

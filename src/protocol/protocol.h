@@ -103,6 +103,9 @@ struct protocol {
                                      const struct protocol_host *host,
                                      void *connection,
                                      const char *address);
+    /** Name the user that the client's certificate has authenticated. Called at most once, before
+     * the first frame. @principal must outlive the session. */
+    void (*set_principal)(struct protocol_session *session, const char *principal);
     /** Handle an untrusted @frame, which includes its length prefix, and take ownership of it. */
     void (*receive)(struct protocol_session *session, const struct broker_frame *frame);
     /** Answer long polls (requests that are waiting for new records) immediately, to free their

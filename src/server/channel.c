@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 
+#include "base/endian.h"
 #include "transport/socket_address.h"
 
 /* PARTS_MAX limits the I/O vectors in one write. WRITES_MAX limits the writes to one connection in
@@ -94,6 +95,11 @@ static void log_event(const struct channel *channel,
     LOG(channel->processor->server->options.logger, level, event,
         LOGGER_STRING("address", channel->address),
         LOGGER_STRING("protocol", channel->protocol->name), LOGGER_STRING("reason", reason));
+}
+
+static const char *error_text(const struct channel *channel, int error)
+{
+    return error == TLS_FAILED ? tls_error(channel->stream.tls) : socket_error_text(error);
 }
 
 /* Stop delivering the requests of @channel, and enter @state. The next channel_flush() frees the
@@ -314,6 +320,7 @@ void channel_flush(struct channel *channel)
     int error = 0;
     if (channel->state == CHANNEL_RELEASED) {
         list_remove(&channel->link);
+        tls_close(channel->stream.tls);
         io_free(io_of(channel), channel);
         return;
     }
@@ -323,7 +330,7 @@ void channel_flush(struct channel *channel)
         error = write_once(channel);
     }
     if (error != 0 && channel->state == CHANNEL_OPEN) {
-        channel_finish(channel, 0, socket_error_text(error));
+        channel_finish(channel, 0, error_text(channel, error));
     }
     if (channel->state == CHANNEL_FINISHING || channel->state == CHANNEL_REJECTING) {
         bool is_rejecting = channel->state == CHANNEL_REJECTING;
@@ -382,6 +389,11 @@ static void parse_prefix(struct channel *channel)
         err = err_set(&error, PYR_ERR_TOO_LARGE,
                       "announced a frame of %zu bytes, which is too long (maximum %" PRIu32 ")",
                       bytes, FRAME_BYTES_MAX);
+    }
+    if (err != PYR_ERR_CORRUPT && channel->frame_bytes == 0 &&
+        channel->prefix_count >= sizeof(uint32_t) &&
+        (get_le32(channel->prefix) & 0xffffff) == TLS_HELLO_PREFIX) {
+        err = err_set(&error, PYR_ERR_CORRUPT, "the client speaks TLS, but this listener does not");
     }
     if (err != PYR_OK) {
         channel_reject(channel, &error);
@@ -500,6 +512,44 @@ static size_t read_ahead_bytes(const struct channel *channel)
                                                           : CHANNEL_READ_BYTES;
 }
 
+/* Drop a client whose TLS session has failed. Its further input is discarded unread, so that it
+ * can still receive the alert. */
+static void on_tls_failed(struct channel *channel)
+{
+    struct pyr_error error;
+    (void)err_set(&error, PYR_ERR_INVALID, "%s", tls_error(channel->stream.tls));
+    channel->stream.ops = &channel_stream_plain;
+    channel->stream.is_handshaking = false;
+    channel->stream.is_writable = true;
+    /* No queued response may be sent without encryption. Releasing one can queue another, unless
+     * the channel is rejecting. A plaintext client has had no request delivered. */
+    bool is_plaintext = tls_is_plaintext(channel->stream.tls);
+    if (!is_plaintext) {
+        host_disconnect(channel, error.message);
+    }
+    dequeue(channel, channel->unsent_bytes);
+    channel->first_sent = 0;
+    if (is_plaintext) {
+        channel_reject(channel, &error);
+    }
+    ASSERT(channel->state == CHANNEL_REJECTING);
+    schedule_flush(channel);
+}
+
+static void on_tls_established(struct channel *channel)
+{
+    const char *principal = tls_principal(channel->stream.tls);
+    channel->stream.is_handshaking = false;
+    channel->stream.is_writable = true;
+    channel->request = (struct progress){.bytes = 0};
+    schedule_flush(channel);
+    if (principal && channel->state == CHANNEL_OPEN) {
+        channel->protocol->set_principal(channel->session, principal);
+        LOG(channel->processor->server->options.logger, LOGGER_DEBUG, "client_authenticated",
+            LOGGER_STRING("address", channel->address), LOGGER_STRING("principal", principal));
+    }
+}
+
 static size_t read_once(struct channel *channel)
 {
     uint8_t *ahead = channel->processor->read_buffer;
@@ -511,6 +561,13 @@ static size_t read_once(struct channel *channel)
     int error = channel->stream.ops->read(&channel->stream, frame ? parts : parts + 1,
                                           frame ? 2 : 1, &bytes);
     counter_add(&channel->processor->bytes_received, bytes);
+    if (error == TLS_FAILED) {
+        on_tls_failed(channel);
+        return 0;
+    }
+    if (channel->stream.is_handshaking && tls_is_established(channel->stream.tls)) {
+        on_tls_established(channel);
+    }
     if (error != 0) {
         channel->has_input_ended = true;
         schedule_flush(channel);
@@ -546,7 +603,8 @@ size_t channel_read(struct channel *channel)
         }
     } else if (channel->stream.is_readable) {
         ASSERT(!channel->leftover || channel->state != CHANNEL_OPEN); /* CHN-1 */
-        bytes = read_once(channel);
+        bytes = channel->stream.is_handshaking ? CHANNEL_HANDSHAKE_WORK_BYTES : 0;
+        bytes += read_once(channel);
     }
     schedule_read(channel);
     return bytes;
@@ -603,12 +661,17 @@ static enum pyr_err tick_input(struct channel *channel, uint64_t now_ns, struct 
     const struct memory_share *share = &channel->processor->server->memory.requests;
     bool is_paused = needs_buffer(channel) || channel->stream.is_readable;
     channel->paused_ms = is_paused ? channel->paused_ms + CHANNEL_TICK_MS : 0;
-    channel->silent_ms =
-        is_paused || channel->pending_count > 0 ? 0 : channel->silent_ms + CHANNEL_TICK_MS;
+    channel->silent_ms = is_paused || channel->pending_count > 0 || channel->stream.is_handshaking
+                             ? 0
+                             : channel->silent_ms + CHANNEL_TICK_MS;
     if (channel->silent_ms > channel->protocol->idle_ms) {
         return err_set(reterr, PYR_ERR_TIMEOUT,
                        "idle timeout: nothing was received for %" PRIu32 " ms",
                        channel->protocol->idle_ms);
+    }
+    if (channel->stream.is_handshaking && !is_paused) {
+        return progress_tick(&channel->request, "complete the TLS handshake", CHANNEL_HANDSHAKE_MS,
+                             false, reterr);
     }
     if (is_paused || channel->prefix_count == 0) {
         return PYR_OK;
@@ -622,7 +685,7 @@ static enum pyr_err tick_output(struct channel *channel, uint64_t now_ns, struct
     const struct memory_share *share = &channel->processor->server->memory.responses;
     uint32_t idle_ms = channel->protocol->idle_ms;
     channel->unwritten_ms += CHANNEL_TICK_MS;
-    if (!channel->first || channel->stream.is_writable) {
+    if (!channel->first || channel->stream.is_writable || channel->stream.is_handshaking) {
         return PYR_OK;
     }
     if (channel->unwritten_ms > idle_ms) {

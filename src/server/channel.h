@@ -164,7 +164,8 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal);
  * writable and has responses queued. */
 void channel_wake(struct channel *channel);
 
-/** Read @channel once, and pass the complete frames to its protocol. Return the bytes read. */
+/** Read @channel once, and pass the complete frames to its protocol. Return the work done, in
+ * bytes. */
 size_t channel_read(struct channel *channel);
 
 /** Write the queued responses of the client connection @channel. If it is shutting down, close it

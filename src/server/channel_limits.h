@@ -52,6 +52,11 @@
 #define CHANNEL_PROGRESS_MS    1000
 #define CHANNEL_PROGRESS_BYTES ((size_t)(64 * KIB))
 
+/* A client has this long to complete the TLS handshake. Each step of a handshake counts as
+ * CHANNEL_HANDSHAKE_WORK_BYTES against the bytes that a shard reads in one iteration. */
+#define CHANNEL_HANDSHAKE_MS         5000
+#define CHANNEL_HANDSHAKE_WORK_BYTES ((size_t)(512 * KIB))
+
 /* A node pauses reading from a client while it lacks memory or a shard is busy. If a pause lasts
  * longer than CHANNEL_STALL_MS, the node reports itself as stalled. If it lasts longer than
  * CHANNEL_HUNG_UP_MS and the client has disconnected, the node drops the unread requests. */

@@ -63,3 +63,44 @@ const struct channel_stream_ops channel_stream_plain = {
     .end_output = plain_end_output,
     .close = plain_close,
 };
+
+/* -- TLS -- */
+
+static int secure_read(struct channel_stream *stream,
+                       struct iovec *parts,
+                       int count,
+                       size_t *ret_bytes)
+{
+    int error = tls_read(stream->tls, parts, count, ret_bytes);
+    stream->is_readable = !tls_is_drained(stream->tls);
+    return error;
+}
+
+static int secure_write(struct channel_stream *stream,
+                        struct iovec *parts,
+                        int count,
+                        size_t *ret_bytes)
+{
+    int error = tls_write(stream->tls, parts, count, ret_bytes);
+    stream->is_writable = error != 0 || *ret_bytes > 0;
+    return error;
+}
+
+static void secure_end_output(struct channel_stream *stream)
+{
+    tls_end_output(stream->tls);
+    plain_end_output(stream);
+}
+
+static void secure_close(struct channel_stream *stream)
+{
+    tls_end_output(stream->tls);
+    plain_close(stream);
+}
+
+const struct channel_stream_ops channel_stream_tls = {
+    .read = secure_read,
+    .write = secure_write,
+    .end_output = secure_end_output,
+    .close = secure_close,
+};

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The byte stream of a client connection. Every read and write goes through the function pointers
- * in struct channel_stream_ops, so adding a layer such as TLS takes only another set of functions.
+ * in struct channel_stream_ops, of which there is one set for plaintext and one for TLS.
  *
  * Sockets are nonblocking and edge-triggered. The event loop sets `is_readable` and `is_writable`,
  * and only the stream clears them, because only the stream knows whether it has buffered bytes.
@@ -13,9 +13,13 @@
 #include <stddef.h>
 #include <sys/uio.h>
 
+#include "security/tls_session.h"
+
 struct channel_stream {
     const struct channel_stream_ops *ops;
+    struct tls_session *tls; /* NULL without TLS. It outlives the socket. */
     int fd;
+    bool is_handshaking; /* The connection has not yet seen its TLS handshake succeed. */
     bool is_readable;
     bool is_writable;
     bool is_listener;
@@ -23,7 +27,8 @@ struct channel_stream {
 };
 
 /* `read` and `write` return 0 or an errno value, and store the number of bytes in *@ret_bytes,
- * which is 0 if the call would block. The end of the input is reported as ECONNRESET. */
+ * which is 0 if the call would block. The end of the input is reported as ECONNRESET, and a
+ * failure of TLS as TLS_FAILED. */
 struct channel_stream_ops {
     int (*read)(struct channel_stream *stream, struct iovec *parts, int count, size_t *ret_bytes);
     int (*write)(struct channel_stream *stream, struct iovec *parts, int count, size_t *ret_bytes);
@@ -34,5 +39,8 @@ struct channel_stream_ops {
 
 /* A socket without a filter. */
 extern const struct channel_stream_ops channel_stream_plain;
+
+/* A socket with the session in `tls`. Nothing is written before the handshake is complete. */
+extern const struct channel_stream_ops channel_stream_tls;
 
 #endif /* SERVER_CHANNEL_STREAM_H */

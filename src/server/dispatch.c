@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "config/nodes.h"
+#include "security/tls_session.h"
 #include "wire/messages.h"
 
 /* Buffer sizes for encoding and decoding a handshake. */
@@ -166,6 +167,9 @@ static enum pyr_err on_handshake(void *ctx,
         return err_set(reterr, PYR_ERR_CORRUPT, "expected a handshake, but received %s",
                        wire_kind_name(hello.kind));
     }
+    if (err == PYR_OK && from->tls) {
+        err = tls_check_node(from->tls, hello.sender.node.value, &error);
+    }
     if (err == PYR_OK) {
         err = validate_handshake(network, &hello, &error);
     }
@@ -234,13 +238,28 @@ static void on_rejection(struct network *network,
 
 /* -- Frames -- */
 
+/* Check that the authenticated peer @from does not send @frame in the name of another node. */
+static enum pyr_err check_sender(const struct transport_from *from,
+                                 const struct transport_buffer *frame,
+                                 struct pyr_error *reterr)
+{
+    struct frame opened;
+    enum pyr_err err = frame_open((struct bytes){frame->data, frame->count}, &opened, reterr);
+    if (err == PYR_OK && opened.sender.node.value != from->node.value) {
+        return err_set(reterr, PYR_ERR_FOREIGN, "node %d sent a message in the name of node %d",
+                       from->node.value, opened.sender.node.value);
+    }
+    return err;
+}
+
 static void on_frame(void *ctx, const struct transport_from *from, struct transport_buffer *frame)
 {
     struct network *network = ctx;
     struct frame_header header;
     struct pyr_error error;
     if (frame_peek((struct bytes){frame->data, frame->count}, frame->count, &header, &error) !=
-        PYR_OK) {
+            PYR_OK ||
+        (from->tls && check_sender(from, frame, &error) != PYR_OK)) {
         transport_close(network->transport, from->connection, error.message);
         transport_buffer_release(frame);
         return;
@@ -431,6 +450,7 @@ enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
         .limits = {.buffer_bytes_max = (uint64_t)network->config->network_bytes_max,
                    .connections_max = TRANSPORT_OUTBOUND_MAX / 2},
         .shard_count = network->worker_count,
+        .tls = network->tls,
         .callbacks = {.ctx = network,
                       .on_handshake = on_handshake,
                       .on_open = on_open,

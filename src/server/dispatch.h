@@ -4,6 +4,8 @@
  *
  * Only a frame's header is read here, to find its shard. Peer handshakes are validated here too: a
  * node from another cluster, an unknown node, or one with this node's id is rejected with a reason.
+ * With TLS, the sender of the handshake and of every later frame must be the node that the
+ * certificate names.
  *
  * A process that has the id of a connected peer but a different data directory is rejected too.
  * That process keeps retrying, because it may be replacing a dead node whose connection has not
@@ -50,6 +52,7 @@ struct network {
     struct logger *logger;
     const struct config_node *config;
     const struct broker_node *node;
+    struct tls_context *tls; /* NULL: plaintext. */
     struct transport *transport;
     struct worker *workers; /* One per shard. */
     uint32_t worker_count;

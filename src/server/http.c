@@ -24,6 +24,7 @@ static const uint32_t requests_max[] = {[HTTP_ROUTE_NORMAL] = 48, [HTTP_ROUTE_LO
 struct http {
     struct http_options options;
     struct MHD_Daemon *daemon;
+    struct tls_relay *relay;   /* NULL without TLS. */
     _Atomic size_t body_bytes; /* Total size of the large bodies in memory. */
     char address[CONFIG_TEXT_BYTES_MAX];
 
@@ -480,6 +481,13 @@ static enum pyr_err http_listen(const char *address, int *ret_file, struct pyr_e
     return PYR_OK;
 }
 
+static void on_relayed(void *ctx, int fd)
+{
+    const struct http *http = ctx;
+    const struct sockaddr address = {.sa_family = AF_UNIX};
+    (void)MHD_add_connection(http->daemon, fd, &address, sizeof address); /* Always takes @fd. */
+}
+
 enum pyr_err http_open(const struct http_options *options,
                        struct http **ret_http,
                        struct pyr_error *reterr)
@@ -499,12 +507,24 @@ enum pyr_err http_open(const struct http_options *options,
     (void)pthread_mutex_init(&http->lock, NULL);
     /* libmicrohttpd's own limit is higher, because it counts connections that are being closed. */
     http->daemon = MHD_start_daemon(
-        MHD_USE_THREAD_PER_CONNECTION | MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC, 0, NULL, NULL,
-        on_request, NULL, MHD_OPTION_LISTEN_SOCKET, file, MHD_OPTION_CONNECTION_LIMIT,
-        2U * HTTP_CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S,
-        MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONNECTION_BYTES_MAX,
-        MHD_OPTION_NOTIFY_CONNECTION, on_connection, http, MHD_OPTION_URI_LOG_CALLBACK, on_target,
-        http, MHD_OPTION_NOTIFY_COMPLETED, on_completed, NULL, MHD_OPTION_END);
+        MHD_USE_THREAD_PER_CONNECTION | MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC |
+            (options->tls ? MHD_USE_NO_LISTEN_SOCKET : 0),
+        0, NULL, NULL, on_request, NULL, MHD_OPTION_CONNECTION_LIMIT, 2U * HTTP_CONNECTIONS_MAX,
+        MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
+        (size_t)HTTP_CONNECTION_BYTES_MAX, MHD_OPTION_NOTIFY_CONNECTION, on_connection, http,
+        MHD_OPTION_URI_LOG_CALLBACK, on_target, http, MHD_OPTION_NOTIFY_COMPLETED, on_completed,
+        NULL, options->tls ? MHD_OPTION_END : MHD_OPTION_LISTEN_SOCKET, file, MHD_OPTION_END);
+    const struct tls_relay_options relay = {.io = options->io,
+                                            .logger = options->logger,
+                                            .tls = options->tls,
+                                            .requires_cert = options->requires_cert,
+                                            .listener = file,
+                                            .on_accept = on_relayed,
+                                            .ctx = http};
+    if (http->daemon && options->tls && tls_relay_open(&relay, &http->relay) != 0) {
+        MHD_stop_daemon(http->daemon);
+        http->daemon = NULL;
+    }
     if (!http->daemon) {
         (void)close(file);
         io_free(options->io, http);
@@ -525,6 +545,7 @@ void http_close(struct http *http)
     if (!http) {
         return;
     }
+    tls_relay_close(http->relay);
     MHD_stop_daemon(http->daemon); /* Shuts down every socket, and joins the threads. */
     ASSERT(http->body_bytes == 0);
     (void)pthread_mutex_destroy(&http->lock);

@@ -15,6 +15,7 @@
 
 #include "io/io.h"
 #include "protocol/http/route.h"
+#include "server/tls_relay.h"
 
 enum { HTTP_TABLES_MAX = 8 };
 
@@ -23,8 +24,11 @@ struct http;
 /* Everything that the options point to must outlive the server. */
 struct http_options {
     struct io *io;
-    const char *address; /* "host:port"; port 0 picks a free port. */
-    const char *hosts;   /* The node's host names; see route_check_access. */
+    const char *address;     /* "host:port"; port 0 picks a free port. */
+    const char *hosts;       /* The node's host names; see route_check_access. */
+    struct tls_context *tls; /* NULL: plaintext. The next two fields are used only with TLS. */
+    bool requires_cert;
+    struct logger *logger;
 
     struct http_table tables[HTTP_TABLES_MAX];
 };

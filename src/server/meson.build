@@ -21,6 +21,7 @@ server_lib = static_library('server', files(
   'server.c',
   'load_config.c',
   'signals.c',
+  'tls_relay.c',
   'tracer.c',
   'profiler.c',
   'shard_thread.c'),

@@ -54,6 +54,7 @@ struct server {
     struct io_loop *loop; /* Used only during startup. */
     struct dir dir;
     struct identity identity;
+    struct tls_context *tls; /* NULL without TLS. */
     struct view_publisher views;
     struct seed_node *seeds; /* This and the next array have an element per configured node. */
     struct stats_peer *peer_stats;
@@ -148,6 +149,14 @@ static void get_info(void *ctx, struct stats_node *ret_info)
     ret_info->clients = clients.connections;
     ret_info->bytes_received = counters.bytes_received + clients.bytes_received;
     ret_info->bytes_sent = counters.bytes_sent + clients.bytes_sent;
+    if (server->tls) {
+        int64_t left_s = tls_context_expiry_s(server->tls) - ret_info->time_ms / MS_PER_S;
+        ret_info->has_tls = true;
+        ret_info->tls_expiry_ns = (uint64_t)(left_s < 0            ? 0
+                                             : left_s < UINT32_MAX ? left_s
+                                                                   : UINT32_MAX) *
+                                  NS_PER_S;
+    }
     peers_fill(server, ret_info);
 }
 
@@ -433,6 +442,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
                                        .logger = server->options.logger,
                                        .config = &server->options.config->node,
                                        .node = &server->node,
+                                       .tls = server->tls,
                                        .failed = server->options.failed,
                                        .failed_ctx = server->options.ctx,
                                        .workers = server->workers,
@@ -446,6 +456,8 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         .io = server->io,
         .logger = server->options.logger,
         .transport = server->network.transport,
+        .tls = server->tls,
+        .requires_cert = server->options.config->node.tls_require_client_cert,
         .node = &server->node,
         .network_bytes = (uint64_t)server->options.config->node.network_bytes_max,
         .connections_max = connections_max(server),
@@ -596,10 +608,14 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
     server->api.node = server->node.self.node;
     server->api.client_address = server->node.client_address;
     server->api.http_address = server->http_advertised;
+    server->api.tls = server->tls;
     const struct http_options options = {
         .io = server->io,
         .address = server->http_port.address,
         .hosts = server->http_hosts,
+        .tls = server->tls,
+        .requires_cert = config->tls_require_client_cert,
+        .logger = server->options.logger,
         .tables = {{pages_routes, &server->pages, NULL},
                    {tracer_routes, server->tracer, NULL},
                    {http_api_routes, &server->api, http_api_prepare},
@@ -674,6 +690,7 @@ static bool server_teardown(struct server *server)
     tracer_close(server->tracer);
     pyr_profile_stop(server->profiler.continuous);
     network_close(&server->network);
+    tls_context_release(server->tls);
     view_publisher_deinit(&server->views, server->io);
     stats_destroy(server->stats);
     io_free(server->io, server->workers);
@@ -690,6 +707,21 @@ static bool server_teardown(struct server *server)
     return true;
 }
 
+static enum pyr_err start_tls(struct server *server, struct pyr_error *reterr)
+{
+    const struct config_node *config = &server->options.config->node;
+    const struct tls_options options = {
+        .files = {config->tls_ca_file, config->tls_cert_file, config->tls_key_file},
+        .cluster_name = config->cluster_name,
+        .node = config->cluster_nodes.count > 1 ? (int32_t)config->node_id : 0};
+    enum pyr_err err =
+        config->tls_cert_file[0] ? tls_context_open(&options, &server->tls, reterr) : PYR_OK;
+    if (err != PYR_OK) {
+        err_wrap(reterr, "tls");
+    }
+    return err;
+}
+
 static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
 {
     size_t nodes = server->options.config->node.cluster_nodes.count;
@@ -697,8 +729,11 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
     server->peer_stats =
         io_alloc(server->io, nodes * sizeof *server->peer_stats, _Alignof(struct stats_peer));
     enum pyr_err err = server->seeds && server->peer_stats
-                           ? start_dir(server, reterr)
+                           ? start_tls(server, reterr)
                            : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");
+    if (err == PYR_OK) {
+        err = start_dir(server, reterr);
+    }
     if (err == PYR_OK) {
         err = start_plan(server, reterr);
     }
@@ -787,6 +822,21 @@ bool server_stop(struct server *server)
     LOG(logger, is_stopped ? LOGGER_INFO : LOGGER_WARNING,
         is_stopped ? "node_stopped" : "node_not_stopped", LOGGER_FLAG("clean", is_stopped));
     return is_stopped;
+}
+
+void server_reload_tls(const struct server *server)
+{
+    struct pyr_error error;
+    if (server->tls && tls_context_reload(server->tls, &error) != PYR_OK) {
+        LOG(server->options.logger, LOGGER_ERROR, "tls_reload_failed",
+            LOGGER_STRING("reason", error.message),
+            LOGGER_STRING(
+                "action",
+                "the previous certificates stay in use; correct the files and send SIGHUP again"));
+    } else if (server->tls) {
+        LOG(server->options.logger, LOGGER_INFO, "tls_reloaded",
+            LOGGER_STRING("certificate", server->options.config->node.tls_cert_file));
+    }
 }
 
 const char *server_client_address(const struct server *server)

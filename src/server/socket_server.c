@@ -49,7 +49,8 @@ static struct processor *least_loaded(const struct socket_server *server)
 /* Accept one connection and give it to @processor. Return 0 or an errno value. */
 static int accept_one(struct client_listener *listener, struct processor *processor)
 {
-    struct io *io = processor->server->options.io;
+    const struct socket_server_options *options = &processor->server->options;
+    struct io *io = options->io;
     struct socket_address remote = {.bytes = sizeof remote.storage};
     int fd = accept4(listener->stream.fd, (struct sockaddr *)&remote.storage, &remote.bytes,
                      SOCK_NONBLOCK | SOCK_CLOEXEC);
@@ -57,11 +58,19 @@ static int accept_one(struct client_listener *listener, struct processor *proces
         return errno == ECONNABORTED ? 0 : errno;
     }
     struct channel *channel = io_alloc(io, sizeof *channel, alignof(struct channel));
-    if (!channel) {
+    const struct tls_session_options tls_options = {.requires_cert = options->requires_cert,
+                                                    .fd = fd};
+    struct tls_session *tls = channel && options->tls ? tls_open(options->tls, &tls_options) : NULL;
+    if (!channel || (options->tls && !tls)) {
         (void)close(fd);
+        io_free(io, channel);
         return ENOMEM;
     }
-    channel->stream = (struct channel_stream){.ops = listener->stream.ops, .fd = fd};
+    channel->stream =
+        (struct channel_stream){.ops = tls ? &channel_stream_tls : &channel_stream_plain,
+                                .tls = tls,
+                                .fd = fd,
+                                .is_handshaking = tls != NULL};
     channel->processor = processor;
     channel->protocol = listener->protocol;
     socket_address_text(&remote, channel->address, sizeof channel->address);
@@ -78,6 +87,7 @@ static int accept_one(struct client_listener *listener, struct processor *proces
     int error = epoll_ctl(processor->epoll, EPOLL_CTL_ADD, fd, &event) == 0 ? 0 : errno;
     if (error != 0) {
         (void)atomic_fetch_sub(&processor->socket_count, 1);
+        tls_close(tls);
         (void)close(fd);
         io_free(io, channel);
     }
@@ -450,8 +460,7 @@ enum pyr_err socket_server_listen(struct socket_server *server,
     const char *path = socket_path(parsed.urls[0]);
     struct client_listener *listener = &server->listeners[server->listener_count];
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = &listener->stream};
-    listener->stream =
-        (struct channel_stream){.ops = &channel_stream_plain, .fd = fd, .is_listener = true};
+    listener->stream = (struct channel_stream){.fd = fd, .is_listener = true};
     listener->protocol = protocol;
     (void)snprintf(listener->path, sizeof listener->path, "%.*s", (int)sizeof listener->path - 1,
                    path ? path : "");

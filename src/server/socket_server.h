@@ -38,6 +38,8 @@ struct socket_server_options {
     struct logger *logger;
     struct transport *transport; /* Shares the memory limit with the clients. */
     const struct broker_node *node;
+    struct tls_context *tls; /* For all listeners; NULL: plaintext. */
+    bool requires_cert;
     uint64_t network_bytes;
     uint32_t connections_max;
     uint32_t shard_count;

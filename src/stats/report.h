@@ -31,6 +31,8 @@ struct stats_node {
     uint64_t clients;
     uint64_t bytes_received; /* Total over all connections. */
     uint64_t bytes_sent;
+    bool has_tls;
+    uint64_t tls_expiry_ns; /* Time left until the certificate expires. */
     struct process_usage process;
     size_t peer_count;
     const struct stats_peer *peers;

@@ -113,6 +113,14 @@ enum pyr_err address_parse(const char *text, struct address *ret_address, struct
     return PYR_OK;
 }
 
+struct bytes address_host(const struct address *address)
+{
+    size_t bracket = address->text[0] == '[' ? 1 : 0;
+    return address->host_bytes == 0 ? bytes_of_text("localhost")
+                                    : (struct bytes){(const uint8_t *)address->text + bracket,
+                                                     address->host_bytes - 2 * bracket};
+}
+
 void address_set_port(struct address *address, uint16_t port)
 {
     ASSERT(address->host_bytes > 0);

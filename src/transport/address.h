@@ -30,6 +30,10 @@ MUST_CHECK enum pyr_err address_parse(const char *text,
                                       struct address *ret_address,
                                       struct pyr_error *reterr);
 
+/** Return the host of @address without brackets, which points into @address. The host of a Unix
+ * socket is "localhost". */
+struct bytes address_host(const struct address *address);
+
 /** Replace the port in the text of @address with the @port that a listener bound. */
 void address_set_port(struct address *address, uint16_t port);
 

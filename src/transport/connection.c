@@ -8,6 +8,7 @@
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "transport/internal.h"
+#include "transport/tls_stream.h"
 
 static struct transport_from connection_from(const struct connection *connection)
 {
@@ -17,6 +18,7 @@ static struct transport_from connection_from(const struct connection *connection
         .node = connection->node,
         .address = connection->address,
         .lane = connection->lane->index,
+        .tls = tls_stream_session(&connection->stream),
     };
 }
 
@@ -529,8 +531,11 @@ static void connection_receive(struct connection *connection)
     if (outcome == FRAME_READER_TOO_LONG) {
         struct pyr_error error;
         (void)err_set(&error, PYR_ERR_TOO_LARGE,
-                      "announced a frame of %llu bytes, which is too long (maximum %u)",
-                      (unsigned long long)bytes, bytes_max);
+                      "announced a frame of %llu bytes, which is too long (maximum %u)%s",
+                      (unsigned long long)bytes, bytes_max,
+                      ((bytes - FRAME_READER_PREFIX_BYTES) & 0xffffff) == TLS_HELLO_PREFIX
+                          ? "; the other end seems to use TLS, but this end does not"
+                          : "");
         connection_close(connection, connection->id, error.message, true);
     }
     connection_read(connection);

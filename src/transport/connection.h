@@ -116,6 +116,7 @@ struct connection_options {
     struct node_id node;
     struct link *link;
     struct stream_socket socket; /* Ownership passes to the connection. */
+    struct bytes host;           /* The host that was dialed; empty for TRANSPORT_PEER_IN. */
     /* First frame to send, or NULL. The connection takes its own reference. */
     struct transport_buffer *handshake;
 };

@@ -153,6 +153,9 @@ static void transfer_free(struct transfer *transfer)
 
 enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr)
 {
+    if (call->tls) {
+        return http_call_tls(call, reterr);
+    }
     struct transfer transfer = {.call = call, .deadline_ms = nng_clock() + call->timeout_ms};
     if (strncmp(call->url, "http://", strlen("http://")) != 0 ||
         nng_url_parse(&transfer.url, call->url) != 0) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * One blocking HTTP request, over nng's HTTP client. It supports neither TLS nor redirects, and
+ * One blocking HTTP request, over nng's HTTP client or over TLS. It follows no redirects, and
  * reads a response body only if it has a Content-Length. It is not part of libpyralog.
  *
  * Threads: any number of calls may run concurrently.
@@ -13,8 +13,12 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
+struct tls_context;
+
 struct http_call {
-    const char *url;          /* "http://host:port/path?query" */
+    struct tls_context
+        *tls;        /* If set, the request must be a GET, and @url must start with https. */
+    const char *url; /* "http://host:port/path?query" */
     const char *content_type; /* If set, POST @body; otherwise GET. */
     struct bytes body;
     uint32_t timeout_ms; /* For the whole call. */
@@ -36,5 +40,14 @@ struct http_call {
  * time ran out. PYR_ERR_CLOSED: the call was canceled. PYR_ERR_TOO_LARGE: the body is too large.
  */
 MUST_CHECK enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr);
+
+/** The part of http_call that uses TLS. Resolving the host's name may exceed the timeout. */
+MUST_CHECK enum pyr_err http_call_tls(struct http_call *call, struct pyr_error *reterr);
+
+/** Return the URL scheme for a call with @tls, which may be NULL. */
+static inline const char *http_scheme(const struct tls_context *tls)
+{
+    return tls ? "https" : "http";
+}
 
 #endif /* TRANSPORT_HTTP_CLIENT_H */

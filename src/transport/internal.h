@@ -120,6 +120,7 @@ struct transport {
     struct io *io;
     struct transport_limits limits;
     struct transport_callbacks callbacks;
+    struct tls_context *tls; /* NULL: plaintext. */
     uint32_t lane_count;
     struct transport_buffer *heartbeat;
     struct listener listener;

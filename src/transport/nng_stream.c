@@ -137,6 +137,14 @@ static int write_now(struct stream *stream,
     return *ret_count > 0 || error == NNG_ECANCELED ? 0 : error;
 }
 
+static void complete(struct stream *stream, enum watch_direction direction)
+{
+    nng_aio *aio = direction == WATCH_IN ? stream->read : stream->write;
+    if (nng_aio_begin(aio)) {
+        nng_aio_finish(aio, 0);
+    }
+}
+
 static void close_socket(struct stream *stream)
 {
     nng_stream_close(stream->stream_socket.nng);
@@ -339,6 +347,7 @@ const struct stream_ops nng_stream_ops = {
     .read = read_some,
     .write = write_some,
     .write_now = write_now,
+    .complete = complete,
     .close = close_socket,
     .cancel = cancel,
     .end = end,

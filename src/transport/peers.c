@@ -175,6 +175,7 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
         .node = link->route.node,
         .link = link,
         .socket = socket,
+        .host = address_host(&link->address),
         .handshake = link->handshake,
     };
     atomic_store(&link->is_refused, false);
@@ -443,14 +444,14 @@ bool transport_read_peer_counters(struct transport *transport,
 
 /* Try one URL of a server until @until_ns. After PYR_ERR_IO the caller may try the next. */
 static enum pyr_err connect_once(struct transport *transport,
-                                 const char *url,
-                                 bool is_fallback,
+                                 const struct address *server,
+                                 uint32_t url_index,
                                  uint64_t until_ns,
                                  struct connection_id *ret_connection,
                                  struct pyr_error *reterr)
 {
     struct dial dial;
-    enum pyr_err err = dial_start(&dial, transport, url);
+    enum pyr_err err = dial_start(&dial, transport, server->urls[url_index]);
 
     if (err != PYR_OK) {
         (void)dial_end(&dial);
@@ -465,7 +466,7 @@ static enum pyr_err connect_once(struct transport *transport,
     io_mutex_unlock(&transport->lock);
 
     struct stream_socket socket = dial_end(&dial);
-    if (!socket.ops && !is_timed_out && is_fallback && dial.error < 0) {
+    if (!socket.ops && !is_timed_out && url_index > 0 && dial.error < 0) {
         return PYR_ERR_IO; /* The name has no IPv6 address: keep the error from IPv4. */
     }
     if (!socket.ops) {
@@ -473,7 +474,9 @@ static enum pyr_err connect_once(struct transport *transport,
                    ? err_set(reterr, PYR_ERR_TIMEOUT, "connection timed out")
                    : err_set(reterr, PYR_ERR_IO, "%s", dial.dialer.ops->error_text(dial.error));
     }
-    struct connection_options options = {.kind = TRANSPORT_SERVER, .socket = socket};
+    struct connection_options options = {.kind = TRANSPORT_SERVER,
+                                         .socket = socket,
+                                         .host = address_host(server)};
     uint64_t id = transport_open(transport, &options);
     if (id == 0) {
         return err_set(reterr, PYR_ERR_BUSY, "too many connections");
@@ -501,7 +504,7 @@ enum pyr_err transport_connect(struct transport *transport,
     uint64_t until_ns = io_now_mono_ns(transport->io) + timeout_ms * NS_PER_MS;
     err = PYR_ERR_IO;
     for (uint32_t i = 0; i < server.url_count && err == PYR_ERR_IO; i++) {
-        err = connect_once(transport, server.urls[i], i > 0, until_ns, ret_connection, reterr);
+        err = connect_once(transport, &server, i, until_ns, ret_connection, reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "connect to '%s'", address);

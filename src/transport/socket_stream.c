@@ -88,10 +88,13 @@ static void stream_ready_out(struct stream *stream)
 
 static void stream_ready(struct watch *watch, enum watch_direction direction)
 {
-    if (direction == WATCH_IN) {
-        stream_ready_in(stream_of(watch));
+    struct stream *stream = stream_of(watch);
+    if ((direction == WATCH_IN ? stream->read_span_count : stream->write_span_count) == 0) {
+        (direction == WATCH_IN ? stream->on_read : stream->on_write)(stream->ctx, 0, 0);
+    } else if (direction == WATCH_IN) {
+        stream_ready_in(stream);
     } else {
-        stream_ready_out(stream_of(watch));
+        stream_ready_out(stream);
     }
 }
 
@@ -136,6 +139,13 @@ static void write_some(struct stream *stream, const struct bytes *spans, uint32_
     }
     stream->write_span_count = span_count;
     watch_want(&stream->watch, WATCH_OUT);
+}
+
+static void complete(struct stream *stream, enum watch_direction direction)
+{
+    *(direction == WATCH_IN ? &stream->read_span_count : &stream->write_span_count) = 0;
+    watch_tried(&stream->watch, direction, 0, true); /* Do not wait for the socket. */
+    watch_want(&stream->watch, direction);
 }
 
 /* Shut down the socket. This triggers epoll events that complete any pending read or write. */
@@ -251,6 +261,7 @@ const struct stream_ops socket_stream_ops = {
     .read = read_some,
     .write = write_some,
     .write_now = write_now,
+    .complete = complete,
     .close = close_socket,
     .cancel = cancel,
     .end = end,

@@ -2,6 +2,7 @@
 #include "transport/stream.h"
 
 #include "base/assert.h"
+#include "transport/tls_stream.h"
 
 void stream_init(struct stream *stream,
                  struct poller *poller,
@@ -44,7 +45,11 @@ void stream_read(struct stream *stream, const struct bytes_mut *spans, uint32_t 
     ASSERT(span_count > 0);
     ASSERT(span_count <= STREAM_SPANS_MAX);
 
-    stream->stream_socket.ops->read(stream, spans, span_count);
+    if (stream->tls) {
+        tls_stream_read(stream->tls, spans, span_count);
+    } else {
+        stream->stream_socket.ops->read(stream, spans, span_count);
+    }
 }
 
 void stream_write(struct stream *stream, const struct bytes *spans, uint32_t span_count)
@@ -52,7 +57,11 @@ void stream_write(struct stream *stream, const struct bytes *spans, uint32_t spa
     ASSERT(span_count > 0);
     ASSERT(span_count <= STREAM_SPANS_MAX);
 
-    stream->stream_socket.ops->write(stream, spans, span_count);
+    if (stream->tls) {
+        tls_stream_write(stream->tls, spans, span_count);
+    } else {
+        stream->stream_socket.ops->write(stream, spans, span_count);
+    }
 }
 
 int stream_write_now(struct stream *stream,
@@ -63,12 +72,16 @@ int stream_write_now(struct stream *stream,
     ASSERT(span_count > 0);
     ASSERT(span_count <= STREAM_SPANS_MAX);
 
-    return stream->stream_socket.ops->write_now(stream, spans, span_count, ret_count);
+    return stream->tls ? tls_stream_write_now(stream->tls, spans, span_count, ret_count)
+                       : stream->stream_socket.ops->write_now(stream, spans, span_count, ret_count);
 }
 
 void stream_close(struct stream *stream)
 {
     stream->stream_socket.ops->close(stream);
+    if (stream->tls) {
+        tls_stream_close(stream->tls);
+    }
 }
 
 void stream_cancel(struct stream *stream)
@@ -78,13 +91,18 @@ void stream_cancel(struct stream *stream)
 
 void stream_end(struct stream *stream)
 {
+    if (stream->tls) {
+        tls_stream_end(stream->tls);
+    }
     stream->stream_socket.ops->end(stream);
     stream->stream_socket.ops = NULL;
 }
 
 const char *stream_error_text(const struct stream *stream, int error)
 {
-    return stream->stream_socket.ops->error_text(error);
+    return error == TLS_FAILED      ? tls_error(tls_stream_session(stream))
+           : error == STREAM_CLOSED ? "closed by the other end"
+                                    : stream->stream_socket.ops->error_text(error);
 }
 
 void stream_socket_free(struct stream_socket stream_socket)

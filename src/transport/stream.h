@@ -20,12 +20,16 @@
 
 #define STREAM_SPANS_MAX 8
 
+/* The error of a stream that its TLS filter has found closed. */
+#define STREAM_CLOSED (INT32_MIN + 1)
+
 struct nng_aio;
 struct nng_stream;
 struct nng_stream_dialer;
 struct nng_stream_listener;
 struct socket_attempt;
 struct stream_ops;
+struct tls_stream;
 
 /* A connected socket of either backend. */
 struct stream_socket {
@@ -46,6 +50,7 @@ struct stream {
     stream_done *on_read;
     stream_done *on_write;
     void *ctx;
+    struct tls_stream *tls; /* The TLS filter (tls_stream.h), or NULL. */
 
     /* For the nng backend: asynchronous I/O handles, allocated on first use. */
     struct nng_aio *read;
@@ -93,6 +98,8 @@ struct stream_ops {
                      const struct bytes *spans,
                      uint32_t span_count,
                      size_t *ret_count);
+    /* Like `read` or `write`, but only run the callback, with a count of 0. */
+    void (*complete)(struct stream *stream, enum watch_direction direction);
     void (*close)(struct stream *stream);
     void (*cancel)(struct stream *stream);
     void (*end)(struct stream *stream);
@@ -140,7 +147,7 @@ void stream_read(struct stream *stream, const struct bytes_mut *spans, uint32_t 
 void stream_write(struct stream *stream, const struct bytes *spans, uint32_t span_count);
 
 /** Write without blocking and without a callback. *@ret_count is 0 if the socket is full. Return 0
- * or an error. */
+ * or an error. The next write must start with the bytes that were not counted. */
 int stream_write_now(struct stream *stream,
                      const struct bytes *spans,
                      uint32_t span_count,

@@ -17,6 +17,7 @@
 #include "io/io.h"
 #include "io/system.h"
 #include "transport/internal.h"
+#include "transport/tls_stream.h"
 
 /* How often transport_stop rechecks connections that have not closed yet. */
 #define STOP_POLL_NS (10 * NS_PER_MS)
@@ -183,6 +184,16 @@ uint64_t transport_open(struct transport *transport, const struct connection_opt
     if (!connection) {
         (void)atomic_fetch_add(&transport->counters.refused, 1);
         stream_socket_free(options->socket);
+        return 0;
+    }
+    const struct tls_session_options tls = {.host = options->host,
+                                            .node = options->node.value,
+                                            .requires_cert = true};
+    if (transport->tls &&
+        !tls_stream_open(&connection->stream, transport->io, transport->tls, tls)) {
+        stream_end(&connection->stream);
+        transport_uncount(transport, connection);
+        transport_free_slot(transport, connection);
         return 0;
     }
     connection_open(connection, id, options);
@@ -356,6 +367,7 @@ static void transport_free(struct transport *transport)
     ASSERT(transport->open_count == 0);
 
     poller_destroy(transport->poller);
+    tls_context_release(transport->tls);
     transport_buffer_release(transport->heartbeat);
     for (uint32_t i = 0; i < transport->lane_count; i++) {
         pool_deinit(&transport->lanes[i].pool);
@@ -385,6 +397,7 @@ enum pyr_err transport_create(const struct transport_options *options,
     transport->io = io;
     transport->limits = limits;
     transport->callbacks = options->callbacks;
+    transport->tls = tls_context_retain(options->tls);
     transport->prng = prng_of(io_random_seed(io), 0);
     transport->slots_max = limits.connections_max + TRANSPORT_OUTBOUND_MAX;
     transport->budget.bytes_max = limits.buffer_bytes_max;

@@ -56,6 +56,8 @@
 #include "base/node_id.h"
 
 struct io;
+struct tls_context;
+struct tls_session;
 struct transport;
 
 /* Maximum size of an address string, including the terminator. */
@@ -137,6 +139,7 @@ struct transport_from {
     struct node_id node; /* The peer's ID for PEER_OUT and PEER_IN; otherwise 0. */
     const char *address; /* The remote address, for messages. */
     uint32_t lane;
+    const struct tls_session *tls; /* NULL without TLS. */
 };
 
 /* on_frame is required. The others may be NULL; without on_handshake, no handshake is expected. */
@@ -199,6 +202,10 @@ struct transport_options {
     struct transport_limits limits;
     struct transport_callbacks callbacks;
     uint32_t shard_count; /* The number of lanes besides lane 0. */
+    /* If set, all connections use TLS. The transport takes its own reference. It verifies the host
+     * name and node ID of the nodes that it connects to; on_handshake must check the node ID of an
+     * incoming connection with tls_check_node. */
+    struct tls_context *tls;
 };
 
 /** Create a transport without connections or listeners. The caller must free it with

@@ -106,7 +106,7 @@ class Tree(Case):
         self.assertEqual([word for word in self.package("--libs") if word.startswith("-l")],
                          ["-lpyralog"])
         static = self.package("--static", "--libs")
-        for word in ("-luring", "-llz4", "-lisal", "-lz", "-pthread"):
+        for word in ("-luring", "-llz4", "-lisal", "-lz", "-lssl", "-lcrypto", "-pthread"):
             self.assertIn(word, static)
 
     def test_installed_pages_are_those_of_the_source(self):

@@ -9,7 +9,7 @@ _TO_3 = ["base", "record", "quorum", "wire", "config", "io", "stats", "trace", "
          "replication", "profile"]
 _TO_4 = _TO_3 + ["partition"]
 _TO_5 = _TO_4 + ["kv"]
-_TO_6 = _TO_5 + ["transport", "metadata", "group", "embed"]
+_TO_6 = _TO_5 + ["security", "transport", "metadata", "group", "embed"]
 _TO_7 = _TO_6 + ["node"]
 MAY_INCLUDE = {
     "base": [],
@@ -24,7 +24,8 @@ MAY_INCLUDE = {
     "wal": ["base", "io"],
     "segment": ["base", "record", "io"],
     "replication": ["base", "record", "quorum"],
-    "transport": ["base", "wire", "io"],
+    "security": ["base"],
+    "transport": ["base", "wire", "io", "security"],
     "partition": _TO_3,
     "kv": _TO_4,
     "metadata": _TO_5 + ["transport"],
@@ -33,7 +34,7 @@ MAY_INCLUDE = {
     "embed": _TO_5 + ["client"],
     "node": _TO_5 + ["metadata", "group"],
     # client/table merges scans in the key order that kv defines.
-    "client": ["base", "record", "wire", "transport", "io", "kv"],
+    "client": ["base", "record", "wire", "security", "transport", "io", "kv"],
     "admin": _TO_6 + ["client"],
     "sql": ["base", "io", "client"],
     "protocol": _TO_7,
@@ -74,7 +75,7 @@ LIBRARY_MODULES = {
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
     "cjson/": ["admin", "protocol/http", "cli", "load", "config"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
-    "sqlite3ext.h": ["sql"], "microhttpd.h": ["server"], "openssl/": ["protocol", "transport"],
+    "sqlite3ext.h": ["sql"], "microhttpd.h": ["server"], "openssl/": ["security"],
 }
 
 

@@ -59,6 +59,10 @@ static int find_nodes(const struct args_command *command,
     struct pyr_error error;
     ASSERT_STATIC(ARGS_LIST_MAX <= DOCTOR_NODES_MAX, "every --http address needs a node");
     for (; doctor->count < options->addresses.count; doctor->count++) {
+        if (tls_context_open(&(struct tls_options){.files = options->reach.tls},
+                             &doctor->nodes[doctor->count].tls, &error) != PYR_OK) {
+            return args_fail(command, &error);
+        }
         (void)snprintf(doctor->nodes[doctor->count].address, ADDRESS_BYTES_MAX + 1, "%s",
                        options->addresses.texts[doctor->count]);
     }

@@ -95,6 +95,7 @@ static enum pyr_err save(const char *path, struct bytes data, struct pyr_error *
 }
 
 static enum pyr_err fetch(const char *address,
+                          struct tls_context *tls,
                           const struct page *page,
                           const struct profile_options *options,
                           struct pyr_error *reterr)
@@ -103,8 +104,8 @@ static enum pyr_err fetch(const char *address,
     seconds = seconds == 0 && page->is_timed ? SECONDS_DEFAULT : seconds;
     char url[ADDRESS_BYTES_MAX + 128];
     char path[64];
-    (void)snprintf(url, sizeof url, "http://%s/debug/%s?format=%s&seconds=%d&hz=%d", address,
-                   page->path, page->format, seconds, (int)options->hz);
+    (void)snprintf(url, sizeof url, "%s://%s/debug/%s?format=%s&seconds=%d&hz=%d", http_scheme(tls),
+                   address, page->path, page->format, seconds, (int)options->hz);
     (void)snprintf(path, sizeof path, "%s-node%d%s", page->kind, (int)options->node,
                    page->suffix ? page->suffix : "");
     if (seconds > 0) {
@@ -113,6 +114,7 @@ static enum pyr_err fetch(const char *address,
     char *data = NULL;
     size_t bytes = 0;
     struct http_call call = {
+        .tls = tls,
         .url = url,
         .timeout_ms = (uint32_t)(seconds * MS_PER_S + options->reach.timeout_ns / NS_PER_MS),
         .out = open_memstream(&data, &bytes),
@@ -153,10 +155,12 @@ static int profile_run(const struct args_command *command, int argc, char **argv
     }
     enum pyr_err err = view_find_http_address(
         session.client, (struct node_id){(int32_t)options.node}, address, &error);
+    struct tls_context *tls = tls_context_retain(client_tls(session.client));
     connect_close(&session);
     if (err == PYR_OK) {
-        err = fetch(address, page, &options, &error);
+        err = fetch(address, tls, page, &options, &error);
     }
+    tls_context_release(tls);
     return err == PYR_OK ? 0 : args_fail(command, &error);
 }
 

@@ -49,18 +49,20 @@ static void merge(cJSON *list, cJSON *page, const char *name, const char *key, i
 }
 
 /* Return the slow log of @node, or NULL after printing a warning. */
-static cJSON *fetch_page(const struct view_node *node, uint32_t timeout_ms)
+static cJSON *fetch_page(const struct view_node *node, const struct cli_session *session)
 {
     char url[ADDRESS_BYTES_MAX + 32];
     char *text = NULL;
     size_t bytes = 0;
     struct pyr_error error = {.message = "the response is not a slow log"};
-    struct http_call call = {.url = url,
-                             .timeout_ms = timeout_ms,
+    struct http_call call = {.tls = client_tls(session->client),
+                             .url = url,
+                             .timeout_ms = session->timeout_ms,
                              .out = open_memstream(&text, &bytes),
                              .out_bytes_max = PAGE_BYTES_MAX};
 
-    (void)snprintf(url, sizeof url, "http://%s/debug/slow", node->http_address);
+    (void)snprintf(url, sizeof url, "%s://%s/debug/slow", http_scheme(call.tls),
+                   node->http_address);
     bool is_read = node->is_up && call.out && http_call(&call, &error) == PYR_OK;
     is_read = call.out && fclose(call.out) == 0 && is_read && call.status == 200;
     cJSON *page = is_read ? cJSON_Parse(text) : NULL;
@@ -152,7 +154,8 @@ static void print_tables(const cJSON *latest, const cJSON *top)
     }
 }
 
-static enum pyr_err print_logs(const struct view *view,
+static enum pyr_err print_logs(const struct cli_session *session,
+                               const struct view *view,
                                const struct slow_options *options,
                                struct pyr_error *reterr)
 {
@@ -162,8 +165,7 @@ static enum pyr_err print_logs(const struct view *view,
     bool has_page = false;
 
     for (uint32_t index = 0; latest && top && index < view->response->node_count; index++) {
-        cJSON *page =
-            fetch_page(&view->nodes[index], (uint32_t)(options->reach.timeout_ns / NS_PER_MS));
+        cJSON *page = fetch_page(&view->nodes[index], session);
         merge(latest, page, "latest", "time_ms", (int)options->count);
         merge(top, page, "top", "total_ns", TOP_MAX);
         has_page = has_page || page;
@@ -194,7 +196,7 @@ static int slow_run(const struct args_command *command, int argc, char **argv)
         return status;
     }
     bool is_printed = view_open(session.client, NULL, &view, &error) == PYR_OK &&
-                      print_logs(view, &options, &error) == PYR_OK;
+                      print_logs(&session, view, &options, &error) == PYR_OK;
     view_close(session.client, view);
     connect_close(&session);
     return is_printed ? 0 : args_fail(command, &error);

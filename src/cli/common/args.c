@@ -402,13 +402,14 @@ static void print_option(FILE *out, const struct args_option *option)
     if (option->heading) {
         (void)fprintf(out, "\n%s\n", option->heading);
     }
+    bool has_default = option->default_value || option->variable;
     char short_name[] = {'-', option->short_name, ',', ' ', '\0'};
     (void)snprintf(head, sizeof head, "  %s--%s%s%s", option->short_name ? short_name : "",
                    option->name, option->value ? "=" : "", option->value ? option->value : "");
-    (void)snprintf(
-        help, sizeof help, "%s%s%s%s%s%s", option->help, option->default_value ? " (default: " : "",
-        option->variable ? option->variable : "", option->variable ? ", else " : "",
-        option->default_value ? option->default_value : "", option->default_value ? ")" : "");
+    (void)snprintf(help, sizeof help, "%s%s%s%s%s%s", option->help,
+                   has_default ? " (default: " : "", option->variable ? option->variable : "",
+                   option->variable && option->default_value ? ", else " : "",
+                   option->default_value ? option->default_value : "", has_default ? ")" : "");
     struct strbuf text = {.data = help, .count = strlen(help), .capacity = sizeof help};
     for (size_t index = 0; index < 2 && option->aliases[index]; index++) {
         strbuf_format(&text, "%s--%s", index == 0 ? "; also spelled " : " or ",

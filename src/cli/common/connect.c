@@ -69,12 +69,15 @@ enum pyr_err connect_try(const struct connect_options *options,
     if (err != PYR_OK) {
         return err;
     }
-    const struct client_options client_options = {.io = reach.io,
-                                                  .addresses = options->addresses,
-                                                  .name = "pyralog",
-                                                  .connections = connections,
-                                                  .timeout_ms = reach.timeout_ms};
-    err = client_open(&client_options, &reach.client, reterr);
+    struct client_options client_options = {.io = reach.io,
+                                            .addresses = options->addresses,
+                                            .name = "pyralog",
+                                            .connections = connections,
+                                            .timeout_ms = reach.timeout_ms};
+    err =
+        tls_context_open(&(struct tls_options){.files = options->tls}, &client_options.tls, reterr);
+    err = err ? err : client_open(&client_options, &reach.client, reterr);
+    tls_context_release(client_options.tls);
     if (err == PYR_OK) {
         err = probe_cluster(&reach, !options->fails_if_not_formed, reterr);
         if (err != PYR_OK && err != PYR_ERR_BUSY) {
@@ -89,11 +92,21 @@ enum pyr_err connect_try(const struct connect_options *options,
     return PYR_OK;
 }
 
+void connect_init_client_options(const struct tls_files *tls,
+                                 struct pyr_client_options *ret_options)
+{
+    pyr_client_options_init(ret_options);
+    ret_options->tls_ca_file = tls->ca;
+    ret_options->tls_cert_file = tls->cert;
+    ret_options->tls_key_file = tls->key;
+}
+
 int connect_fail(const struct args_command *command,
                  const struct connect_options *options,
                  struct pyr_error *error)
 {
-    if (error->code == PYR_ERR_BUSY) { /* A node responded, so do not blame the server address. */
+    /* Do not blame the server address if a node responded, or if a TLS option may be at fault. */
+    if (error->code == PYR_ERR_BUSY || options->tls.ca || options->tls.cert || options->tls.key) {
         return args_fail(command, error);
     }
     if (error->code != PYR_ERR_INVALID && strcmp(options->addresses, CONNECT_ADDRESS) == 0) {

@@ -15,6 +15,7 @@
 #include "cli/common/args.h"
 #include "client/client.h"
 #include "client/consumer/fetcher.h"
+#include "security/tls_context.h"
 
 /* How long to retry a refused address. */
 #define CONNECT_PROBE_MS 1000
@@ -27,12 +28,27 @@
 
 struct connect_options {
     const char *addresses;
+    struct tls_files tls;
     int64_t timeout_ns;
     bool is_json;
     bool lists_internal;
     /* Fail at once if the cluster has not formed yet, instead of waiting until --timeout. */
     bool fails_if_not_formed;
 };
+
+/* Option table rows for a struct tls_files located at @offset in the command's options. The
+ * variables are not named PYRALOG_TLS_*, because those configure a node. */
+#define TLS_ROW(offset, option, member, environment, text)                               \
+    {                                                                                    \
+        .name = (option), .value = "FILE", .variable = (environment), .kind = ARGS_TEXT, \
+        .field = (offset) + offsetof(struct tls_files, member), .help = (text)           \
+    }
+#define TLS_ROWS(offset)                                                                        \
+    TLS_ROW(offset, "tls-ca", ca, "PYRALOG_CLIENT_CA",                                          \
+            "use TLS, and trust these CA certificates"),                                        \
+        TLS_ROW(offset, "tls-cert", cert, "PYRALOG_CLIENT_CERT", "client certificate for TLS"), \
+        TLS_ROW(offset, "tls-key", key, "PYRALOG_CLIENT_KEY",                                   \
+                "private key of the client certificate")
 
 /* Option table rows for a struct connect_options located at @offset in the command's options. */
 #define CONNECT_ROWS(offset, json_help)                                                    \
@@ -45,6 +61,7 @@ struct connect_options {
      .kind = ARGS_TEXT,                                                                    \
      .field = (offset) + offsetof(struct connect_options, addresses),                      \
      .help = "comma-separated host:port of one or more nodes"},                            \
+        TLS_ROWS((offset) + offsetof(struct connect_options, tls)),                        \
         {.name = "timeout",                                                                \
          .value = "TIME",                                                                  \
          .default_value = "30s",                                                           \
@@ -92,6 +109,10 @@ MUST_CHECK enum pyr_err connect_try(const struct connect_options *options,
 MUST_CHECK int connect_open(const struct args_command *command,
                             const struct connect_options *options,
                             struct cli_session *ret_session);
+
+/** Set every field of @ret_options to its default, except for the TLS options, which name @tls. */
+void connect_init_client_options(const struct tls_files *tls,
+                                 struct pyr_client_options *ret_options);
 
 /** Print @error, which connect_try returned, and return the exit status. */
 int connect_fail(const struct args_command *command,

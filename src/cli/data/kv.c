@@ -527,7 +527,7 @@ static enum pyr_err run_on_table(struct kv_cli *cli, kv_action *action, struct p
 {
     struct pyr_client_options client_options;
     struct pyr_kv_options options;
-    pyr_client_options_init(&client_options);
+    connect_init_client_options(&cli->options.reach.tls, &client_options);
     client_options.name = "pyralog";
     client_options.timeout_ms = (uint32_t)(cli->options.reach.timeout_ns / NS_PER_MS);
     pyr_kv_options_init(&options);

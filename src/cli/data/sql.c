@@ -370,7 +370,7 @@ static int sql_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0 || (status = connect_open(command, &shell.options.reach, &session)) >= 0) {
         return status;
     }
-    pyr_client_options_init(&options);
+    connect_init_client_options(&shell.options.reach.tls, &options);
     options.name = "pyralog sql";
     options.timeout_ms = session.timeout_ms;
     connect_close(&session);

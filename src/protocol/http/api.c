@@ -36,7 +36,7 @@ enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *re
     enum pyr_err err =
         api->is_stopping ? err_set(reterr, PYR_ERR_CLOSED, "the node is stopping") : PYR_OK;
     if (err == PYR_OK && !api->client) {
-        err = pyr_client_open(api->client_address, &options, &api->client, reterr);
+        err = api_client_open(api->client_address, &options, api->tls, &api->client, reterr);
     }
     request->client = api->client;
     (void)pthread_mutex_unlock(&api->lock);
@@ -179,8 +179,9 @@ static enum pyr_err get_node_page(struct http_request *request, struct pyr_error
                        "network.http_address",
                        id, address);
     }
-    (void)snprintf(url, sizeof url, "http://%s%s", address, page);
-    struct http_call call = {.url = url,
+    (void)snprintf(url, sizeof url, "%s://%s%s", http_scheme(api->tls), address, page);
+    struct http_call call = {.tls = api->tls,
+                             .url = url,
                              .timeout_ms = (uint32_t)(TIMEOUT_MS + seconds * 1000),
                              .out = request->out,
                              .out_bytes_max = HTTP_PAGES_BYTES_MAX,

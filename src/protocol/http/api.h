@@ -18,6 +18,7 @@ struct http_api {
     struct node_id node;        /* This node. */
     const char *client_address; /* Where this node accepts clients. */
     const char *http_address;   /* Where this node serves HTTP. */
+    struct tls_context *tls;    /* The node's own; NULL without TLS. */
     pthread_mutex_t lock;       /* Guards the fields below. */
     struct pyr_client *client;
     bool is_stopping;

@@ -332,6 +332,11 @@ static struct protocol_session *session_open(struct broker_shard *broker,
     return (struct protocol_session *)session;
 }
 
+static void session_set_principal(struct protocol_session *opaque, const char *principal)
+{
+    ((struct kafka_session *)opaque)->service.principal = principal;
+}
+
 static void session_receive(struct protocol_session *opaque, const struct broker_frame *frame)
 {
     struct kafka_session *session = (struct kafka_session *)opaque;
@@ -401,6 +406,7 @@ const struct protocol protocol_kafka = {
     .frame_bytes = frame_bytes,
     .idle_ms = KAFKA_IDLE_MS,
     .open = session_open,
+    .set_principal = session_set_principal,
     .receive = session_receive,
     .end_long_polls = session_end_long_polls,
     .close = session_close,

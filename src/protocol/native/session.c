@@ -302,6 +302,11 @@ static struct protocol_session *session_open(struct broker_shard *broker,
     return session;
 }
 
+static void session_set_principal(struct protocol_session *session, const char *principal)
+{
+    session->session.principal = principal;
+}
+
 static void session_close(struct protocol_session *session)
 {
     session->is_closed = true;
@@ -324,5 +329,6 @@ const struct protocol protocol_native = {.name = "native",
                                          .idle_ms = TRANSPORT_IDLE_MS_DEFAULT,
                                          .encode_error = encode_error,
                                          .open = session_open,
+                                         .set_principal = session_set_principal,
                                          .receive = session_receive,
                                          .close = session_close};

@@ -111,7 +111,7 @@ TEST(config_override, rejects_invalid_and_unknown_keys)
         {"shards=1", "--set: shards: unknown key; did you mean 'storage.shards'?"},
         {"storage=1", "--set: storage: is a section, not a key; set one of its keys with "
                       "section.key=value"},
-        {"tls.key=1", "--set: tls.key: unknown key; docs/reference/configuration.md has all keys"},
+        {"xyz.key=1", "--set: xyz.key: unknown key; docs/reference/configuration.md has all keys"},
         {"=1", "--set: : unknown key; docs/reference/configuration.md has all keys"},
         {"topics.defaults.sync=\"os\"", "--set: topics.defaults.sync: found '\"os\"'; allowed: "
                                         "\"always\", \"batch\" or \"os\""},

@@ -95,8 +95,8 @@ static const struct bad_file bad_files[] = {
      "'storage.cache_config.max_size'?"},
     {"{\"write_quorum\": 2}", "c.json:1:2: write_quorum: unknown key; did you mean "
                               "'replication.quorum.write_quorum'?"},
-    {"{\"tls\": {\"a\": 1, \"b\": 2}}",
-     "c.json:1:2: tls: unknown key; docs/reference/configuration.md has all keys"},
+    {"{\"xyz\": {\"a\": 1, \"b\": 2}}",
+     "c.json:1:2: xyz: unknown key; docs/reference/configuration.md has all keys"},
     {"{\"storage.shards\": 1}", "c.json:1:2: storage.shards: unknown key; key names cannot contain "
                                 "dots, use nested objects for 'storage.shards'"},
     {"{\"\": 1}", "c.json:1:2: unknown key; docs/reference/configuration.md has all keys"},

@@ -1,0 +1,266 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "security/tls_context.h"
+
+#include <errno.h>
+#include <openssl/err.h>
+#include <openssl/x509v3.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+
+#include "base/bytes.h"
+#include "security/internal.h"
+
+/* The ciphers of TLS 1.2: only those with forward secrecy and authenticated encryption. */
+#define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20"
+
+struct tls_context {
+    struct tls_options options;
+    BIO_METHOD *bio_method;
+    _Atomic uint32_t references;
+    _Atomic int64_t expiry_s;
+    pthread_mutex_t lock; /* Guards `current`. */
+    SSL_CTX *current;
+};
+
+const char *tls_take_error(void)
+{
+    unsigned long code = ERR_get_error();
+    const char *reason =
+        ERR_SYSTEM_ERROR(code) ? strerror(ERR_GET_REASON(code)) : ERR_reason_error_string(code);
+    ERR_clear_error();
+    return reason ? reason : "unknown error";
+}
+
+enum pyr_err tls_context_check_node(const struct tls_context *context,
+                                    const X509 *cert,
+                                    int32_t node,
+                                    struct pyr_error *reterr)
+{
+    char uri[128];
+    bool is_named = false;
+    (void)snprintf(uri, sizeof uri, "pyralog://%s/node/%d", context->options.cluster_name, node);
+    GENERAL_NAMES *names = cert ? X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL) : NULL;
+    for (int index = 0; index < sk_GENERAL_NAME_num(names) && !is_named; index++) {
+        int type = 0;
+        const ASN1_STRING *name =
+            GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(names, index), &type);
+        is_named = type == GEN_URI && bytes_equal(bytes_of_text(uri),
+                                                  (struct bytes){ASN1_STRING_get0_data(name),
+                                                                 (size_t)ASN1_STRING_length(name)});
+    }
+    GENERAL_NAMES_free(names);
+    return is_named ? PYR_OK
+                    : err_set(reterr, PYR_ERR_FOREIGN,
+                              "the certificate is not that of node %d: it lacks the subject "
+                              "alternative name URI:%s",
+                              node, uri);
+}
+
+/* Load the private key at @path. As in PostgreSQL, the group may read a key that root owns. */
+static enum pyr_err load_key(SSL_CTX *ssl, const char *path, struct pyr_error *reterr)
+{
+    struct stat status;
+    char no_password[] = ""; /* Without one, OpenSSL would prompt for it. */
+    FILE *file = fopen(path, "re");
+    enum pyr_err err = PYR_OK;
+    if (!file || fstat(fileno(file), &status) != 0) {
+        err = err_set(reterr, PYR_ERR_INVALID, "cannot read the private key '%s': %s", path,
+                      strerror(errno));
+    } else if ((status.st_mode & (status.st_uid == 0 ? 0037U : 0077U)) != 0) {
+        err = err_set(reterr, PYR_ERR_INVALID,
+                      "other users have access to the private key '%s' (mode %04o); run chmod 600",
+                      path, status.st_mode & 07777U);
+    } else {
+        EVP_PKEY *key = PEM_read_PrivateKey(file, NULL, NULL, no_password);
+        if (!key) {
+            err = err_set(reterr, PYR_ERR_INVALID, "'%s' is not an unencrypted PEM private key",
+                          path);
+        } else if (SSL_CTX_use_PrivateKey(ssl, key) != 1 || SSL_CTX_check_private_key(ssl) != 1) {
+            err = err_set(reterr, PYR_ERR_INVALID,
+                          "the private key '%s' does not belong to the certificate", path);
+        }
+        EVP_PKEY_free(key);
+    }
+    if (file) {
+        (void)fclose(file);
+    }
+    return err;
+}
+
+/* Verify a node's own certificate for @purpose, as the other end would, and store when its chain
+ * expires. */
+static enum pyr_err verify_own(SSL_CTX *ssl,
+                               int purpose,
+                               int64_t *ret_expiry_s,
+                               struct pyr_error *reterr)
+{
+    STACK_OF(X509) *chain = NULL;
+    X509_STORE_CTX *check = X509_STORE_CTX_new();
+    bool is_ready = check && SSL_CTX_get0_chain_certs(ssl, &chain) == 1 &&
+                    X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(ssl),
+                                        SSL_CTX_get0_certificate(ssl), chain) == 1 &&
+                    X509_STORE_CTX_set_purpose(check, purpose) == 1;
+    if (!is_ready || X509_verify_cert(check) != 1) {
+        int error = is_ready ? X509_STORE_CTX_get_error(check) : X509_V_ERR_OUT_OF_MEM;
+        X509_STORE_CTX_free(check);
+        return err_set(reterr, PYR_ERR_INVALID, "%s%s", X509_verify_cert_error_string(error),
+                       error == X509_V_ERR_INVALID_PURPOSE
+                           ? "; a node needs the extended key usages serverAuth and clientAuth"
+                           : "");
+    }
+    *ret_expiry_s = INT64_MAX;
+    chain = X509_STORE_CTX_get0_chain(check);
+    for (int index = 0; index < sk_X509_num(chain); index++) {
+        struct tm end;
+        if (ASN1_TIME_to_tm(X509_get0_notAfter(sk_X509_value(chain, index)), &end) == 1 &&
+            timegm(&end) < *ret_expiry_s) {
+            *ret_expiry_s = timegm(&end);
+        }
+    }
+    X509_STORE_CTX_free(check);
+    return PYR_OK;
+}
+
+static enum pyr_err load_files(const struct tls_context *context,
+                               SSL_CTX *ssl,
+                               int64_t *ret_expiry_s,
+                               struct pyr_error *reterr)
+{
+    const struct tls_options *options = &context->options;
+    const struct tls_files *files = &options->files;
+    if (SSL_CTX_load_verify_file(ssl, files->ca) != 1) {
+        return err_set(reterr, PYR_ERR_INVALID, "cannot load the CA certificates '%s': %s",
+                       files->ca, tls_take_error());
+    }
+    if (!files->cert) {
+        return PYR_OK;
+    }
+    if (SSL_CTX_use_certificate_chain_file(ssl, files->cert) != 1) {
+        return err_set(reterr, PYR_ERR_INVALID, "cannot load the certificate '%s': %s", files->cert,
+                       tls_take_error());
+    }
+    enum pyr_err err = load_key(ssl, files->key, reterr);
+    if (err != PYR_OK || !options->cluster_name) {
+        return err;
+    }
+    err = verify_own(ssl, X509_PURPOSE_SSL_SERVER, ret_expiry_s, reterr);
+    if (err == PYR_OK && options->node != 0) {
+        err = verify_own(ssl, X509_PURPOSE_SSL_CLIENT, ret_expiry_s, reterr);
+        err = err ? err
+                  : tls_context_check_node(context, SSL_CTX_get0_certificate(ssl), options->node,
+                                           reterr);
+    }
+    if (err != PYR_OK) {
+        err_wrap(reterr, "cannot use the certificate '%s' with the CA '%s'", files->cert,
+                 files->ca);
+    }
+    return err;
+}
+
+enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *reterr)
+{
+    int64_t expiry_s = 0;
+    ERR_clear_error();
+    SSL_CTX *ssl = SSL_CTX_new(TLS_method());
+    /* Keep the minimum version from the system's OpenSSL configuration if it is higher. */
+    if (!ssl || SSL_CTX_set_cipher_list(ssl, CIPHERS) != 1 ||
+        SSL_CTX_set_num_tickets(ssl, 0) != 1 ||
+        (SSL_CTX_get_min_proto_version(ssl) < TLS1_2_VERSION &&
+         SSL_CTX_set_min_proto_version(ssl, TLS1_2_VERSION) != 1)) {
+        SSL_CTX_free(ssl);
+        return err_set(reterr, PYR_ERR_FAILED, "cannot initialize OpenSSL: %s", tls_take_error());
+    }
+    /* Without resumption, every connection is verified against the current files. */
+    (void)SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
+    (void)SSL_CTX_set_options(ssl,
+                              SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
+    (void)SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
+    (void)SSL_CTX_set_read_ahead(ssl, 1);
+    enum pyr_err err = load_files(context, ssl, &expiry_s, reterr);
+    if (err == PYR_OK) {
+        (void)pthread_mutex_lock(&context->lock);
+        SSL_CTX *previous = context->current;
+        context->current = ssl;
+        ssl = previous; /* Open connections have their own references. */
+        context->expiry_s = expiry_s;
+        (void)pthread_mutex_unlock(&context->lock);
+    }
+    SSL_CTX_free(ssl);
+    ERR_clear_error();
+    return err;
+}
+
+enum pyr_err tls_context_open(const struct tls_options *options,
+                              struct tls_context **ret_context,
+                              struct pyr_error *reterr)
+{
+    const struct tls_files *files = &options->files;
+    if (!files->cert != !files->key) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "TLS needs a certificate and its private key together; only one was given");
+    }
+    if (!files->ca && files->cert) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "TLS needs a file with the CA certificates to trust; none was given");
+    }
+    if (!files->ca) {
+        *ret_context = NULL;
+        return PYR_OK;
+    }
+    struct tls_context *context = OPENSSL_malloc(sizeof *context);
+    if (context) {
+        *context = (struct tls_context){.options = *options,
+                                        .bio_method = tls_bio_method_create(),
+                                        .references = 1,
+                                        .lock = PTHREAD_MUTEX_INITIALIZER};
+    }
+    enum pyr_err err = context && context->bio_method
+                           ? tls_context_reload(context, reterr)
+                           : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for TLS");
+    if (err != PYR_OK) {
+        tls_context_release(context);
+        return err;
+    }
+    *ret_context = context;
+    return PYR_OK;
+}
+
+SSL *tls_context_new_ssl(struct tls_context *context)
+{
+    (void)pthread_mutex_lock(&context->lock);
+    SSL *ssl = SSL_new(context->current);
+    (void)pthread_mutex_unlock(&context->lock);
+    return ssl;
+}
+
+const BIO_METHOD *tls_context_bio_method(const struct tls_context *context)
+{
+    return context->bio_method;
+}
+
+int64_t tls_context_expiry_s(const struct tls_context *context)
+{
+    return context->expiry_s;
+}
+
+struct tls_context *tls_context_retain(struct tls_context *context)
+{
+    if (context) {
+        (void)atomic_fetch_add(&context->references, 1);
+    }
+    return context;
+}
+
+void tls_context_release(struct tls_context *context)
+{
+    if (context && atomic_fetch_sub(&context->references, 1) == 1) {
+        SSL_CTX_free(context->current);
+        BIO_meth_free(context->bio_method);
+        (void)pthread_mutex_destroy(&context->lock);
+        OPENSSL_free(context);
+    }
+}

@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The certificate, private key and trusted certificate authorities of a node or a client.
+ *
+ * A node's certificate names its node ID in a subject alternative name of the form
+ * URI:pyralog://CLUSTER/node/ID. A reload affects only the connections that start afterward.
+ *
+ * Thread-safe. Memory comes from OpenSSL's allocator.
+ */
+#ifndef SECURITY_TLS_CONTEXT_H
+#define SECURITY_TLS_CONTEXT_H
+
+#include <stdint.h>
+
+#include "base/err.h"
+
+struct tls_context;
+
+/* Paths of PEM files. NULL means none; an empty path is an error, not a way to turn TLS off. */
+struct tls_files {
+    const char *ca;
+    const char *cert;
+    const char *key;
+};
+
+struct tls_options {
+    struct tls_files files;
+    /* Set only for a node, whose own certificate must then be valid under files.ca. */
+    const char *cluster_name;
+    int32_t node; /* If not 0, the certificate must name this node. */
+};
+
+/**
+ * Load the files of @options. Store NULL, which means plaintext, if @options names no file. The
+ * caller must call tls_context_release. The strings of a node's @options must outlive the context.
+ *
+ * PYR_ERR_INVALID: a file is missing or unusable, or other users can read the private key.
+ */
+MUST_CHECK enum pyr_err tls_context_open(const struct tls_options *options,
+                                         struct tls_context **ret_context,
+                                         struct pyr_error *reterr);
+
+/** Load the files of the node's @context again. After an error, @context is unchanged. */
+MUST_CHECK enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *reterr);
+
+/** Return when the first certificate in the chain of the node's @context expires, in seconds since
+ * 1970. The chain includes the certificate authority. */
+int64_t tls_context_expiry_s(const struct tls_context *context);
+
+/** Take another reference to @context, which may be NULL, and return it. */
+struct tls_context *tls_context_retain(struct tls_context *context);
+
+/** Drop a reference to @context (NULL does nothing). Its sessions must be closed before the last
+ * reference is dropped. */
+void tls_context_release(struct tls_context *context);
+
+#endif /* SECURITY_TLS_CONTEXT_H */

@@ -1,0 +1,460 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "security/tls_session.h"
+
+#include <errno.h>
+#include <openssl/err.h>
+#include <openssl/x509v3.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "base/assert.h"
+#include "security/internal.h"
+
+enum {
+    RECORD_BYTES = SSL3_RT_MAX_PLAIN_LENGTH,
+    /* The plaintext of one write to the socket, and space for its ciphertext. A client may ask for
+     * records of 512 bytes, each with 29 bytes of overhead. */
+    CHUNK_BYTES = 4 * RECORD_BYTES,
+    OUTPUT_BYTES = CHUNK_BYTES + CHUNK_BYTES / 8,
+    /* Limits on the work of one call, so that one connection cannot stall an event loop. */
+    WRITE_BYTES_MAX = 4 * CHUNK_BYTES,
+    READ_RECORDS_MAX = 64,
+    /* The other end may send this many key updates, and one more for each MiB of data. */
+    KEY_UPDATES_MAX = 32,
+    KEY_UPDATE_BYTES = 1 << 20,
+};
+
+struct tls_session {
+    struct tls_context *context;
+    struct tls_session_options options;
+    SSL *ssl;
+    char *host; /* NULL if this end has accepted the connection. */
+    char *principal;
+    uint8_t *output; /* Ciphertext to send, or NULL. It never moves. */
+    size_t output_start;
+    size_t output_end;
+    size_t uncounted_bytes; /* Encrypted, but not yet reported as written. */
+    uint64_t data_bytes;
+    uint64_t key_updates;
+    int input_error;
+    bool has_input;
+    bool is_drained;
+    bool is_established;
+    bool is_plaintext;
+    char error[256]; /* Empty until TLS fails. */
+};
+
+/* Record the first failure of @session. */
+static int fail(struct tls_session *session, const char *reason)
+{
+    if (session->error[0] == '\0') {
+        (void)snprintf(session->error, sizeof session->error, "TLS%s failed%s%.100s: %.130s",
+                       session->is_established ? "" : " handshake", session->host ? " with " : "",
+                       session->host ? session->host : "", reason);
+    }
+    return TLS_FAILED;
+}
+
+/* -- Ciphertext -- */
+
+static int socket_receive(void *ctx, struct bytes_mut space, size_t *ret_bytes)
+{
+    ssize_t bytes = recv(*(const int *)ctx, space.data, space.count, MSG_DONTWAIT);
+    *ret_bytes = bytes > 0 ? (size_t)bytes : 0;
+    return bytes == 0 ? ECONNRESET : bytes < 0 && errno != EAGAIN ? errno : 0;
+}
+
+static int socket_send(void *ctx, struct bytes data, size_t *ret_bytes)
+{
+    ssize_t bytes = send(*(const int *)ctx, data.data, data.count, MSG_NOSIGNAL | MSG_DONTWAIT);
+    *ret_bytes = bytes > 0 ? (size_t)bytes : 0;
+    return bytes < 0 && errno != EAGAIN ? errno : 0;
+}
+
+/* OpenSSL never sees the end of the input. It would refuse to write afterward, but a client that
+ * has closed its end may still wait for responses. */
+static int bio_read(BIO *bio, char *data, size_t bytes, size_t *ret_bytes)
+{
+    struct tls_session *session = BIO_get_data(bio);
+    *ret_bytes = 0;
+    if (session->input_error == 0 && session->error[0] == '\0') {
+        session->input_error = session->options.receive(
+            session->options.ctx, (struct bytes_mut){(uint8_t *)data, bytes}, ret_bytes);
+    }
+    if (*ret_bytes > 0 && !session->has_input) {
+        session->has_input = true;
+        session->is_plaintext = data[0] != SSL3_RT_HANDSHAKE && data[0] != SSL3_RT_ALERT;
+    }
+    BIO_clear_retry_flags(bio);
+    if (*ret_bytes == 0 || session->is_plaintext) {
+        BIO_set_retry_read(bio);
+        return 0;
+    }
+    return 1;
+}
+
+/* Allocate the output buffer. Space to assemble the plaintext of one record follows it. */
+static bool reserve_output(struct tls_session *session)
+{
+    session->output =
+        session->output ? session->output : OPENSSL_malloc(OUTPUT_BYTES + RECORD_BYTES);
+    return session->output != NULL;
+}
+
+static int bio_write(BIO *bio, const char *data, size_t bytes, size_t *ret_bytes)
+{
+    struct tls_session *session = BIO_get_data(bio);
+    if (!reserve_output(session) || bytes > OUTPUT_BYTES - session->output_end) {
+        (void)fail(session, "out of memory for the output");
+        return 0;
+    }
+    memcpy(session->output + session->output_end, data, bytes);
+    session->output_end += bytes;
+    *ret_bytes = bytes;
+    return 1;
+}
+
+static long bio_control(BIO *bio, int command, long number, void *pointer)
+{
+    (void)bio;
+    (void)number;
+    (void)pointer;
+    return command == BIO_CTRL_FLUSH;
+}
+
+BIO_METHOD *tls_bio_method_create(void)
+{
+    BIO_METHOD *method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "pyralog");
+    if (method) {
+        (void)BIO_meth_set_read_ex(method, bio_read);
+        (void)BIO_meth_set_write_ex(method, bio_write);
+        (void)BIO_meth_set_ctrl(method, bio_control);
+    }
+    return method;
+}
+
+struct bytes tls_unsent(const struct tls_session *session)
+{
+    return (struct bytes){session->output ? session->output + session->output_start : NULL,
+                          session->output_end - session->output_start};
+}
+
+void tls_mark_sent(struct tls_session *session, size_t bytes)
+{
+    ASSERT(bytes <= session->output_end - session->output_start);
+    session->output_start += bytes;
+    if (session->output_start == session->output_end) {
+        OPENSSL_free(session->output);
+        session->output = NULL;
+        session->output_start = 0;
+        session->output_end = 0;
+    }
+}
+
+/* Send ciphertext until none is left or the socket is full. */
+static int flush(struct tls_session *session)
+{
+    int error = 0;
+    for (size_t sent = 1; session->output_end > 0 && sent > 0 && error == 0;) {
+        sent = 0;
+        error = session->options.send(session->options.ctx, tls_unsent(session), &sent);
+        tls_mark_sent(session, sent);
+    }
+    return error;
+}
+
+/* -- The handshake -- */
+
+/* Check the node ID during the handshake, so that nothing is ever sent to the wrong node. */
+static int on_verify(int is_valid, X509_STORE_CTX *check)
+{
+    const SSL *ssl = X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx());
+    struct tls_session *session = BIO_get_data(SSL_get_rbio(ssl));
+    struct pyr_error error;
+    if (!is_valid) {
+        (void)err_set(&error, PYR_ERR_FOREIGN, "invalid certificate: %s",
+                      X509_verify_cert_error_string(X509_STORE_CTX_get_error(check)));
+    } else if (session->options.node == 0 || X509_STORE_CTX_get_error_depth(check) > 0 ||
+               tls_context_check_node(session->context, X509_STORE_CTX_get0_cert(check),
+                                      session->options.node, &error) == PYR_OK) {
+        return 1;
+    } else {
+        X509_STORE_CTX_set_error(check, X509_V_ERR_CERT_REJECTED);
+    }
+    (void)fail(session, error.message);
+    return 0;
+}
+
+/* A flood of key updates would keep SSL_read from returning. */
+/* NOLINTNEXTLINE(readability-function-size): the parameters are OpenSSL's. */
+static void on_message(int is_sent,
+                       int version,
+                       int type,
+                       const void *data,
+                       size_t bytes,
+                       SSL *ssl,
+                       void *ctx)
+{
+    struct tls_session *session = ctx;
+    (void)version;
+    (void)data;
+    (void)bytes;
+    (void)ssl;
+    if (!is_sent && type == SSL3_RT_HANDSHAKE && session->is_established &&
+        ++session->key_updates > KEY_UPDATES_MAX + session->data_bytes / KEY_UPDATE_BYTES) {
+        (void)fail(session, "the other end sent too many key updates");
+    }
+}
+
+static bool expect_host(struct tls_session *session, struct bytes host)
+{
+    X509_VERIFY_PARAM *parameters = SSL_get0_param(session->ssl);
+    session->host = OPENSSL_strndup((const char *)host.data, host.count);
+    X509_VERIFY_PARAM_set_hostflags(parameters, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS |
+                                                    X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
+    return session->host && session->host[0] != '\0' &&
+           (X509_VERIFY_PARAM_set1_ip_asc(parameters, session->host) == 1 ||
+            (X509_VERIFY_PARAM_set1_host(parameters, session->host, 0) == 1 &&
+             SSL_set_tlsext_host_name(session->ssl, session->host) == 1));
+}
+
+struct tls_session *tls_open(struct tls_context *context, const struct tls_session_options *options)
+{
+    struct tls_session *session = OPENSSL_malloc(sizeof *session);
+    if (!session) {
+        return NULL;
+    }
+    *session = (struct tls_session){.context = context,
+                                    .options = *options,
+                                    .ssl = tls_context_new_ssl(context)};
+    if (!options->receive) {
+        session->options.receive = socket_receive;
+        session->options.send = socket_send;
+        session->options.ctx = &session->options.fd;
+    }
+    bool is_client = options->host.count > 0;
+    bool is_ready = session->ssl && (!is_client || expect_host(session, options->host));
+    BIO *bio = is_ready ? BIO_new(tls_context_bio_method(context)) : NULL;
+    if (!bio) {
+        tls_close(session);
+        ERR_clear_error();
+        return NULL;
+    }
+    BIO_set_data(bio, session);
+    BIO_set_init(bio, 1);
+    SSL_set_bio(session->ssl, bio, bio);
+    SSL_set_msg_callback(session->ssl, on_message);
+    (void)SSL_set_msg_callback_arg(session->ssl, session);
+    if (is_client || options->requires_cert) {
+        SSL_set_verify(session->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, on_verify);
+    }
+    if (is_client) {
+        SSL_set_connect_state(session->ssl);
+    } else {
+        SSL_set_accept_state(session->ssl);
+    }
+    return session;
+}
+
+void tls_close(struct tls_session *session)
+{
+    if (session) {
+        SSL_free(session->ssl);
+        OPENSSL_free(session->host);
+        OPENSSL_free(session->principal);
+        OPENSSL_free(session->output);
+        OPENSSL_free(session);
+    }
+}
+
+/* Copy the subject of the client's certificate, if any. Return false if out of memory. */
+static bool store_principal(struct tls_session *session)
+{
+    const X509 *cert = session->host ? NULL : SSL_get0_peer_certificate(session->ssl);
+    if (!cert || X509_NAME_entry_count(X509_get_subject_name(cert)) == 0) {
+        return true;
+    }
+    BIO *text = BIO_new(BIO_s_mem());
+    if (text && X509_NAME_print_ex(text, X509_get_subject_name(cert), 0, XN_FLAG_RFC2253) > 0) {
+        char *data = NULL;
+        long bytes = BIO_get_mem_data(text, &data);
+        session->principal = OPENSSL_strndup(data, (size_t)bytes);
+    }
+    (void)BIO_free(text);
+    return session->principal != NULL;
+}
+
+/* Handle the unsuccessful @result of a handshake step or a read. */
+static void note_no_progress(struct tls_session *session, int result)
+{
+    int kind = SSL_get_error(session->ssl, result);
+    if (kind == SSL_ERROR_ZERO_RETURN) {
+        session->input_error = ECONNRESET;
+    } else if (kind != SSL_ERROR_WANT_READ) {
+        (void)fail(session, tls_take_error());
+    } else if (session->is_plaintext) {
+        (void)fail(session, session->host
+                                ? "the other end does not use TLS"
+                                : "this port requires TLS, but the client sent plaintext");
+    } else if (session->input_error != 0 && session->host && !session->is_established) {
+        (void)fail(session, "the other end closed the connection; check that it uses TLS");
+    }
+    session->is_drained = session->input_error == 0 && session->error[0] == '\0';
+}
+
+static void continue_handshake(struct tls_session *session)
+{
+    int result = SSL_do_handshake(session->ssl);
+    if (result != 1) {
+        note_no_progress(session, result);
+    }
+    /* After a failure, this sends the alert. */
+    if (flush(session) != 0 || session->output_end > 0) {
+        (void)fail(session, "the connection is closed, or its send buffer is too small");
+    } else if (result == 1 && !store_principal(session)) {
+        (void)fail(session, "out of memory for the client's name");
+    } else {
+        session->is_established = result == 1;
+    }
+}
+
+/* -- Plaintext -- */
+
+int tls_read(struct tls_session *session, const struct iovec *parts, int count, size_t *ret_bytes)
+{
+    size_t total = 0;
+    size_t filled = 0; /* Of parts[0]. */
+    bool is_stuck = false;
+    session->is_drained = false;
+    ERR_clear_error();
+    if (!session->is_established && session->error[0] == '\0') {
+        continue_handshake(session);
+    }
+    for (int records = 0; records < READ_RECORDS_MAX && count > 0 && !is_stuck; records++) {
+        size_t bytes = 0;
+        is_stuck = !session->is_established || session->error[0] != '\0';
+        if (!is_stuck && filled == parts->iov_len) {
+            parts++;
+            count--;
+            filled = 0;
+        } else if (!is_stuck && SSL_read_ex(session->ssl, (uint8_t *)parts->iov_base + filled,
+                                            parts->iov_len - filled, &bytes) != 1) {
+            note_no_progress(session, 0);
+            is_stuck = true;
+        }
+        filled += bytes;
+        total += bytes;
+    }
+    session->data_bytes += total;
+    *ret_bytes = total;
+    /* The next call reports an error that follows data. */
+    return total > 0 || !is_stuck      ? 0
+           : session->error[0] != '\0' ? TLS_FAILED
+                                       : session->input_error;
+}
+
+/* Encrypt the @bytes of @parts that follow the first @skip. Small parts share a record. */
+static int encrypt_range(struct tls_session *session,
+                         const struct iovec *parts,
+                         size_t skip,
+                         size_t bytes)
+{
+    if (!reserve_output(session)) {
+        return fail(session, "out of memory for the output");
+    }
+    uint8_t *record = session->output + OUTPUT_BYTES;
+    size_t used = 0;
+    size_t written = 0;
+    int result = 1;
+    ERR_clear_error();
+    while (bytes > 0 && result == 1) {
+        for (; skip >= parts->iov_len; parts++) {
+            skip -= parts->iov_len;
+        }
+        const uint8_t *data = (const uint8_t *)parts->iov_base + skip;
+        size_t step = parts->iov_len - skip < bytes ? parts->iov_len - skip : bytes;
+        step = step < RECORD_BYTES - used ? step : RECORD_BYTES - used;
+        skip += step;
+        bytes -= step;
+        if (used > 0 || (step < RECORD_BYTES && bytes > 0)) {
+            memcpy(record + used, data, step);
+            data = record;
+        }
+        used += step;
+        if (used == RECORD_BYTES || bytes == 0) {
+            result = SSL_write_ex(session->ssl, data, used, &written);
+            used = 0;
+        }
+    }
+    return result == 1 ? 0 : fail(session, tls_take_error());
+}
+
+int tls_write(struct tls_session *session, const struct iovec *parts, int count, size_t *ret_bytes)
+{
+    size_t left = 0;
+    for (int index = 0; index < count; index++) {
+        left += parts[index].iov_len;
+    }
+    left = !session->is_established ? 0 : left < WRITE_BYTES_MAX ? left : WRITE_BYTES_MAX;
+    *ret_bytes = 0;
+    int error = session->error[0] != '\0' ? TLS_FAILED : flush(session);
+    while (error == 0 && left > 0 && session->output_end == 0) {
+        if (session->uncounted_bytes == 0) {
+            session->uncounted_bytes = left < CHUNK_BYTES ? left : CHUNK_BYTES;
+            session->data_bytes += session->uncounted_bytes;
+            error = encrypt_range(session, parts, *ret_bytes, session->uncounted_bytes);
+            error = error != 0 ? error : flush(session);
+        } else {
+            size_t bytes = left < session->uncounted_bytes ? left : session->uncounted_bytes;
+            session->uncounted_bytes -= bytes;
+            *ret_bytes += bytes;
+            left -= bytes;
+        }
+    }
+    return error;
+}
+
+void tls_end_output(struct tls_session *session)
+{
+    if (session->is_established && session->error[0] == '\0' && session->output_end == 0 &&
+        (SSL_get_shutdown(session->ssl) & SSL_SENT_SHUTDOWN) == 0) {
+        (void)SSL_shutdown(session->ssl);
+        (void)flush(session);
+        ERR_clear_error();
+    }
+}
+
+bool tls_is_drained(const struct tls_session *session)
+{
+    return session->is_drained;
+}
+
+bool tls_is_established(const struct tls_session *session)
+{
+    return session->is_established;
+}
+
+bool tls_is_plaintext(const struct tls_session *session)
+{
+    return session->is_plaintext;
+}
+
+const char *tls_error(const struct tls_session *session)
+{
+    return session->error;
+}
+
+const char *tls_principal(const struct tls_session *session)
+{
+    return session->principal;
+}
+
+enum pyr_err tls_check_node(const struct tls_session *session,
+                            int32_t node,
+                            struct pyr_error *reterr)
+{
+    ASSERT(session->is_established);
+    return tls_context_check_node(session->context, SSL_get0_peer_certificate(session->ssl), node,
+                                  reterr);
+}

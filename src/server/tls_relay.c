@@ -1,0 +1,267 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/tls_relay.h"
+
+#include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <stdatomic.h>
+#include <unistd.h>
+
+#include "base/limits.h"
+#include "base/time_units.h"
+#include "io/system.h"
+#include "security/tls_session.h"
+#include "transport/socket_address.h"
+
+enum { RELAYED_MAX = 2 * HTTP_CONNECTIONS_MAX, BUFFER_BYTES = 16 << 10, TICK_MS = 1000 };
+
+#define LINGER_NS (10 * NS_PER_S)
+
+/* Plaintext on its way in one direction. */
+struct buffer {
+    size_t start;
+    size_t end;
+    uint8_t data[BUFFER_BYTES];
+};
+
+struct relayed {
+    struct tls_session *session;
+    int client_fd;
+    int server_fd;
+    char address[64];
+    bool has_input_ended;
+    uint64_t close_ns; /* IO_TIME_NEVER until the HTTP server has closed its end. */
+    struct buffer request;
+    struct buffer response;
+};
+
+struct tls_relay {
+    struct tls_relay_options options;
+    pthread_t thread;
+    _Atomic bool is_stopping;
+    uint64_t accept_ns; /* After a failure, accepting pauses until this time. */
+    size_t count;
+    struct relayed *connections[RELAYED_MAX];
+    /* The client's and the server's socket of each connection, and then the listener. */
+    struct pollfd watched[2 * RELAYED_MAX + 1];
+};
+
+static void connection_free(struct tls_relay *relay, size_t index)
+{
+    struct relayed *connection = relay->connections[index];
+    tls_end_output(connection->session);
+    tls_close(connection->session);
+    (void)close(connection->client_fd);
+    (void)close(connection->server_fd);
+    io_free(relay->options.io, connection);
+    relay->connections[index] = relay->connections[--relay->count];
+}
+
+/* If the table is full, close the connection that the HTTP server has given up first. The server
+ * keeps at most half of them. */
+static void evict_if_full(struct tls_relay *relay)
+{
+    size_t first = 0;
+    if (relay->count < RELAYED_MAX) {
+        return;
+    }
+    for (size_t index = 1; index < relay->count; index++) {
+        first = relay->connections[index]->close_ns < relay->connections[first]->close_ns ? index
+                                                                                          : first;
+    }
+    connection_free(relay, first);
+}
+
+/* Return false if accepting should pause. */
+static bool accept_one(struct tls_relay *relay)
+{
+    const struct tls_relay_options *options = &relay->options;
+    struct socket_address remote = {.bytes = sizeof remote.storage};
+    int pair[2];
+    int fd = accept4(options->listener, (struct sockaddr *)&remote.storage, &remote.bytes,
+                     SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (fd < 0) {
+        return errno == EAGAIN || errno == ECONNABORTED;
+    }
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    struct relayed *connection =
+        io_alloc(options->io, sizeof *connection, _Alignof(struct relayed));
+    struct tls_session *session =
+        tls_open(options->tls,
+                 &(struct tls_session_options){.requires_cert = options->requires_cert, .fd = fd});
+    if (!connection || !session ||
+        socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair) != 0) {
+        tls_close(session);
+        io_free(options->io, connection);
+        (void)close(fd);
+        return false;
+    }
+    connection->session = session;
+    connection->client_fd = fd;
+    connection->server_fd = pair[0];
+    connection->close_ns = IO_TIME_NEVER;
+    socket_address_text(&remote, connection->address, sizeof connection->address);
+    evict_if_full(relay);
+    relay->connections[relay->count++] = connection;
+    options->on_accept(options->ctx, pair[1]);
+    return true;
+}
+
+static bool is_empty(const struct buffer *buffer)
+{
+    return buffer->start == buffer->end;
+}
+
+/* Move one buffer from the client to the server. Return false if TLS has failed. */
+static bool relay_request(struct relayed *connection)
+{
+    struct buffer *buffer = &connection->request;
+    if (is_empty(buffer) && !connection->has_input_ended) {
+        buffer->start = 0;
+        int error = tls_read(connection->session, &(struct iovec){buffer->data, BUFFER_BYTES}, 1,
+                             &buffer->end);
+        if (error != 0) {
+            connection->has_input_ended = true;
+            (void)shutdown(connection->server_fd, SHUT_WR);
+            return error != TLS_FAILED;
+        }
+    }
+    if (!is_empty(buffer)) {
+        ssize_t bytes = send(connection->server_fd, buffer->data + buffer->start,
+                             buffer->end - buffer->start, MSG_NOSIGNAL);
+        /* If the server has closed its end, discard the request and still relay the response. */
+        buffer->start = bytes >= 0        ? buffer->start + (size_t)bytes
+                        : errno == EAGAIN ? buffer->start
+                                          : buffer->end;
+    }
+    return true;
+}
+
+/* Move one buffer from the server to the client. Return false if the connection has ended. */
+static bool relay_response(struct relayed *connection)
+{
+    struct buffer *buffer = &connection->response;
+    size_t written = 0;
+    if (is_empty(buffer)) {
+        ssize_t bytes = recv(connection->server_fd, buffer->data, BUFFER_BYTES, 0);
+        if (bytes <= 0) {
+            return bytes < 0 && errno == EAGAIN;
+        }
+        buffer->start = 0;
+        buffer->end = (size_t)bytes;
+    }
+    const struct iovec rest = {buffer->data + buffer->start, buffer->end - buffer->start};
+    int error = tls_write(connection->session, &rest, 1, &written);
+    buffer->start += written;
+    return error == 0 && tls_is_established(connection->session);
+}
+
+/* Return whether @connection can continue without an event on its sockets. */
+static bool has_work(const struct relayed *connection)
+{
+    return (is_empty(&connection->request) && !connection->has_input_ended &&
+            !tls_is_drained(connection->session)) ||
+           (is_empty(&connection->response) && connection->close_ns != IO_TIME_NEVER);
+}
+
+static void wait_for_events(struct tls_relay *relay)
+{
+    int timeout_ms = relay->count > 0 || relay->accept_ns > 0 ? TICK_MS : -1;
+    for (size_t index = 0; index < relay->count; index++) {
+        const struct relayed *connection = relay->connections[index];
+        bool has_request = !is_empty(&connection->request);
+        bool has_response = !is_empty(&connection->response);
+        relay->watched[2 * index] = (struct pollfd){
+            .fd = connection->client_fd,
+            .events = (short)((has_request || connection->has_input_ended ? 0 : POLLIN) |
+                              (has_response ? POLLOUT : 0))};
+        relay->watched[2 * index + 1] = (struct pollfd){
+            .fd = connection->close_ns == IO_TIME_NEVER ? connection->server_fd : -1,
+            .events =
+                (short)(POLLRDHUP | (has_request ? POLLOUT : 0) | (has_response ? 0 : POLLIN))};
+        timeout_ms = has_work(connection) ? 0 : timeout_ms;
+    }
+    relay->watched[2 * relay->count] =
+        (struct pollfd){.fd = relay->options.listener, .events = relay->accept_ns > 0 ? 0 : POLLIN};
+    (void)poll(relay->watched, 2 * relay->count + 1, timeout_ms);
+}
+
+/* Serve connection @index after a poll. Return false if it must be closed. */
+static bool serve(struct tls_relay *relay, size_t index, uint64_t now_ns)
+{
+    struct relayed *connection = relay->connections[index];
+    int client_events = relay->watched[2 * index].revents;
+    int server_events = relay->watched[2 * index + 1].revents;
+    if ((server_events & (POLLRDHUP | POLLHUP | POLLERR)) != 0) {
+        connection->close_ns = now_ns + LINGER_NS;
+    }
+    if (client_events == 0 && server_events == 0 && !has_work(connection)) {
+        return now_ns < connection->close_ns;
+    }
+    if (!relay_request(connection)) {
+        LOG(relay->options.logger, LOGGER_WARNING, "client_dropped",
+            LOGGER_STRING("address", connection->address), LOGGER_STRING("protocol", "http"),
+            LOGGER_STRING("reason", tls_error(connection->session)));
+        return false;
+    }
+    return relay_response(connection) && (client_events & (POLLHUP | POLLERR)) == 0 &&
+           now_ns < connection->close_ns;
+}
+
+static void serve_all(struct tls_relay *relay, uint64_t now_ns)
+{
+    /* Go backward, because closing a connection moves the last one into its place. */
+    for (size_t index = relay->count; index-- > 0;) {
+        if (!serve(relay, index, now_ns)) {
+            connection_free(relay, index);
+        }
+    }
+}
+
+static void *relay_run(void *ctx)
+{
+    struct tls_relay *relay = ctx;
+    while (!relay->is_stopping) {
+        wait_for_events(relay);
+        uint64_t now_ns = io_now_mono_ns(relay->options.io);
+        bool can_accept = relay->watched[2 * relay->count].revents != 0;
+        serve_all(relay, now_ns);
+        relay->accept_ns = now_ns < relay->accept_ns ? relay->accept_ns : 0;
+        if (can_accept && !accept_one(relay)) {
+            relay->accept_ns = now_ns + TICK_MS * NS_PER_MS;
+        }
+    }
+    return NULL;
+}
+
+int tls_relay_open(const struct tls_relay_options *options, struct tls_relay **ret_relay)
+{
+    struct tls_relay *relay = io_alloc(options->io, sizeof *relay, _Alignof(struct tls_relay));
+    if (!relay) {
+        return ENOMEM;
+    }
+    relay->options = *options;
+    int error = kernel_thread_start(&relay->thread, "pyr-https", relay_run, relay);
+    if (error != 0) {
+        io_free(options->io, relay);
+        return error;
+    }
+    *ret_relay = relay;
+    return 0;
+}
+
+void tls_relay_close(struct tls_relay *relay)
+{
+    if (!relay) {
+        return;
+    }
+    relay->is_stopping = true;
+    (void)shutdown(relay->options.listener, SHUT_RDWR); /* Ends the thread's poll. */
+    (void)pthread_join(relay->thread, NULL);
+    while (relay->count > 0) {
+        connection_free(relay, 0);
+    }
+    (void)close(relay->options.listener);
+    io_free(relay->options.io, relay);
+}

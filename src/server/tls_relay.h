@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Terminates TLS in front of the HTTP server, whose library has no TLS based on OpenSSL.
+ *
+ * One thread accepts connections, and relays the plaintext of each through a socket pair. The HTTP
+ * server gets its end before the handshake, so its connection limit and its idle timeout also apply
+ * to handshakes. After the server has closed its end, the client has a few seconds to read the
+ * rest.
+ *
+ * Threads: open and close from one thread. `on_accept` runs on the relay's thread.
+ */
+#ifndef SERVER_TLS_RELAY_H
+#define SERVER_TLS_RELAY_H
+
+#include "io/io.h"
+#include "security/tls_context.h"
+#include "server/logger.h"
+
+struct tls_relay;
+
+struct tls_relay_options {
+    struct io *io;
+    struct logger *logger;
+    struct tls_context *tls;
+    bool requires_cert;
+    int listener; /* A nonblocking listening socket. */
+    /** Take ownership of @fd, which carries the plaintext of a new connection. */
+    void (*on_accept)(void *ctx, int fd);
+    void *ctx;
+};
+
+/** Start the relay, which then owns the listener. Return 0 or an errno value. The caller must call
+ * tls_relay_close. */
+MUST_CHECK int tls_relay_open(const struct tls_relay_options *options,
+                              struct tls_relay **ret_relay);
+
+/** Close the listener and all connections, and free @relay (NULL does nothing). */
+void tls_relay_close(struct tls_relay *relay);
+
+#endif /* SERVER_TLS_RELAY_H */

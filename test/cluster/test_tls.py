@@ -1,0 +1,327 @@
+# SPDX-License-Identifier: Apache-2.0
+"""TLS on every listener and between nodes, with real clients."""
+import contextlib
+import json
+import os
+import random
+import re
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import tempfile
+import threading
+import unittest
+import urllib.request
+
+import certificates
+import harness
+import wire
+
+SECONDS_MAX = 120
+DAY_S = 86400
+SMALL = {"storage.wal.file_bytes": 4 << 20, "storage.wal.files_max": 4, "log.level": "debug"}
+
+
+def execute(*words, lines=""):
+    return subprocess.run([str(word) for word in words], input=lines, capture_output=True, text=True, errors="replace",
+                          timeout=SECONDS_MAX, check=False)
+
+
+def connect(port, context=None):
+    plain = socket.create_connection((harness.HOST, port.number), SECONDS_MAX)
+    return context.wrap_socket(plain, server_hostname=harness.HOST) if context else plain
+
+
+def read_all(connection):
+    """Return what arrives until the other end closes or resets @connection."""
+    data = b""
+    with contextlib.suppress(ConnectionError, ssl.SSLError):
+        while piece := connection.recv(1 << 16):
+            data += piece
+    return data
+
+
+def peer_frame(kind, node, **fields):
+    return wire.encode(kind, fields, sender=(bytes(16), bytes([node]) * 16, node, 1, 1))
+
+
+def peer_hello(node):
+    return peer_frame("HELLO", node, version_min=1, version_max=1, shard_count=1, cluster_name="pyralog")
+
+
+class Case(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        directory = tempfile.mkdtemp(prefix="pyralog-tls-")
+        cls.addClassCleanup(shutil.rmtree, directory)
+        cls.authority = certificates.Authority(directory)
+        cls.alice = cls.authority.issue("alice")
+
+    @classmethod
+    def configure(cls, count, settings):
+        """Return a cluster whose nodes have certificates. It is not launched."""
+        cls.identities = {number: cls.authority.issue(f"node{number}", node=number) for number in range(1, count + 1)}
+        files = {key: lambda node, key=key: cls.identities[node.number].settings()[key] for key in cls.alice.settings()}
+        cluster = harness.Cluster(count, {**SMALL, **files, **settings}, with_proxy=False)
+        cls.addClassCleanup(cluster.close)
+        return cluster
+
+    @classmethod
+    def get(cls, node, path):
+        with urllib.request.urlopen(f"https://{node.http}{path}", timeout=SECONDS_MAX, context=cls.alice.context()) as response:
+            return response.read().decode()
+
+    @classmethod
+    def wait_until_served(cls, node, path):
+        def is_served():
+            node.must_run()
+            with contextlib.suppress(OSError):
+                return cls.get(node, path)
+            return None
+        harness.wait_for(f"node {node.number} serves {path}", is_served)
+
+    @contextlib.contextmanager
+    def logs(self, node, pattern):
+        """Check that the block makes @node log a line that matches @pattern."""
+        start = node.log.stat().st_size
+        yield
+        try:
+            harness.wait_for(pattern, lambda: re.search(pattern.encode(), node.log.read_bytes()[start:]), 30)
+        except harness.ClusterError as error:
+            self.fail(f"{error}\n{node.log_tail()}")
+
+    def succeeds(self, *words, lines=""):
+        done = execute(*words, lines=lines)
+        self.assertEqual(done.returncode, 0, done.stdout[-2000:] + done.stderr)
+        return done.stdout
+
+
+class Mutual(Case):
+    """Three nodes with both network backends, which require client certificates."""
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.cluster = cls.configure(3, {"tls.require_client_cert": True, "storage.shards": lambda node: min(node.number, 2),
+                                        "replication.election_timeout_ms": 1000,
+                                        "network.backend": lambda node: "socket" if node.number == 1 else "nng"})
+        cls.cluster.launch()
+        for node in cls.cluster.nodes.values():
+            cls.wait_until_served(node, "/ready")
+        cls.node = cls.cluster.nodes[1]
+        cls.silent = cls.enterClassContext(connect(cls.node.kafka))
+
+    def pyralog(self, *words, lines=""):
+        return self.succeeds(*self.cluster.command(*words), *self.alice.options(), lines=lines)
+
+    def fails(self, options, address=None):
+        done = execute(harness.program(), "topic", "list", "--timeout=1h", f"--server={address or self.node.client}", *options)
+        self.assertNotEqual(done.returncode, 0)
+        return done.stderr
+
+    def test_large_records(self):
+        """tls: records of all sizes reach every replica and come back unchanged, also through kcat"""
+        generator = random.Random(1)
+        lines = "".join(generator.randbytes(count).hex() + "\n" for count in [1, 8191, 8192, 33000, 400000, 50] * 6)
+        self.pyralog("topic", "create", "large", "--write-quorum=3")
+        with self.logs(self.node, "client_authenticated .*CN=alice,O=test"):
+            self.pyralog("produce", "large", lines=lines)
+        self.assertTrue(self.pyralog("consume", "large") == lines)
+        kcat = ["kcat", "-b", self.cluster.kafka_bootstrap, "-t", "large", "-X", "security.protocol=SSL",
+                "-X", f"ssl.ca.location={self.alice.ca}", "-X", f"ssl.certificate.location={self.alice.cert}",
+                "-X", f"ssl.key.location={self.alice.key}", "-X", "fetch.wait.max.ms=10"]
+        self.succeeds(*kcat, "-P", "-X", "enable.idempotence=true", lines=lines)
+        read = self.succeeds(*kcat, "-C", "-e")
+        self.assertTrue(read == 2 * lines, [len(line) for line in read.splitlines()])
+
+    def test_pipelining(self):
+        """tls: a client that reads late gets every response, even after it has closed its end"""
+        count = 3000
+        hello = wire.encode("CLIENT_HELLO", {"version_min": 1, "version_max": 1, "client": "test"})
+        with connect(self.node.client, self.alice.context()) as connection:
+            connection.sendall(hello + wire.encode("PING", {"sent_ns": 0x1122334455667788}) * count)
+            with socket.socket(fileno=os.dup(connection.fileno())) as plain:
+                plain.shutdown(socket.SHUT_WR)
+            self.assertEqual(read_all(connection).count(bytes.fromhex("8877665544332211")), count)
+
+    def test_library(self):
+        """tls: the public client and pyralog-load connect"""
+        self.pyralog("topic", "create", "table", "--table")
+        self.pyralog("kv", "put", "table", "k", "v")
+        self.assertEqual(self.pyralog("kv", "get", "table", "k").strip(), "v")
+        self.succeeds(harness.program().with_name("pyralog-load"), f"--cluster={self.node.client}", "--duration=200ms", "--verify",
+                      *self.alice.options())
+
+    def test_http(self):
+        """tls: curl, the HTTP API's own client and the CLI's HTTP calls work"""
+        curl = ["curl", "-sSf", "--noproxy", "*", "--cacert", self.alice.ca, "--cert", self.alice.cert, "--key", self.alice.key]
+        self.succeeds(*curl, "--json", "@-", f"https://{self.node.http}/api/v1/topics", lines='{"topic": "web"' + " " * 500000 + "}")
+        self.assertIn('"web"', self.get(self.node, "/api/v1/topics"))
+        self.assertEqual(json.loads(self.get(self.node, "/api/v1/nodes/2/status"))["node"], 2)
+        self.assertIn("pyralog_tls_enabled 1", self.get(self.node, "/api/v1/nodes/3/metrics"))
+        done = execute(*self.cluster.command("slow"), *self.alice.options())
+        self.assertEqual((done.returncode, done.stderr), (0, ""))
+
+    def test_versions(self):
+        """tls: every listener accepts TLS 1.2 and 1.3, and refuses 1.1"""
+        for port in self.node.client, self.node.kafka, self.node.http, self.node.peer:
+            for version in ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3:
+                context = self.alice.context()
+                context.maximum_version = version
+                with connect(port, context) as connection:
+                    self.assertEqual(connection.version(), version.name.replace("_", "."))
+            with self.logs(self.node, "TLS handshake failed: unsupported protocol"):
+                execute("openssl", "s_client", "-connect", port, "-tls1_1", "-cipher", "DEFAULT@SECLEVEL=0")
+
+    def test_key_updates(self):
+        """tls: a flood of key updates ends the connection"""
+        words = ["openssl", "s_client", "-connect", str(self.node.kafka), "-cert", self.alice.cert, "-key", self.alice.key]
+        with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, bufsize=0) as client:
+            with self.logs(self.node, "too many key updates"), contextlib.suppress(BrokenPipeError):
+                for _ in range(50):
+                    client.stdin.write(b"k\n")
+                    while (line := client.stderr.readline()) and b"KEYUPDATE" not in line:
+                        pass
+
+    def test_bad_clients(self):
+        """tls: every listener refuses plaintext, and missing, expired and foreign certificates"""
+        foreign = certificates.Authority(self.authority.directory, "other").issue("mallory")
+        foreign.ca = self.alice.ca
+        contexts = {"sent plaintext": None, "did not return a certificate": ssl.create_default_context(cafile=self.alice.ca),
+                    "certificate has expired": self.authority.issue("old", days=-1).context(),
+                    "unable to get local issuer": foreign.context()}
+        for port in self.node.client, self.node.kafka, self.node.http, self.node.peer:
+            for reason, context in contexts.items():
+                with self.logs(self.node, f"TLS handshake failed: .*{reason}"), connect(port, context) as connection:
+                    with contextlib.suppress(OSError):
+                        connection.sendall(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                    self.assertNotIn(b"HTTP/", read_all(connection))
+
+    def test_client_errors(self):
+        """tls: the CLI says why it cannot connect, without waiting for its timeout"""
+        other = certificates.Authority(self.authority.directory, "unrelated")
+        cases = [([], None, "this port requires TLS"), (self.alice.options()[:1], None, "certificate required"),
+                 ([f"--tls-ca={other.cert}"], None, "invalid certificate"),
+                 (self.alice.options(), f"localhost:{self.node.client.number}", "hostname mismatch"),
+                 (self.alice.options()[1:], None, "CA certificates to trust")]
+        errors = {}
+        threads = [threading.Thread(target=lambda case=case: errors.update({case[2]: self.fails(*case[:2])})) for case in cases]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+        for _, _, reason in cases:
+            self.assertIn(reason, errors[reason])
+
+    def test_reload(self):
+        """tls: SIGHUP replaces the certificate and keeps the connections; a bad file changes nothing"""
+        def days_left():
+            seconds = re.search(r"^pyralog_tls_certificate_expiry_seconds (\S+)", self.get(self.node, "/metrics"), re.M)[1]
+            return round(float(seconds) / DAY_S)
+
+        def served():
+            with connect(self.node.client, self.alice.context()) as connection:
+                return connection.getpeercert()["serialNumber"]
+
+        first = served()
+        self.assertEqual(days_left(), 100)
+        with connect(self.node.kafka, self.alice.context()) as kept:
+            for reason, options in ("has expired", {"node": 1, "days": -1}), ("not that of node 1", {"node": 2}):
+                self.authority.issue("node1", **options)
+                with self.logs(self.node, f"tls_reload_failed .*{reason}"):
+                    self.node.signal(signal.SIGHUP)
+                self.assertEqual((served(), days_left()), (first, 100))
+            self.authority.issue("node1", node=1, days=200)
+            with self.logs(self.node, "tls_reloaded"):
+                self.node.signal(signal.SIGHUP)
+            self.assertNotEqual(served(), first)
+            self.assertEqual(days_left(), 200)
+            kept.sendall(bytes.fromhex("0000000a" "0012" "0000" "00000007" "0000"))  # ApiVersions
+            self.assertEqual(kept.recv(8)[4:], bytes.fromhex("00000007"))
+
+    def test_zz_deadline_and_stop(self):
+        """tls: a client that never starts the handshake is dropped, and the nodes stop cleanly"""
+        self.assertEqual(read_all(self.silent), b"")
+        harness.wait_for("the log line", lambda: "did not complete the TLS handshake" in self.node.log.read_text())
+        with connect(self.node.http), connect(self.node.client), connect(self.node.peer):
+            self.cluster.stop(1)
+
+
+class Peers(Case):
+    """Node 1 of two. The tests play node 2."""
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.cluster = cls.configure(2, {"storage.shards": 1})
+        cls.node = cls.cluster.nodes[1]
+        cls.cluster.launch(1)
+        cls.wait_until_served(cls.node, "/health")
+
+    def test_incoming(self):
+        """tls: a peer must have the certificate of the node that it claims to be"""
+        for identity in self.alice, self.authority.issue("node3", node=3), self.authority.issue("node20", node=20):
+            with self.logs(self.node, "connection_refused .*not that of node 2"), connect(self.node.peer, identity.context()) as peer:
+                peer.sendall(peer_hello(2))
+                self.assertIn(b"not that of node 2", read_all(peer))
+
+    def test_forged_sender(self):
+        """tls: a peer cannot send a message in the name of another node"""
+        with connect(self.node.peer, self.identities[2].context()) as peer:
+            peer.sendall(peer_hello(2) + peer_frame("BOOTSTRAP_RESPONSE", 3))
+            # The peer keeps sending heartbeats, so that no idle timeout closes the connection.
+            with self.assertRaises(OSError):
+                harness.wait_for("the node closes the connection", lambda: peer.sendall(bytes(4)), 30)
+
+    def test_outgoing(self):
+        """tls: a node sends nothing to a peer with the wrong node ID, host name or authority"""
+        cases = {"not that of node 2": self.alice, "IP address mismatch": self.authority.issue("far", node=2, host="IP:192.0.2.1"),
+                 "invalid certificate": certificates.Authority(self.authority.directory, "other").issue("mallory", node=2)}
+        with socket.create_server((harness.HOST, self.cluster.nodes[2].peer.number)) as listener:
+            listener.settimeout(SECONDS_MAX)
+            for reason, identity in cases.items():
+                # A connection from node 2 makes node 1 retry at once.
+                with self.logs(self.node, f"peer_lost .*{reason}"), connect(self.node.peer, self.identities[2].context()) as peer:
+                    peer.sendall(peer_hello(2))
+                    with self.assertRaises(OSError), listener.accept()[0] as plain:
+                        identity.context(ssl.PROTOCOL_TLS_SERVER).wrap_socket(plain, server_side=True)
+
+    def test_optional_certificate(self):
+        """tls: by default, a client needs no certificate"""
+        self.succeeds("curl", "-sSf", "--noproxy", "*", "--cacert", self.alice.ca, f"https://{self.node.http}/health")
+
+
+class Setup(Case):
+    def refuses(self, settings):
+        with harness.Cluster(1, {**SMALL, **settings}) as cluster:
+            done = execute(harness.program(), "serve", "--config", cluster.nodes[1].config)
+        self.assertNotEqual(done.returncode, 0)
+        return done.stderr
+
+    def test_files(self):
+        """tls: a node does not start with unusable files or half a configuration"""
+        loose = self.authority.issue("loose")
+        os.chmod(loose.key, 0o604)
+        self.assertIn("other users have access to the private key", self.refuses(loose.settings()))
+        self.assertIn("does not belong", self.refuses({**self.alice.settings(), "tls.key_file": str(self.authority.key)}))
+        self.assertIn("No such file", self.refuses({**self.alice.settings(), "tls.ca_file": "/nonexistent"}))
+        self.assertIn("tls.cert_file", self.refuses({"tls.require_client_cert": True}))
+
+    def test_allow_insecure(self):
+        """tls: only required client certificates replace network.allow_insecure"""
+        settings = {**self.alice.settings(), "network.client_address": "192.0.2.1:9192"}
+        self.assertIn("network.allow_insecure", self.refuses(settings))
+        with harness.Cluster(1, {**settings, "tls.require_client_cert": True}) as cluster:
+            self.succeeds(harness.program(), "config", "check", cluster.nodes[1].config)
+
+    def test_plaintext_node(self):
+        """tls: a client does not fall back to plaintext, and both ends say why"""
+        with harness.Cluster(1, SMALL) as cluster:
+            cluster.start()
+            node = cluster.nodes[1]
+            with self.logs(node, "the client speaks TLS"):
+                self.assertRegex(cluster.type("topic", "list", *self.alice.options()).stderr, "TLS handshake failed.* uses? TLS")
+            with self.logs(node, "seems to use TLS"), self.assertRaises(OSError):
+                connect(node.peer, self.alice.context())

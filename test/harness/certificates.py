@@ -1,0 +1,50 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Issues certificates for tests, with the openssl command."""
+import ssl
+import subprocess
+from pathlib import Path
+
+NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc"]
+
+
+def openssl(*words, stdin=b""):
+    return subprocess.run(["openssl", *map(str, words)], input=stdin, capture_output=True, check=True, timeout=60).stdout
+
+
+class Identity:
+    """The files of one certificate, and those of the authority that its owner trusts."""
+
+    def __init__(self, ca, cert, key):
+        self.ca, self.cert, self.key = str(ca), str(cert), str(key)
+
+    def settings(self):
+        """Return the configuration keys of a node."""
+        return {"tls.ca_file": self.ca, "tls.cert_file": self.cert, "tls.key_file": self.key}
+
+    def options(self):
+        """Return the options of pyralog and pyralog-load."""
+        return [f"--tls-ca={self.ca}", f"--tls-cert={self.cert}", f"--tls-key={self.key}"]
+
+    def context(self, protocol=ssl.PROTOCOL_TLS_CLIENT):
+        context = ssl.SSLContext(protocol)
+        context.load_verify_locations(self.ca)
+        context.load_cert_chain(self.cert, self.key)
+        return context
+
+
+class Authority:
+    """A certificate authority that keeps its files in @directory."""
+
+    def __init__(self, directory, name="ca"):
+        self.directory = Path(directory)
+        self.cert, self.key = self.directory / f"{name}.crt", self.directory / f"{name}.key"
+        openssl("req", "-x509", *NEW_KEY, "-days", 1000, "-subj", f"/CN={name}", "-keyout", self.key, "-out", self.cert)
+
+    def issue(self, name, node=None, host="IP:127.0.0.1", days=100):
+        """Write a certificate for CN=@name. With @days=-1, it has expired."""
+        cert, key = self.directory / f"{name}.crt", self.directory / f"{name}.key"
+        names = host + (f",URI:pyralog://pyralog/node/{node}" if node else "")
+        request = openssl("req", "-new", *NEW_KEY, "-subj", f"/O=test/CN={name}", "-addext", f"subjectAltName={names}", "-keyout", key)
+        openssl("x509", "-req", "-CA", self.cert, "-CAkey", self.key, "-days", days, "-copy_extensions", "copy", "-out", cert,
+                stdin=request)
+        return Identity(self.cert, cert, key)
