@@ -89,7 +89,7 @@ static enum pyr_err skip_to(struct pyr_log *copy,
                             int64_t offset,
                             struct pyr_error *reterr)
 {
-    uint8_t gap[BATCH_HEADER_BYTES];
+    uint8_t gap[BATCH_HEADER_BYTES] = {0};
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && *end < offset) {
         *end = batch_build_gap((struct bytes_mut){gap, sizeof gap}, *end, offset);

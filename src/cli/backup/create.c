@@ -136,7 +136,8 @@ static enum pyr_err copy_accept(struct creation *creation,
         uint8_t *grown = realloc(pending->data, pending->count + message->payload.count);
         ASSERT(grown);
         memcpy(grown + pending->count, message->payload.data, message->payload.count);
-        *pending = (struct bytes_mut){grown, pending->count + message->payload.count};
+        pending->data = grown;
+        pending->count += message->payload.count;
     }
     int64_t next =
         response->offset_next > copy->batch_end ? response->offset_next : copy->batch_end;

@@ -97,9 +97,9 @@ enum pyr_err inline_create_dir(const struct partition *partition, struct pyr_err
 
 static void create_run(struct work *work)
 {
-    struct pyr_error error = {0};
-    bool is_done = inline_create_dir(work->partition, &error) == PYR_OK;
-    work->as.create = is_done ? (struct pyr_error){0} : error;
+    if (inline_create_dir(work->partition, &work->as.create) == PYR_OK) {
+        work->as.create = (struct pyr_error){0};
+    }
 }
 
 static void create_apply(struct shard *shard, struct work *work)
