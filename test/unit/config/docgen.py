@@ -22,7 +22,7 @@ BEGIN, END = "<!-- keys: begin -->\n", "<!-- keys: end -->\n"
 
 # Inputs that both the schema and the parser must reject.
 BAD = [
-    {"tls": {}}, {"storage": {"shrads": 1}}, {"storage": 5}, {"storage": {"wal": []}}, [], 1,
+    {"tsl": {}}, {"storage": {"shrads": 1}}, {"storage": 5}, {"storage": {"wal": []}}, [], 1,
     {"storage": {"shards": -1}}, {"storage": {"shards": 65}}, {"storage": {"shards": "1"}},
     {"storage": {"shards": 1.5}}, {"storage": {"shards": None}}, {"storage": {"shards": True}},
     {"storage": {"must_exist": 1}}, {"storage": {"backend": "aio"}},
