@@ -656,7 +656,8 @@ struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t
 /** Allocate the leader balancer. Return false if out of memory. */
 bool leadership_init(struct broker_shard *broker);
 
-/** Transfer leaderships back to preferred leaders, in growing rounds. */
+/** Move leadership back to the preferred leaders. The number of transfers per round doubles while
+ * they succeed. */
 void leadership_step(struct broker_shard *broker);
 
 /** Transfer leadership to the most caught-up voter. */

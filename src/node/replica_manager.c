@@ -11,7 +11,7 @@
 
 enum {
     OPS_PER_STEP = 64,     /* As many new logs as one WAL write can record. */
-    BUSY_OPS_PER_STEP = 8, /* Operations that one step may try in vain. */
+    BUSY_OPS_PER_STEP = 8, /* A step ends after this many operations have returned BUSY. */
     /* Maximum concurrent log creations, so that other jobs can use the thread pool too. */
     CREATIONS_MAX = 2,
     END_TURNS_MAX = 100000,

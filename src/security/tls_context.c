@@ -185,7 +185,7 @@ enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *r
         (void)pthread_mutex_lock(&context->lock);
         SSL_CTX *previous = context->current;
         context->current = ssl;
-        ssl = previous; /* Open connections have their own references. */
+        ssl = previous; /* OpenSSL keeps the old context until its connections have closed. */
         context->expiry_s = expiry_s;
         (void)pthread_mutex_unlock(&context->lock);
     }

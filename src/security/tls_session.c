@@ -311,7 +311,8 @@ static void continue_handshake(struct tls_session *session)
     }
     /* After a failure, this sends the alert. */
     if (flush(session) != 0 || session->output_end > 0) {
-        (void)fail(session, "the connection is closed, or its send buffer is too small");
+        (void)fail(session,
+                   "cannot send the handshake: the socket is closed or its buffer is full");
     } else if (result == 1 && !store_principal(session)) {
         (void)fail(session, "out of memory for the client's name");
     } else {

@@ -206,7 +206,7 @@ static uint32_t segment_handles_max(const struct server *server, uint32_t shards
     return host_segments_open_max(&server->options.host, connections, shards);
 }
 
-/* On a shard with fewer logs, every replica has a directory from the start. */
+/* Once a shard has this many logs, a new replica gets no directory until it needs one. */
 enum { INLINE_FROM_LOGS = 128 };
 
 /* Return the options common to all shards. */

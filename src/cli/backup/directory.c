@@ -223,7 +223,7 @@ enum pyr_err manifest_save(const struct backup *backup, bool is_complete, struct
     if (err != PYR_OK) {
         return err;
     }
-    /* A new backup gets its data directory only after its first manifest. */
+    /* ENOENT is expected for a new backup, whose first manifest is written before data/ exists. */
     int error = io_sync_dir(io, backup_path(backup, "data").text);
     error = error == 0 || error == ENOENT ? io_rename(io, temporary.text, partial.text) : error;
     if (error == 0 && is_complete) {
