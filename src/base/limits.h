@@ -302,8 +302,7 @@
  * Exceeds TRANSPORT_IDLE_MS_DEFAULT, so the peer can notice that the id's old holder is dead. */
 #define SERVER_DUPLICATE_ID_MS 8000
 
-/* Threads per node for blocking disk jobs, such as reading, writing and creating segments: one
- * per shard, and this many more. */
+/* Threads per shard for background jobs, such as writing and creating segments. */
 #define SERVER_JOB_THREADS 4
 
 /* By default, the write cache has this much per core, unless that is less than CACHE_BYTES_DEFAULT
@@ -355,8 +354,7 @@
 #define BACKLOG_QUEUES      64
 #define BACKLOG_WAIT_NS_MAX UINT64_C(5000000000)
 
-/* Maximum segment reads that a shard runs on the job threads at once. Each read holds up to one
- * response in memory. */
+/* Maximum segment reads that a shard runs at once. Each holds up to one response in memory. */
 #define SEGMENT_READ_JOBS_MAX 8
 
 /* Replication messages that a replica queues while its log is full. Later ones are dropped and

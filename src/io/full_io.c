@@ -175,6 +175,23 @@ int io_read_whole(struct io *io,
     return error;
 }
 
+int io_read_or_miss(struct io *io,
+                    struct io_file *file,
+                    struct bytes_mut span,
+                    int64_t position,
+                    struct io_miss *ret_miss,
+                    size_t *ret_count)
+{
+    if (!ret_miss) {
+        return io_read_whole(io, file, span, position, ret_count);
+    }
+    int error = io_read_resident(io, file, span, position, ret_count);
+    if (error == EAGAIN) {
+        *ret_miss = (struct io_miss){file, position, span.count};
+    }
+    return error;
+}
+
 int io_write_whole(struct io *io,
                    struct io_file *file,
                    struct bytes span,

@@ -54,6 +54,22 @@ MUST_CHECK int io_read_whole(struct io *io,
                              int64_t position,
                              size_t *ret_count);
 
+/* A range of a file that a read did not find in the page cache. */
+struct io_miss {
+    struct io_file *file;
+    int64_t position;
+    size_t count;
+};
+
+/** Read like io_read_whole() if @ret_miss is NULL. Otherwise never wait for the disk: if the data
+ * is not in the page cache, describe the read in *@ret_miss and return EAGAIN. */
+MUST_CHECK int io_read_or_miss(struct io *io,
+                               struct io_file *file,
+                               struct bytes_mut span,
+                               int64_t position,
+                               struct io_miss *ret_miss,
+                               size_t *ret_count);
+
 /** Write all of @span at @position, durably if @is_durable. Return 0 or an errno value; after an
  * error the contents of the range are undefined. Blocks. */
 MUST_CHECK int io_write_whole(struct io *io,

@@ -62,7 +62,7 @@ enum io_backend {
 
 struct io_options {
     enum io_backend backend;
-    uint32_t job_threads; /* Threads for jobs; 0 means 1. */
+    uint32_t job_threads; /* Threads for the jobs of each loop; 0 means 1. */
     bool without_jobs;    /* Start no job threads; the caller will not use jobs. */
     uint64_t seed;        /* Seed of io_random_seed(); 0 draws one from the system. */
     bool without_direct;  /* For tests: reject O_DIRECT, as some file systems do. */

@@ -4,8 +4,31 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/limits.h"
 #include "io/loop.h"
+#include "io/mutex.h"
 #include "io/system.h"
+
+/* Jobs that no thread has taken, oldest first. */
+struct job_queue {
+    struct io_job *first;
+    struct io_job *last;
+};
+
+struct job_pool {
+    struct io *io;
+    struct io_mutex lock; /* Guards all below. */
+    pthread_cond_t arrived;
+    struct job_queue urgent;
+    struct job_queue background;
+    uint32_t background_count; /* Running jobs that are not urgent. */
+    uint32_t background_count_max;
+    bool is_stopping;
+    uint32_t thread_count;
+    uint32_t bulk_count; /* Running jobs that have is_bulk set. */
+    uint32_t bulk_count_max;
+    pthread_t threads[IO_JOB_THREADS_MAX];
+};
 
 /* Remove the oldest job of @queue that may start now, or return NULL. Bulk jobs are skipped while
  * bulk_count_max of them are running. */
@@ -73,27 +96,36 @@ static void *pool_run(void *ctx)
     return NULL;
 }
 
-int pool_start(struct job_pool *pool, struct io *io, uint32_t thread_count)
+int pool_create(struct io *io, uint32_t thread_count, struct job_pool **ret_pool)
 {
     ASSERT(thread_count <= IO_JOB_THREADS_MAX);
 
-    *pool = (struct job_pool){.bulk_count_max = thread_count > 1 ? thread_count / 2 : 1,
+    struct job_pool *pool = io_alloc(io, sizeof *pool, _Alignof(struct job_pool));
+    if (!pool) {
+        return ENOMEM;
+    }
+    *pool = (struct job_pool){.io = io,
+                              .bulk_count_max = thread_count > 1 ? thread_count / 2 : 1,
                               .background_count_max = thread_count - thread_count / 4};
     io_mutex_init(&pool->lock, io, USAGE_SITE_JOB_POOL);
     (void)pthread_cond_init(&pool->arrived, NULL);
     for (uint32_t index = 0; index < thread_count; index++) {
         int error = kernel_thread_start(&pool->threads[index], "pyr-job", pool_run, pool);
         if (error != 0) {
-            pool_stop(pool);
+            pool_destroy(pool);
             return error;
         }
         pool->thread_count++;
     }
+    *ret_pool = pool;
     return 0;
 }
 
-void pool_stop(struct job_pool *pool)
+void pool_destroy(struct job_pool *pool)
 {
+    if (!pool) {
+        return;
+    }
     io_mutex_lock(&pool->lock);
     ASSERT(!pool->is_stopping);
     pool->is_stopping = true;
@@ -106,11 +138,12 @@ void pool_stop(struct job_pool *pool)
     ASSERT(!pool->urgent.first && !pool->background.first); /* IO-1: no job is dropped. */
     (void)pthread_cond_destroy(&pool->arrived);
     io_mutex_deinit(&pool->lock);
+    io_free(pool->io, pool);
 }
 
 void pool_push(struct job_pool *pool, struct io_job *job)
 {
-    ASSERT(pool->thread_count > 0);
+    ASSERT(pool);
     ASSERT(job->run);
     ASSERT(!job->is_bulk || !job->is_urgent);
 

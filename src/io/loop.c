@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "io/job_pool.h"
 #include "io/mailbox.h"
 #include "io/ops.h"
 #include "io/timers.h"
@@ -131,12 +132,23 @@ int io_loop_create(struct io *io, const struct io_loop_options *options, struct 
 {
     ASSERT(options->ops_max <= IO_OPS_MAX);
 
-    return io->ops->loop_create(io, options, ret_loop);
+    struct io_loop *loop = NULL;
+    int error = io->ops->loop_create(io, options, &loop);
+    if (error == 0 && io->job_threads > 0) {
+        error = pool_create(io, io->job_threads, &loop->pool);
+    }
+    if (error != 0) {
+        io_loop_destroy(loop);
+        return error;
+    }
+    *ret_loop = loop;
+    return 0;
 }
 
 void io_loop_destroy(struct io_loop *loop)
 {
     if (loop) {
+        pool_destroy(loop->pool);
         loop->io->ops->loop_destroy(loop);
     }
 }

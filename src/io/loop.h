@@ -38,9 +38,11 @@
 #include "io/io.h"
 
 struct io_mailbox;
+struct job_pool;
 
 struct io_loop {
     struct io *io;
+    struct job_pool *pool; /* Runs this loop's jobs. NULL in the simulator, and without jobs. */
 
     /* Any thread. */
     _Atomic(struct io_op *) completed;      /* Newest first. */

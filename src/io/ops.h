@@ -178,6 +178,7 @@ struct io {
     _Atomic uint64_t allocations; /* Calls of io_alloc so far. */
     /* Number of the io_alloc call that is made to fail; 0 for none. See io/testing.h. */
     _Atomic uint64_t allocation_fail_at;
+    uint32_t job_threads; /* The size of each loop's job pool; 0 if loops have none. */
     char description[IO_DESCRIPTION_BYTES_MAX];
     struct usage_state usage;
 };

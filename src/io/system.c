@@ -12,6 +12,8 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "io/job_pool.h"
+#include "io/loop.h"
 
 /* The scheduler time slice that kernel_set_time_slice requests for a thread. It only needs to be
  * below the kernel's default for machines with two or more cores; going lower gains nothing. */
@@ -66,7 +68,7 @@ int64_t kernel_now_wall_ms(struct io *io)
 
 void kernel_job_start(struct io_loop *loop, struct io_job *job)
 {
-    pool_push(&kernel_of(io_loop_io(loop))->pool, job);
+    pool_push(loop->pool, job);
 }
 
 int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(void *ctx), void *ctx)
@@ -151,12 +153,7 @@ enum pyr_err kernel_create(const struct io_options *options,
     (void)pthread_mutex_init(&kernel->probe_lock, NULL);
 
     uint32_t threads = options->job_threads > 0 ? options->job_threads : 1;
-    int error = pool_start(&kernel->pool, &kernel->base, options->without_jobs ? 0 : threads);
-    if (error != 0) {
-        (void)pthread_mutex_destroy(&kernel->probe_lock);
-        free(kernel);
-        return err_set_errno(reterr, error, "start the job threads");
-    }
+    kernel->base.job_threads = options->without_jobs ? 0 : threads;
     *ret_io = &kernel->base;
     return PYR_OK;
 }
@@ -165,7 +162,6 @@ void kernel_destroy(struct io *io)
 {
     struct kernel *kernel = kernel_of(io);
 
-    pool_stop(&kernel->pool);
     io_deinit(io);
     (void)pthread_mutex_destroy(&kernel->probe_lock);
     free(kernel);

@@ -10,12 +10,11 @@
 
 #include <pthread.h>
 
-#include "io/job_pool.h"
+#include "io/mutex.h"
 #include "io/ops.h"
 
 struct kernel {
     struct io base;
-    struct job_pool pool;
     bool without_direct;             /* Refuse direct I/O, as asked by the options. */
     atomic_bool without_dsync;       /* RWF_DSYNC is disabled by an option or unsupported. */
     _Atomic uint64_t file_bytes_max; /* RLIMIT_FSIZE when a file was last opened or grown. */
@@ -48,7 +47,7 @@ static inline uint64_t kernel_sync_count(struct io *io)
     return atomic_load(&io->syncs);
 }
 
-/** Start @job on the pool. */
+/** Start @job on the pool of @loop. */
 void kernel_job_start(struct io_loop *loop, struct io_job *job);
 
 /** Return the struct kernel (the real, non-simulated I/O environment) that contains @io. */

@@ -29,9 +29,7 @@ static int read_bytes(const struct digest_index *points,
 {
     ASSERT(points->digest);
 
-    return points->is_cache_only
-               ? io_read_resident(points->io, points->digest, span, position, ret_count)
-               : io_read_whole(points->io, points->digest, span, position, ret_count);
+    return io_read_or_miss(points->io, points->digest, span, position, points->miss, ret_count);
 }
 
 static enum pyr_err read_block(const struct digest_index *points,

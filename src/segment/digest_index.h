@@ -17,7 +17,7 @@ struct digest_index {
     struct io *io;
     struct io_file *digest;
     const struct segment_info *shape;
-    bool is_cache_only; /* Read only from the page cache, without blocking. */
+    struct io_miss *miss; /* As in struct segment_view. */
 };
 
 /* The field to search by. */

@@ -142,7 +142,5 @@ int segment_view_read_raw(const struct segment_view *view,
         !(view->direct_reader->uses_page_cache && is_cached(view, position, span.count))) {
         return direct_reader_read(view->direct_reader, view->io, span, position, ret_count);
     }
-    return view->is_cache_only
-               ? io_read_resident(view->io, view->handle->log, span, position, ret_count)
-               : io_read_whole(view->io, view->handle->log, span, position, ret_count);
+    return io_read_or_miss(view->io, view->handle->log, span, position, view->miss, ret_count);
 }

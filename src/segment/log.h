@@ -412,7 +412,8 @@ struct segment_view {
     struct direct_reader *direct_reader; /* If set, reads use direct I/O through this reader. */
     bool use_mmap;
     bool was_open;
-    bool is_cache_only; /* Read only from the page cache; a miss returns PYR_ERR_BUSY. */
+    /* If set, a read never waits for the disk. It fails, and notes the missing range here. */
+    struct io_miss *miss;
 };
 
 /** Take a read reference to the segment that holds @offset, or to the next segment if @offset is in

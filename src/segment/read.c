@@ -82,7 +82,7 @@ static bool is_mapped(const struct segment_view *view, uint32_t position, size_t
 {
     const struct segment_handle *handle = view->handle;
     return handle->log_map && position + count <= handle->log_map_bytes &&
-           (!view->is_cache_only ||
+           (!view->miss ||
             io_map_is_resident(view->io, (struct bytes){handle->log_map + position, count}));
 }
 
@@ -110,7 +110,7 @@ static enum pyr_err read_log(struct reader *reader,
 
 static struct digest_index digest_index_of(const struct segment_view *view)
 {
-    return (struct digest_index){view->io, view->handle->digest, &view->info, view->is_cache_only};
+    return (struct digest_index){view->io, view->handle->digest, &view->info, view->miss};
 }
 
 static bool window_holds(const struct window *window, uint32_t position, size_t count)

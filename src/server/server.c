@@ -770,10 +770,8 @@ enum pyr_err server_start(const struct server_options *options,
                           struct pyr_error *reterr)
 {
     struct io *io = NULL;
-    uint32_t threads = SERVER_JOB_THREADS + shards_wanted(options);
-    const struct io_options io_options = {
-        .backend = (enum io_backend)options->config->node.backend,
-        .job_threads = threads < IO_JOB_THREADS_MAX ? threads : IO_JOB_THREADS_MAX};
+    const struct io_options io_options = {.backend = (enum io_backend)options->config->node.backend,
+                                          .job_threads = SERVER_JOB_THREADS};
     ASSERT(options->failed);
     /* Set the scheduler time slice before any thread starts, so that nng's threads inherit it. */
     kernel_set_time_slice(true);

@@ -8,6 +8,9 @@
  * takes about 20 microseconds. */
 enum { INLINE_BYTES_MAX = 128 * 1024 };
 
+/* Max ranges that one read loads into the page cache before it blocks a job thread instead. */
+enum { LOADS_MAX = 8 };
+
 void log_reader_release(struct log_reader *reader)
 {
     segment_handle_release(reader->run.handle);
@@ -82,22 +85,85 @@ enum pyr_err log_reader_read(struct log_reader *reader,
     return read_bounded(reader, view, want, SIZE_MAX, reterr);
 }
 
+/* Return whether @read can tell in advance that it would wait for the disk. Opening the file,
+ * touching a mapped page and direct I/O cannot. */
+static bool can_miss(const struct log_read *read)
+{
+    const struct segment_view *view = &read->view;
+    return !read->may_block && !read->reader.bypasses_page_cache && view->handle &&
+           (!view->handle->log_map || view->guard);
+}
+
+/* Try @read from its beginning, with a buffer of at most @buffer_bytes_max. */
+static void attempt(struct log_read *read, size_t buffer_bytes_max)
+{
+    read->miss = (struct io_miss){0};
+    read->view.miss = can_miss(read) ? &read->miss : NULL;
+    read->err =
+        read_bounded(&read->reader, &read->view, read->want, buffer_bytes_max, &read->error);
+    read->view.miss = NULL;
+}
+
+static bool attempt_inline(struct log_read *read)
+{
+    if (!can_miss(read) || read->reader.buffer.count > INLINE_BYTES_MAX) {
+        return false;
+    }
+    attempt(read, INLINE_BYTES_MAX);
+    return read->err == PYR_OK;
+}
+
 static void read_job_run(struct io_job *job)
 {
-    struct log_read *read = job->ctx;
-    read->err = log_reader_read(&read->reader, &read->view, read->want, &read->error);
+    attempt(job->ctx, SIZE_MAX);
 }
 
 static void read_job_done(struct io_job *job)
 {
     struct log_read *read = job->ctx;
-    read->done(read);
+    if (read->err != PYR_OK && read->miss.file) {
+        log_read_start(read, read->loop);
+    } else {
+        read->done(read);
+    }
+}
+
+static void load_done(struct io_op *op)
+{
+    struct log_read *read = op->ctx;
+
+    /* A blocking read reports a disk error properly, and always makes progress. */
+    read->may_block |= op->error != 0 || ++read->load_count == LOADS_MAX;
+    read->miss = (struct io_miss){0};
+    if (attempt_inline(read)) {
+        read->done(read);
+    } else {
+        log_read_start(read, read->loop);
+    }
 }
 
 void log_read_start(struct log_read *read, struct io_loop *loop)
 {
     ASSERT(read->done);
 
+    const struct io_miss *miss = &read->miss;
+    read->loop = loop;
+    /* The same miss again means that the file system cannot read without blocking. */
+    read->may_block |=
+        miss->file && miss->file == read->load.file && miss->position == read->load.position;
+    if (miss->file && !read->may_block &&
+        buffer_reserve(&read->reader, read->view.io, miss->count, NULL) == PYR_OK) {
+        read->load = (struct io_op){.kind = IO_OP_READ,
+                                    .file = miss->file,
+                                    .data = read->reader.buffer.data,
+                                    .count = miss->count,
+                                    .position = miss->position,
+                                    .complete = load_done,
+                                    .ctx = read};
+        io_submit(loop, &read->load);
+        return;
+    }
+    read->may_block |= miss->file != NULL;
     read->job =
         (struct io_job){.run = read_job_run, .done = read_job_done, .ctx = read, .is_urgent = true};
     io_job_start(loop, &read->job);
@@ -105,15 +171,9 @@ void log_read_start(struct log_read *read, struct io_loop *loop)
 
 bool log_read_try_inline(struct log_read *read)
 {
-    struct segment_view *view = &read->view;
-    if (!view->handle || (view->handle->log_map && !view->guard)) {
-        return false; /* Opening the file or faulting in a mapped page could block. */
+    bool is_done = attempt_inline(read);
+    if (!is_done) {
+        log_reader_deinit(&read->reader); /* The read may wait in a queue. */
     }
-    view->is_cache_only = true;
-    read->err = read_bounded(&read->reader, view, read->want, INLINE_BYTES_MAX, &read->error);
-    view->is_cache_only = false;
-    if (read->err != PYR_OK) {
-        log_reader_deinit(&read->reader);
-    }
-    return read->err == PYR_OK;
+    return is_done;
 }

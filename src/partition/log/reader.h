@@ -5,7 +5,11 @@
  * reader.
  *
  * A struct log_reader owns the read buffer and grows it when a batch does not fit. Its calls block.
- * A struct log_read runs one such read on the thread pool, so that a shard never waits for disk.
+ *
+ * A struct log_read is one asynchronous read. It takes its data from the page cache: on the shard's
+ * thread if it is small, and otherwise in a job, which also verifies the checksums. When a range of
+ * the index or the data is missing, the shard's event loop (io_uring) loads that range and the read
+ * starts again, so no thread waits for the disk.
  *
  * The caller must hold a reference to the segment (struct segment_view) until the read has ended.
  *
@@ -14,7 +18,7 @@
 #ifndef LOG_READER_H
 #define LOG_READER_H
 
-#include "io/io.h"
+#include "io/full_io.h"
 #include "io/loop.h"
 #include "segment/read.h"
 
@@ -51,10 +55,17 @@ struct log_read {
 
     enum pyr_err err;
     struct pyr_error error;
+
+    /* Private, and zero at first. */
+    struct io_loop *loop;
     struct io_job job;
+    struct io_miss miss; /* What the last attempt did not find in the page cache. */
+    struct io_op load;
+    uint32_t load_count;
+    bool may_block; /* The next attempt waits for the disk, on a job thread. */
 };
 
-/** Run @read on the job pool, then call read->done() on @loop. */
+/** Run @read, then call read->done() on @loop. */
 void log_read_start(struct log_read *read, struct io_loop *loop);
 
 /** Complete @read on the calling thread if it is small and its data is in the page cache, which is

@@ -280,7 +280,8 @@ int sim_file_read_resident(struct io *io,
                            int64_t position,
                            size_t *ret_count)
 {
-    bool is_there = (position / BLOCK_BYTES) % 2 == 0;
+    bool is_there =
+        (position / BLOCK_BYTES) % 2 == 0 || position == sim_file_of(base)->loaded_position;
     return is_there ? sim_file_read_at(io, base, span, position, ret_count) : EAGAIN;
 }
 

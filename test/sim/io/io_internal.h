@@ -78,6 +78,7 @@ struct sim_file {
     uint32_t number;
     uint32_t flags;
     bool is_lock;
+    int64_t loaded_position; /* The last asynchronous read, which the page cache is said to hold. */
     char *path;
 };
 

@@ -87,6 +87,7 @@ static void start_op(struct sim_loop *loop, struct io_op *op)
     struct event event = {.loop = &loop->base, .op = op, .outcome = outcome, .count = op->count};
 
     loop->ops_in_flight++;
+    file->loaded_position = op->kind == IO_OP_READ ? op->position : file->loaded_position;
     event.time_ns = draw_time_ns(sim, outcome.delay_ns);
     if (op->kind == IO_OP_SYNC) {
         event.sync_point = disk_sync_begin(sim->disk, file->number);

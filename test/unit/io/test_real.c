@@ -226,6 +226,34 @@ TEST(pool, keeps_a_thread_for_urgent_jobs)
     io_destroy(io);
 }
 
+/* With one pool of one thread, the second job would never run. */
+TEST(pool, belongs_to_one_loop)
+{
+    struct io *io = NULL;
+    struct io_loop *loops[2];
+    struct io_job jobs[2];
+    atomic_int started = 0;
+    CHECK_INT(io_create(&(struct io_options){.job_threads = 1}, &io, NULL), PYR_OK);
+
+    for (size_t index = 0; index < 2; index++) {
+        CHECK_INT(io_loop_create(io, &(struct io_loop_options){.ops_max = 4}, &loops[index]), 0);
+        jobs[index] = (struct io_job){.run = index == 0 ? wait_for_release : release_waiters,
+                                      .done = ignore_done,
+                                      .ctx = &started};
+        io_job_start(loops[index], &jobs[index]);
+        while (atomic_load(&started) == 0) {
+            (void)usleep(1000);
+        }
+    }
+    for (size_t index = 0; index < 2; index++) {
+        backend_drain(loops[index]);
+        io_loop_destroy(loops[index]);
+    }
+
+    CHECK_INT(atomic_load(&started), -1);
+    io_destroy(io);
+}
+
 /* Library threads must not receive the host program's signals. */
 TEST(pool, blocks_all_signals)
 {

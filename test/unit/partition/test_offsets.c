@@ -132,6 +132,46 @@ TEST(record_offsets, are_dense_in_the_cache_in_segments_and_after_a_restart)
     sim_disk_destroy(disk);
 }
 
+static void note_done(struct log_read *read)
+{
+    read->ctx = read;
+}
+
+/* The simulator's page cache holds every other block, and the last range that a loop has read. */
+TEST(log_read, loads_missing_ranges_on_the_loop)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct partition *log = replica_log_open(disk);
+    int loaded_count = 0;
+    int blocked_count = 0;
+    fill(log, 1500);
+
+    for (int64_t offset = 0; offset < cache_first(&log->cached); offset += 7) {
+        struct log_read read = {.reader.buffer_bytes_min = BLOCK_BYTES,
+                                .want = {.offset = offset, .offset_end = INT64_MAX, .bytes_max = 1},
+                                .done = note_done};
+        assert_int_equal(segment_log_view(log->segments, offset, &read.view, NULL), PYR_OK);
+        if (!log_read_try_inline(&read)) {
+            log_read_start(&read, life.loop);
+            while (!read.ctx) {
+                io_loop_wait(life.loop, IO_TIME_NEVER);
+                (void)io_loop_dispatch(life.loop);
+            }
+        }
+        assert_int_equal(read.err, PYR_OK);
+        assert_in_range(read.reader.run.offset_next - offset, 1, 4);
+        loaded_count += read.load_count > 0 && !read.may_block;
+        blocked_count += read.may_block;
+        log_reader_deinit(&read.reader);
+        segment_log_view_release(log->segments, &read.view);
+    }
+
+    CHECK(loaded_count > 10);
+    CHECK(blocked_count > 0); /* A read that needs two missing ranges of one file still ends. */
+    shard_case_end(&life);
+    sim_disk_destroy(disk);
+}
+
 TEST(record_offsets, are_reused_after_a_truncation)
 {
     struct sim_disk *disk = sim_disk_create();
