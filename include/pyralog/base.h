@@ -58,6 +58,8 @@ enum pyr_err {
     PYR_ERR_EXISTS = 19,      /* The item to be created already exists. */
     PYR_ERR_NOT_LEADER = 20,  /* This replica is not the leader of the log. */
     PYR_ERR_FENCED = 21,      /* This writer was fenced by a newer one. */
+    PYR_ERR_UNAUTHENTICATED = 22, /* The client has not logged in, or its login has failed. */
+    PYR_ERR_DENIED = 23,          /* The user lacks the permission for the request. */
 };
 
 /* Maximum size of an error message, including the terminating NUL. */

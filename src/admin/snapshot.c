@@ -236,6 +236,9 @@ enum pyr_err view_get_metadata(struct client *client,
     }
     const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
     ASSERT(response->topic_count <= 1);
+    if (response->topic_count > 0 && response->topics[0].error == PYR_ERR_DENIED) {
+        return client_topic_error(PYR_ERR_DENIED, name, reterr);
+    }
     if (response->topic_count == 0 || response->topics[0].error != PYR_OK) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "topic '%s' not found; see pyralog topic list",
                        name);

@@ -96,7 +96,7 @@ static void reload(struct serving *serving, const struct server *server)
     struct settings *settings = NULL;
     notify_service_manager(serving, "RELOADING=1");
     logger_reopen(serving->logger);
-    server_reload_tls(server);
+    server_reload(server);
     int status = config_args_load(serving->command, serving->options.file,
                                   &serving->options.assignments, &settings);
     if (status < 0) {

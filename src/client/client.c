@@ -142,8 +142,9 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     if (frame_peek((struct bytes){frame->data, frame->count}, frame->count, &header, NULL) !=
         PYR_OK) {
         transport_close(client->transport, from->connection, "received an invalid frame");
-    } else if (header.kind == WIRE_CLIENT_HELLO_RESPONSE) {
-        links_on_handshake(client, from->connection, frame);
+    } else if (header.kind == WIRE_CLIENT_HELLO_RESPONSE || header.kind == WIRE_LOGIN_RESPONSE ||
+               header.kind == WIRE_THROTTLED) {
+        links_on_frame(client, from->connection, frame);
     } else {
         calls_on_response(client, from->connection, frame);
         return;
@@ -189,8 +190,12 @@ static void client_free(struct client *client)
     ASSERT(!client->topics);
 
     for (uint32_t index = 0; index < client->node_count; index++) {
+        for (uint32_t lane = 0; lane < client->lanes; lane++) {
+            login_end(client, &client->nodes[index]->links[lane]);
+        }
         io_free(io, client->nodes[index]);
     }
+    secret_erase(client->secret, sizeof client->secret);
     transport_destroy(client->transport);
     io_free(io, client);
 }
@@ -226,6 +231,9 @@ enum pyr_err client_open(const struct client_options *options,
     enum pyr_err err = transport_create(&transport, &client->transport, reterr);
     if (err == PYR_OK) {
         err = addresses_add(client, options->addresses, reterr);
+    }
+    if (err == PYR_OK) {
+        err = login_configure(client, &options->login, reterr);
     }
     if (err == PYR_OK) {
         err = housekeeper_start(client, reterr);

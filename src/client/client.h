@@ -46,6 +46,14 @@ struct client_partition;
 struct client_stream;
 struct client_link;
 
+/* How a client logs in: with a user and a password, or with a token. All NULL means no login. */
+struct client_login {
+    const char *user;
+    const char *password;
+    const char *mechanism; /* "SCRAM-SHA-256", which NULL selects, or "SCRAM-SHA-512". */
+    const char *token;     /* Needs TLS. */
+};
+
 /* Zero selects the default from base/limits.h. */
 struct client_options {
     struct io *io;             /* Allocator, clock and randomness. Must outlive the client. */
@@ -55,13 +63,14 @@ struct client_options {
     uint32_t timeout_ms;       /* Default timeout of calls. */
     uint64_t memory_bytes_max; /* Limit for in-flight frames. */
     enum transport_backend backend;
-    struct tls_context *tls; /* NULL: plaintext. The client takes its own reference. */
+    struct tls_context *tls;   /* NULL: plaintext. The client takes its own reference. */
+    struct client_login login; /* Copied. */
 };
 
 /**
  * Open a client without connecting yet. The caller must close it with client_close.
  *
- * PYR_ERR_INVALID: the address list is empty or malformed.
+ * PYR_ERR_INVALID: the address list is empty or malformed, or the login is incomplete.
  */
 MUST_CHECK enum pyr_err client_open(const struct client_options *options,
                                     struct client **ret_client,
@@ -74,6 +83,12 @@ void client_close(struct client *client);
 
 /** Return the TLS context of @client, valid as long as @client, or NULL if it uses plaintext. */
 struct tls_context *client_tls(const struct client *client);
+
+/** Return how @client logs in. The strings are valid as long as @client. */
+struct client_login client_login_of(const struct client *client);
+
+/** Let @client send calls to @node, which a METADATA response has listed. */
+void client_learn_node(struct client *client, const struct wire_node *node);
 
 /** Make all current and future calls of @client expire at once, so that the threads that wait for
  * them return and @client can be closed. */
@@ -127,6 +142,9 @@ MUST_CHECK enum pyr_err client_topics_open(struct client *client,
 MUST_CHECK enum pyr_err client_topic_await_leaders(struct client *client,
                                                    const char *name,
                                                    struct pyr_error *reterr);
+
+/** Describe @err, which a METADATA response has for the topic @name, and return it. */
+enum pyr_err client_topic_error(enum pyr_err err, const char *name, struct pyr_error *reterr);
 
 /** Release @topic (NULL does nothing). No call on it may be in flight. */
 void client_topic_close(struct client *client, struct client_topic *topic);

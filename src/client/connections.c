@@ -6,8 +6,9 @@
  * metadata supplies the other nodes. A bootstrap address is never replaced by the node's advertised
  * address, because only the former is known to be reachable.
  *
- * Requests may follow the handshake without waiting for its response. Only the client's background
- * (housekeeper) thread opens connections, one at a time, with exponential backoff after failures.
+ * Requests may follow the handshake without waiting for its response, but not a login. Only the
+ * client's background (housekeeper) thread opens connections, one at a time, with exponential
+ * backoff after failures.
  */
 #include <stdio.h>
 #include <string.h>
@@ -15,7 +16,7 @@
 #include "client/internal.h"
 #include "transport/address.h"
 
-#define HANDSHAKE_BYTES 512
+#define HANDSHAKE_BYTES 2048
 
 /* The handshake's correlation ID is unused, so it holds four CRLFs. If the address is an HTTP
  * server by mistake, these line ends make the server reject the handshake at once instead of
@@ -94,6 +95,13 @@ void links_set_address(struct client *client, int32_t id, struct bytes address)
     }
 }
 
+void client_learn_node(struct client *client, const struct wire_node *node)
+{
+    client_lock(client);
+    links_set_address(client, node->node.value, node->address);
+    client_unlock(client);
+}
+
 /* -- Choosing a link -- */
 
 bool link_is_down(const struct client_link *link, uint64_t now_ns)
@@ -118,7 +126,7 @@ struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now
         struct client_node *node =
             client->nodes[(client->round_robin + index) % client->node_count];
         struct client_link *link = &node->links[lane % client->lanes];
-        if (link->connection != 0 && !link->is_unresponsive) {
+        if (link->connection != 0 && !link->is_unresponsive && !link->login) {
             return link;
         }
         bool is_earlier = best && link->retry_ns < best->retry_ns;
@@ -147,11 +155,10 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
 
 /* -- Connecting -- */
 
-/* Send the small @message, which belongs to no call, ahead of the frames queued on @connection. */
-static enum pyr_err send_urgent(struct client *client,
-                                struct connection_id connection,
-                                const struct wire_message *message,
-                                struct pyr_error *reterr)
+enum pyr_err link_send_urgent(struct client *client,
+                              struct connection_id connection,
+                              const struct wire_message *message,
+                              struct pyr_error *reterr)
 {
     struct transport_buffer *frame = transport_buffer_acquire(client->transport, HANDSHAKE_BYTES);
     size_t bytes = 0;
@@ -178,7 +185,7 @@ static enum pyr_err send_handshake(struct client *client,
                                        .as.client_hello = {.version_min = WIRE_VERSION_MIN,
                                                            .version_max = WIRE_VERSION,
                                                            .client = bytes_of_text(client->name)}};
-    return send_urgent(client, connection, &hello, reterr);
+    return link_send_urgent(client, connection, &hello, reterr);
 }
 
 void link_ping(struct client *client, struct client_link *link, uint32_t shard, uint64_t now_ns)
@@ -188,7 +195,7 @@ void link_ping(struct client *client, struct client_link *link, uint32_t shard, 
                                       .shard = shard};
 
     /* A ping that cannot be sent is treated like a ping that gets no response. */
-    (void)send_urgent(client, (struct connection_id){link->connection}, &ping, NULL);
+    (void)link_send_urgent(client, (struct connection_id){link->connection}, &ping, NULL);
     link->ping_ns = now_ns;
 }
 
@@ -222,6 +229,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
         /* Hold the lock while sending, so that link->connection is set before another thread
          * handles the response. */
         err = send_handshake(client, connection, &error);
+        err = err ? err : login_begin(client, link, connection, &error);
     }
     /* The connection was opened but the handshake was not sent, so close it to avoid a leak. */
     if (err != PYR_OK && connection.value != 0) {
@@ -232,8 +240,9 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     link->is_wanted = false;
     if (err == PYR_OK) {
         link->connection = connection.value;
-        link->failures = node->version > 0 ? 0 : link->failures;
+        link->failures = node->version > 0 && !link->login ? 0 : link->failures;
     } else {
+        login_end(client, link);
         link_back_off(client, link);
         /* If `error` is not set, the node closed the connection. In that case `last_error` already
          * holds the reason that the node gave, so do not overwrite it. */
@@ -254,12 +263,32 @@ static struct client_link *link_at(const struct client *client,
     return &(*ret_node)->links[index % client->lanes];
 }
 
+/* Close the connection of @link, whose login has failed. The lock is released meanwhile. */
+static void link_abandon(struct client *client, struct client_link *link, const char *reason)
+{
+    const struct connection_id connection = {link->connection};
+
+    links_on_closed(client, connection.value);
+    client_unlock(client);
+    transport_close(client->transport, connection, reason);
+    client_lock(client);
+}
+
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
 {
     struct client_node *node = NULL;
 
     for (uint32_t index = 0; index < client->node_count * client->lanes; index++) {
         struct client_link *link = link_at(client, index, &node);
+        if (link->login && link->login_ns <= now_ns) {
+            (void)err_set(&client->last_error, PYR_ERR_BUSY,
+                          "'%s' did not answer the login in time", node->address);
+            link_abandon(client, link, "the login timed out");
+            return true;
+        }
+        if (link->login && link->login_ns < *ret_next_ns) {
+            *ret_next_ns = link->login_ns;
+        }
         if (link->is_wanted && link->retry_ns <= now_ns) {
             link_open(client, node, link);
             return true;
@@ -296,10 +325,12 @@ void links_on_closed(struct client *client, uint64_t connection)
         link->connection = 0;
         link->is_unresponsive = false;
         link->ping_ns = 0;
-        if (node->version == 0) {
-            node->has_dropped_handshake = true;
+        link->resume_ns = 0;
+        node->has_dropped_handshake |= node->version == 0;
+        if (node->version == 0 || link->login) {
             link_back_off(client, link);
         }
+        login_end(client, link);
     }
 }
 
@@ -345,41 +376,75 @@ void links_on_response(struct client *client, struct client_link *link, uint64_t
     }
 }
 
-void links_on_handshake(struct client *client,
-                        struct connection_id connection,
-                        const struct transport_buffer *frame)
+static void on_handshake(struct client *client,
+                         struct connection_id connection,
+                         const struct wire_client_hello_response *response)
 {
     struct client_node *node = NULL;
-    struct wire_message hello;
-    struct wire_arena space = {0};
-    char reason[PYR_ERROR_MESSAGE_MAX] = "";
+    struct client_link *link = link_of(client, connection.value, &node);
 
-    if (wire_decode((struct bytes){frame->data, frame->count}, &space, &hello, NULL) != PYR_OK) {
-        /* Ignore a handshake response that cannot be decoded; later frames will fail to decode
-         * too. */
-        return;
-    }
-    const struct wire_client_hello_response *response = &hello.as.client_hello_response;
-    client_lock(client);
     if (response->error != PYR_OK) {
-        (void)err_set(&client->last_error, response->error, "node rejected this client: %.*s",
+        struct pyr_error error;
+        (void)err_set(&error, response->error, "node rejected this client: %.*s",
                       (int)response->message.count, (const char *)response->message.data);
-        (void)snprintf(reason, sizeof reason, "%s", client->last_error.message);
+        client->last_error = error;
         client->was_rejected = true;
-        struct client_link *link = link_of(client, connection.value, &node);
         /* Delay reconnecting. If the node has never completed a handshake (version 0),
          * links_on_closed() adds the delay instead. */
         if (link && node->version > 0) {
             link_back_off(client, link);
         }
-    } else if (link_of(client, connection.value, &node)) {
+        client_unlock(client);
+        transport_close(client->transport, connection, error.message);
+        client_lock(client);
+    } else if (link) {
         node->version = response->version;
         if (response->node.value > 0 && !node_find(client, response->node.value)) {
             node->id = response->node.value;
         }
     }
-    client_unlock(client);
-    if (reason[0] != '\0') {
-        transport_close(client->transport, connection, reason);
+}
+
+static void on_login(struct client *client,
+                     struct client_link *link,
+                     const struct wire_login_response *response)
+{
+    struct pyr_error error;
+
+    if (login_continue(client, link, response, &error) == PYR_OK) {
+        link->failures = link->login ? link->failures : 0;
+        calls_relink(client);
+        client_wake(client);
+        return;
     }
+    client->last_error = error;
+    if (error.code == PYR_ERR_UNAUTHENTICATED || error.code == PYR_ERR_UNSUPPORTED) {
+        calls_fail_connecting(client, &error); /* Retrying would not help. */
+    }
+    link_abandon(client, link, "the login has failed");
+}
+
+void links_on_frame(struct client *client,
+                    struct connection_id connection,
+                    const struct transport_buffer *frame)
+{
+    struct client_node *node = NULL;
+    struct wire_message message;
+    struct wire_arena space = {0};
+
+    if (wire_decode((struct bytes){frame->data, frame->count}, &space, &message, NULL) != PYR_OK) {
+        return; /* Later frames will fail to decode too. */
+    }
+    client_lock(client);
+    struct client_link *link = link_of(client, connection.value, &node);
+    if (message.kind == WIRE_CLIENT_HELLO_RESPONSE) {
+        on_handshake(client, connection, &message.as.client_hello_response);
+    } else if (link && message.kind == WIRE_THROTTLED) {
+        links_on_response(client, link, connection.value);
+        link->resume_ns =
+            link->last_response_ns + message.as.throttled.pause_ms * (uint64_t)NS_PER_MS;
+    } else if (link && link->login) {
+        on_login(client, link, &message.as.login_response);
+    }
+    client_unlock(client);
 }

@@ -20,6 +20,7 @@
 #include "client/client.h"
 #include "client/consumer/fetcher.h"
 #include "io/io.h"
+#include "security/credential.h"
 
 enum call_state {
     CALL_ENDED,   /* Completed, or not started. */
@@ -36,6 +37,9 @@ struct client_link {
     bool is_unresponsive;      /* A ping is overdue; prefer other nodes. */
     uint64_t last_response_ns; /* Time of the last response. */
     uint64_t ping_ns;          /* When the outstanding ping was sent; 0: there is none. */
+    uint64_t resume_ns;        /* The node has said that it reads nothing until then. */
+    struct scram *login;       /* NULL unless the connection is still logging in. */
+    uint64_t login_ns;         /* When to give up on that login. */
 };
 
 /* A node, or a bootstrap address whose node ID is not known yet. */
@@ -71,6 +75,7 @@ struct client_topic {
     uint32_t ref_count;
     bool is_known;   /* Partition metadata has been received. */
     bool is_missing; /* The controller reported that the topic does not exist. */
+    bool is_denied;  /* With is_missing: it only refused to describe the topic to this user. */
     /* Send time of the latest metadata request for this topic that the controller answered. */
     uint64_t confirmed_ns;
     uint32_t partition_count;
@@ -123,12 +128,17 @@ struct client {
     int32_t refresh_node;     /* The node to ask in the next refresh; 0: the controller. */
     uint64_t refresh_ns;      /* Earliest time of the next refresh. */
     uint64_t last_refresh_ns; /* Start time of the last refresh. */
+    uint64_t refused_ns;      /* When a refresh last failed because the client could not log in. */
     struct client_call refresh;
 
     struct pyr_error last_error; /* Why the last attempt to connect failed. */
     bool was_rejected;           /* A node has closed a connection with an error frame. */
     struct tls_context *tls;     /* NULL: plaintext. The transport holds the reference. */
     struct pyr_error tls_error;  /* Why TLS has last failed. */
+
+    enum credential_type login_type; /* 0: the client does not log in. */
+    char user[WIRE_USER_BYTES_MAX + 1];
+    char secret[SECRET_BYTES_MAX]; /* The password or the token. */
 };
 
 /** Lock @client. */
@@ -201,10 +211,40 @@ MUST_CHECK enum pyr_err links_check_addresses(const struct client *client,
 /** Record that @connection, the client's connection to a node, has closed. */
 void links_on_closed(struct client *client, uint64_t connection);
 
-/** Handle the handshake response @frame. The caller must not hold the client's mutex. */
-void links_on_handshake(struct client *client,
-                        struct connection_id connection,
-                        const struct transport_buffer *frame);
+/** Send the small @message, which belongs to no call, ahead of the frames queued on @connection. */
+enum pyr_err link_send_urgent(struct client *client,
+                              struct connection_id connection,
+                              const struct wire_message *message,
+                              struct pyr_error *reterr);
+
+/** Handle @frame, which is about its @connection and not about a call: the response to the
+ * handshake or to a login, or a notice of throttling. The caller must not hold the client's
+ * lock. */
+void links_on_frame(struct client *client,
+                    struct connection_id connection,
+                    const struct transport_buffer *frame);
+
+/* -- Logging in, under the lock -- */
+
+/** Check @login, and copy it into @client. Errors are those of client_open. */
+MUST_CHECK enum pyr_err login_configure(struct client *client,
+                                        const struct client_login *login,
+                                        struct pyr_error *reterr);
+
+/** If @client logs in, start doing so on the new @connection of @link. */
+MUST_CHECK enum pyr_err login_begin(struct client *client,
+                                    struct client_link *link,
+                                    struct connection_id connection,
+                                    struct pyr_error *reterr);
+
+/** Handle the node's @response. The login is complete once link->login is NULL. */
+MUST_CHECK enum pyr_err login_continue(struct client *client,
+                                       struct client_link *link,
+                                       const struct wire_login_response *response,
+                                       struct pyr_error *reterr);
+
+/** Free the login state of @link, if it has any. */
+void login_end(struct client *client, struct client_link *link);
 
 /* -- Routing, under the lock -- */
 
@@ -250,6 +290,9 @@ bool calls_run_callback(struct client *client);
 /** Schedule an immediate retry of all calls that are waiting for a connection. The caller must hold
  * the lock. */
 void calls_relink(struct client *client);
+
+/** Fail the calls that are waiting for a connection with @error. The caller must hold the lock. */
+void calls_fail_connecting(struct client *client, const struct pyr_error *error);
 
 /** Fail all calls because the client is closing. The caller must hold the lock. */
 void calls_close(struct client *client);

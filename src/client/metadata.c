@@ -138,6 +138,7 @@ static void metadata_apply(struct client *client, const struct client_call *call
             topic_update(client, topic, row);
         } else if (topic && is_authoritative) {
             topic->is_missing = true;
+            topic->is_denied = row->error == PYR_ERR_DENIED;
         }
         if (topic && is_authoritative) {
             topic->confirmed_ns = client->last_refresh_ns;
@@ -158,6 +159,10 @@ static void refresh_done(struct client_call *call)
     } else {
         client->is_stale = true;
         client->last_error = call->error;
+        if (call->error.code == PYR_ERR_UNAUTHENTICATED ||
+            call->error.code == PYR_ERR_UNSUPPORTED) {
+            client->refused_ns = io_now_mono_ns(client->io);
+        }
     }
     /* Release the response before the next refresh reuses the call. */
     client_call_release(client, call);
@@ -305,6 +310,15 @@ static void topic_release(struct client *client, struct client_topic *topic)
     io_free(client->io, topic);
 }
 
+enum pyr_err client_topic_error(enum pyr_err err, const char *name, struct pyr_error *reterr)
+{
+    return err == PYR_ERR_DENIED
+               ? err_set(reterr, err,
+                         "permission denied: the user has no ACL that allows access to topic '%s'",
+                         name)
+               : err_set(reterr, PYR_ERR_NOT_FOUND, "there is no topic '%s'", name);
+}
+
 /* Report why waiting for the metadata of @topic timed out. The caller holds the client's lock. */
 static enum pyr_err topic_timeout_error(struct client *client,
                                         const struct client_topic *topic,
@@ -338,13 +352,14 @@ static enum pyr_err topic_await(struct client *client,
            ((topic->is_missing || !accepts_cached) && topic->confirmed_ns < since_ns)) {
         client->is_stale = true;
         client_wake(client);
-        if (client->is_aborted ||
+        if (client->is_aborted || client->refused_ns > since_ns ||
             !client_cond_wait(&client->progress, &client->lock, deadline_ns)) {
             return topic_timeout_error(client, topic, reterr);
         }
     }
     return topic->is_missing
-               ? err_set(reterr, PYR_ERR_NOT_FOUND, "there is no topic '%s'", topic->name)
+               ? client_topic_error(topic->is_denied ? PYR_ERR_DENIED : PYR_ERR_NOT_FOUND,
+                                    topic->name, reterr)
                : PYR_OK;
 }
 

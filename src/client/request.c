@@ -211,11 +211,11 @@ static struct client_link *call_find_connected_link(struct client *client,
     struct client_link *link = call_link(client, call, now_ns);
     ASSERT(call->state == CALL_WAITING);
 
-    if (link && link->connection != 0) {
+    if (link && link->connection != 0 && !link->login) {
         return link;
     }
     if (link) {
-        link->is_wanted = true;
+        link->is_wanted = link->connection == 0;
         call->is_connecting = true;
     } else {
         client->is_stale = true;
@@ -367,6 +367,18 @@ void calls_relink(struct client *client)
         if (call->is_connecting) {
             call->is_connecting = false;
             call->due_ns = 0;
+        }
+    }
+}
+
+void calls_fail_connecting(struct client *client, const struct pyr_error *error)
+{
+    struct client_call *next = NULL;
+    for (struct client_call *call = client->waiting; call; call = next) {
+        next = call->next;
+        if (call->is_connecting) {
+            call->error = *error;
+            call_end_later(client, call);
         }
     }
 }

@@ -83,6 +83,9 @@ static struct status response_status(const struct wire_message *response)
         return STATUS(table_write_response, response->as.table_write_response.leader);
     case WIRE_TABLE_STAT_RESPONSE:
         return STATUS(table_stat_response, response->as.table_stat_response.leader);
+    case WIRE_ACCESS_ALTER_RESPONSE:
+    case WIRE_ACCESS_LIST_RESPONSE:
+        return STATUS(access_response, response->as.access_response.controller);
     case WIRE_PRODUCER_ID_RESPONSE:
         return STATUS(producer_id_response, none);
     case WIRE_METADATA_RESPONSE:
@@ -222,8 +225,9 @@ static bool call_apply_status(struct client *client,
     }
     /* A node responds with success to the retry of an idempotent request that has already taken
      * effect. A definite rejection therefore proves that the earlier attempts had no effect
-     * either. */
+     * either, unless the node refused to look at the request. */
     bool is_sure = call->is_idempotent && status->err != PYR_ERR_TIMEOUT &&
+                   status->err != PYR_ERR_DENIED && status->err != PYR_ERR_UNAUTHENTICATED &&
                    status->resume_position <= 0 &&
                    (call->error.code != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
     is_sure = status->is_table_write ? status->is_final : is_sure;
@@ -258,7 +262,7 @@ static bool has_rows(uint32_t kind)
     return kind == WIRE_METADATA_RESPONSE || kind == WIRE_OFFSETS_FETCH_RESPONSE ||
            kind == WIRE_GROUP_JOIN_RESPONSE || kind == WIRE_GROUP_LIST_RESPONSE ||
            kind == WIRE_GROUP_DESCRIBE_RESPONSE || kind == WIRE_TABLE_READ_RESPONSE ||
-           kind == WIRE_TABLE_SCAN_RESPONSE;
+           kind == WIRE_TABLE_SCAN_RESPONSE || kind == WIRE_ACCESS_LIST_RESPONSE;
 }
 
 /* Decode @frame into @response. The caller must free *@ret_rows, which holds its arrays. */

@@ -161,7 +161,8 @@ static uint64_t later_of(uint64_t left_ns, uint64_t right_ns)
 static uint64_t ping_poll(struct client *client, const struct client_call *call, uint64_t now_ns)
 {
     struct client_link *link = call->link;
-    uint64_t due_ns = later_of(link->last_response_ns, call->sent_ns) + CLIENT_PING_NS;
+    uint64_t due_ns =
+        later_of(later_of(link->last_response_ns, link->resume_ns), call->sent_ns) + CLIENT_PING_NS;
 
     if (link->ping_ns == 0 && due_ns > now_ns) {
         return due_ns;
@@ -203,7 +204,9 @@ static uint64_t unresponsive_poll(struct client *client, struct client_call *cal
 
 uint64_t call_watch(struct client *client, struct client_call *call, uint64_t now_ns)
 {
-    uint64_t resend_ns = call->is_idempotent ? call->sent_ns + CLIENT_RESEND_NS : IO_TIME_NEVER;
+    uint64_t resend_ns = call->is_idempotent
+                             ? later_of(call->sent_ns, call->link->resume_ns) + CLIENT_RESEND_NS
+                             : IO_TIME_NEVER;
     uint64_t next_ns = resend_ns;
     ASSERT(call->state == CALL_SENT);
 

@@ -3,7 +3,7 @@
  * Validates a node's peers and listeners.
  *
  * Default addresses are filled in here so that `pyralog config print` shows them. Unless clients
- * need a certificate, listening on a non-loopback address requires network.allow_insecure.
+ * must identify themselves, listening on a non-loopback address requires network.allow_insecure.
  */
 #include <inttypes.h>
 
@@ -68,8 +68,8 @@ bool config_is_local(const char *address)
     return false;
 }
 
-/* Reject a non-loopback @address unless clients need a certificate or network.allow_insecure is
- * set. */
+/* Reject a non-loopback @address unless clients must identify themselves over TLS, or
+ * network.allow_insecure is set. */
 static void check_listener(const struct config_target *target,
                            const char *path,
                            const char *address,
@@ -78,8 +78,9 @@ static void check_listener(const struct config_target *target,
     const struct config *config = target->values;
     /* The address can be empty: it gets no default if node.node_id is invalid. */
     bool is_set = address[0] != '\0';
-    if (is_set && !config->node.allow_insecure && !config->node.tls_require_client_cert &&
-        !config_is_local(address)) {
+    bool is_protected = config->node.tls_require_client_cert ||
+                        (config->node.auth_enabled && config->node.tls_cert_file[0]);
+    if (is_set && !config->node.allow_insecure && !is_protected && !config_is_local(address)) {
         config_report_invalid(
             target, path,
             "a loopback address such as 127.0.0.1:9193; or set network.allow_insecure to "

@@ -94,6 +94,9 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
     case METADATA_RECORD_REQUEST:
         meta->counts.requests += step;
         break;
+    case METADATA_RECORD_ACCESS:
+        meta->counts.access_entries += step;
+        break;
     case METADATA_RECORD_PRODUCER_BLOCK: /* These records are never deleted. */
         if (record->as.block.end > meta->producer_ids_end) {
             meta->producer_ids_end = record->as.block.end;

@@ -155,6 +155,10 @@ bool metadata_image_next_node(const struct metadata_image *meta, struct cluster_
 bool metadata_image_next_request(const struct metadata_image *meta,
                                  struct cluster_request *request);
 
+/** Advance @entry to the next credential, quota or ACL, sorted by user. Start with a zeroed struct.
+ * The entry points into @meta, and is valid until the next record is applied. */
+bool metadata_image_next_access(const struct metadata_image *meta, struct wire_access *entry);
+
 /** Advance @topic to the next active topic in name order. Start with a zeroed struct, or set `name`
  * to start after that name. */
 bool metadata_image_next_topic(const struct metadata_image *meta, struct cluster_topic *topic);
@@ -188,7 +192,7 @@ bool metadata_image_next_hosted(const struct metadata_image *meta,
 
 /* Identifies the node, topic, partition or cluster record that was added, updated or removed. */
 struct cluster_change {
-    enum metadata_record_kind kind; /* CLUSTER, NODE, TOPIC or PARTITION. */
+    enum metadata_record_kind kind; /* CLUSTER, NODE, TOPIC, PARTITION or ACCESS. */
     struct node_id node;            /* For NODE. */
     struct topic_id topic;          /* For TOPIC and PARTITION. */
     int32_t partition;              /* For PARTITION. */
@@ -213,6 +217,7 @@ struct cluster_counts {
     uint32_t partitions; /* Partitions of all topics except purged ones. */
     uint32_t partitions_moving;
     uint32_t requests;
+    uint32_t access_entries;
 };
 
 /** Return the number of items of each kind. */

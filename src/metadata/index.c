@@ -178,6 +178,7 @@ enum pyr_err index_put(struct kv_map *index,
     case METADATA_RECORD_REQUEST:
         return put_row(index, request_key(&record->as.request), reterr);
     case METADATA_RECORD_PRODUCER_BLOCK:
+    case METADATA_RECORD_ACCESS:
     case METADATA_RECORD_UNKNOWN:
     case METADATA_RECORD_CLUSTER:
     case METADATA_RECORD_NODE:
@@ -224,6 +225,7 @@ void index_delete(struct kv_map *index, const struct metadata_record *record)
         delete_row(index, request_key(&record->as.request));
         break;
     case METADATA_RECORD_PRODUCER_BLOCK:
+    case METADATA_RECORD_ACCESS:
     case METADATA_RECORD_UNKNOWN:
     case METADATA_RECORD_CLUSTER:
     case METADATA_RECORD_NODE:

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 metadata_lib = static_library('metadata',
   'leader_balance.c',
+  'access.c',
   'check.c',
   'result.c',
   'decommission.c',
@@ -16,7 +17,7 @@ metadata_lib = static_library('metadata',
   'topic_config.c',
   'topics.c',
   include_directories: includes, implicit_include_directories: false,
-  dependencies: [base_dep, record_dep, quorum_dep, io_dep, replication_dep, partition_dep, kv_dep], pic: true,
+  dependencies: [base_dep, record_dep, quorum_dep, io_dep, replication_dep, partition_dep, kv_dep, security_dep], pic: true,
   gnu_symbol_visibility: 'hidden')
 metadata_dep = declare_dependency(link_with: metadata_lib, include_directories: includes,
-  dependencies: [base_dep, record_dep, quorum_dep, io_dep, replication_dep, partition_dep, kv_dep])
+  dependencies: [base_dep, record_dep, quorum_dep, io_dep, replication_dep, partition_dep, kv_dep, security_dep])

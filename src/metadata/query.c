@@ -199,6 +199,22 @@ bool metadata_image_next_node(const struct metadata_image *meta, struct cluster_
     return next.kind == METADATA_RECORD_NODE;
 }
 
+bool metadata_image_next_access(const struct metadata_image *meta, struct wire_access *entry)
+{
+    struct metadata_record record = {.kind = METADATA_RECORD_ACCESS,
+                                     .is_tombstone = true,
+                                     .as.access = *entry};
+    struct metadata_encoded_record raw;
+    metadata_record_encode(&record, &raw);
+    const struct kv_entry *next =
+        kv_local_table_after(&meta->records, (struct bytes){raw.key, raw.key_bytes});
+    if (!next || kv_entry_key(next).data[0] != METADATA_RECORD_ACCESS) {
+        return false;
+    }
+    *entry = metadata_image_decode_entry(next).as.access;
+    return true;
+}
+
 bool metadata_image_next_request(const struct metadata_image *meta, struct cluster_request *request)
 {
     ASSERT(request->time_ms >= 0);

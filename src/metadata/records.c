@@ -424,6 +424,44 @@ static bool take_block(struct reader *reader, struct cluster_producer_block *ret
            ret_block->end < INT64_MAX / 2;
 }
 
+/* Take @count bytes without copying them. */
+static struct bytes take_slice(struct reader *reader, size_t count)
+{
+    reader->is_short = reader->is_short || reader->rest.count < count;
+    struct bytes slice = {reader->rest.data, reader->is_short ? 0 : count};
+    reader->rest = (struct bytes){slice.data + slice.count, reader->rest.count - slice.count};
+    return slice;
+}
+
+static void put_slice(struct writer *writer, struct bytes slice)
+{
+    if (slice.count > 0) {
+        put_bytes(writer, slice.data, slice.count);
+    }
+}
+
+static void put_access(struct writer *writer, const struct wire_access *entry)
+{
+    const struct bytes secrets[] = {entry->salt, entry->stored_key, entry->server_key};
+    put_64(writer, entry->number);
+    for (size_t index = 0; index < 3; index++) {
+        put_8(writer, (uint8_t)secrets[index].count);
+        put_slice(writer, secrets[index]);
+    }
+}
+
+static bool take_access(struct reader *reader, struct wire_access *ret_entry)
+{
+    struct bytes *secrets[] = {&ret_entry->salt, &ret_entry->stored_key, &ret_entry->server_key};
+    bool is_valid = true;
+    ret_entry->number = take_64(reader);
+    for (size_t index = 0; index < 3; index++) {
+        *secrets[index] = take_slice(reader, take_8(reader));
+        is_valid = is_valid && secrets[index]->count <= WIRE_HASH_BYTES_MAX;
+    }
+    return is_valid && access_check(ret_entry, NULL) == PYR_OK;
+}
+
 /* -- Keys -- */
 
 static void put_node_key(struct writer *writer, struct node_id id)
@@ -440,6 +478,41 @@ static bool take_node_key(struct reader *reader, struct node_id *ret_id)
     take_bytes(reader, number, sizeof number);
     ret_id->value = get_be16(number);
     return ret_id->value >= 1 && ret_id->value < EPOCH_NODES;
+}
+
+/* The strings end with a NUL, so that the keys sort by user. */
+static void put_access_key(struct writer *writer, const struct wire_access *entry)
+{
+    const uint8_t numbers[] = {
+        0, entry->kind, entry->type, entry->pattern, entry->operation, entry->permission};
+    put_slice(writer, entry->user);
+    put_bytes(writer, numbers, sizeof numbers);
+    put_slice(writer, entry->name);
+    put_8(writer, 0);
+    put_slice(writer, entry->host);
+}
+
+static struct bytes take_until_nul(struct reader *reader)
+{
+    struct bytes text =
+        take_slice(reader, strnlen((const char *)reader->rest.data, reader->rest.count));
+    (void)take_8(reader);
+    return text;
+}
+
+static bool take_access_key(struct reader *reader, struct wire_access *ret_entry)
+{
+    uint8_t *numbers[] = {&ret_entry->kind, &ret_entry->type, &ret_entry->pattern,
+                          &ret_entry->operation, &ret_entry->permission};
+    ret_entry->user = take_until_nul(reader);
+    for (size_t index = 0; index < sizeof numbers / sizeof *numbers; index++) {
+        *numbers[index] = take_8(reader);
+    }
+    ret_entry->name = take_until_nul(reader);
+    ret_entry->host = take_slice(reader, reader->rest.count);
+    struct wire_access deletion = *ret_entry;
+    deletion.is_deletion = true;
+    return access_check(&deletion, NULL) == PYR_OK;
 }
 
 static void put_key(struct writer *writer, const struct metadata_record *record)
@@ -464,6 +537,9 @@ static void put_key(struct writer *writer, const struct metadata_record *record)
     case METADATA_RECORD_REQUEST:
         put_bytes(writer, record->as.request.id.value, REQUEST_ID_BYTES);
         break;
+    case METADATA_RECORD_ACCESS:
+        put_access_key(writer, &record->as.access);
+        break;
     case METADATA_RECORD_UNKNOWN:
     case METADATA_RECORD_CLUSTER:
         break;
@@ -476,7 +552,7 @@ static bool take_key(struct bytes key, struct metadata_record *ret_record)
 {
     struct reader reader = {.rest = key};
     uint8_t kind = take_8(&reader);
-    if (reader.is_short || kind > METADATA_RECORD_PRODUCER_BLOCK) {
+    if (reader.is_short || kind > METADATA_RECORD_ACCESS) {
         ret_record->kind = METADATA_RECORD_UNKNOWN;
         return !reader.is_short;
     }
@@ -503,6 +579,9 @@ static bool take_key(struct bytes key, struct metadata_record *ret_record)
         break;
     case METADATA_RECORD_REQUEST:
         take_bytes(&reader, ret_record->as.request.id.value, REQUEST_ID_BYTES);
+        break;
+    case METADATA_RECORD_ACCESS:
+        is_in_range = take_access_key(&reader, &ret_record->as.access);
         break;
     case METADATA_RECORD_UNKNOWN:
         is_in_range = false;
@@ -579,6 +658,9 @@ void metadata_record_encode(const struct metadata_record *record,
         case METADATA_RECORD_PRODUCER_BLOCK:
             put_block(&value, &record->as.block);
             break;
+        case METADATA_RECORD_ACCESS:
+            put_access(&value, &record->as.access);
+            break;
         case METADATA_RECORD_UNKNOWN:
             break;
         }
@@ -608,6 +690,9 @@ static bool take_value(struct reader *reader, uint8_t version, struct metadata_r
         break;
     case METADATA_RECORD_PRODUCER_BLOCK:
         is_valid = take_block(reader, &record->as.block);
+        break;
+    case METADATA_RECORD_ACCESS:
+        is_valid = take_access(reader, &record->as.access);
         break;
     case METADATA_RECORD_UNKNOWN:
         break;

@@ -13,6 +13,7 @@
  *     4     topic id (16), partition (4)   partition: replicas, preferred leader first
  *     5     request id (16)                the result of a request, for idempotent retries
  *     6     node id (2)                    the node's latest block of producer ids
+ *     7     user, and which entry          a credential, a quota or an ACL (security/access.h)
  *
  * Values start with a version and are little-endian; see docs/reference/formats/metadata.md. A
  * newer version than the reader knows is rejected rather than half understood. Unknown kinds are
@@ -43,6 +44,7 @@
 #include "partition/log/partition.h"
 #include "quorum/config.h"
 #include "record/batch.h"
+#include "security/access.h"
 
 #define TOPIC_ID_BYTES   16
 #define CLUSTER_ID_BYTES 16
@@ -72,6 +74,7 @@ enum metadata_record_kind {
     METADATA_RECORD_PARTITION = 4,
     METADATA_RECORD_REQUEST = 5,
     METADATA_RECORD_PRODUCER_BLOCK = 6,
+    METADATA_RECORD_ACCESS = 7,
 };
 
 /* The cluster's identity. */
@@ -203,11 +206,12 @@ struct metadata_record {
         struct cluster_partition partition;
         struct cluster_request request;
         struct cluster_producer_block block;
+        struct wire_access access; /* Its strings point into the encoded record. */
     } as;
 };
 
 /* Buffer sizes that fit any key and any value. */
-#define CLUSTER_KEY_BYTES_MAX   21
+#define CLUSTER_KEY_BYTES_MAX   600
 #define CLUSTER_VALUE_BYTES_MAX 1024
 
 /* An encoded record. */

@@ -39,6 +39,7 @@
 #include "stats/snapshot.h"
 #include "trace/trace.h"
 
+struct access_control;
 struct broker_shard;
 struct shard_msg;
 struct view_publisher;
@@ -106,12 +107,13 @@ struct seed_node {
 struct broker_node {
     struct dir *dir; /* The data directory, which determines the number of shards. */
     struct replica_id self;
-    struct identity *identity;    /* The node's persistent identity. Only shard 0 modifies it. */
-    struct view_publisher *views; /* Lets all shards read the cluster metadata. */
-    uint64_t boot_id;             /* Random; chosen at each process start. */
-    uint64_t timeout_ns;          /* Minimum election timeout. */
-    uint64_t heartbeat_ns;        /* Heartbeat interval. */
-    uint64_t delete_grace_ns;     /* How long a deleted topic can be restored. */
+    struct identity *identity;     /* The node's persistent identity. Only shard 0 modifies it. */
+    struct view_publisher *views;  /* Lets all shards read the cluster metadata. */
+    struct access_control *access; /* NULL turns off authentication and quotas. */
+    uint64_t boot_id;              /* Random; chosen at each process start. */
+    uint64_t timeout_ns;           /* Minimum election timeout. */
+    uint64_t heartbeat_ns;         /* Heartbeat interval. */
+    uint64_t delete_grace_ns;      /* How long a deleted topic can be restored. */
     uint64_t
         /* Downtime after which a node's replicas are reassigned; 0 means never. */
         replace_after_ns;

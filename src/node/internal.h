@@ -12,6 +12,7 @@
 #include "group/coordinator.h"
 #include "kv/time_search.h"
 #include "node/broker_shard.h"
+#include "node/service/access_ops.h"
 #include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
 #include "node/service/partition_ops.h"
@@ -55,12 +56,21 @@ struct op_rules {
      * per event loop iteration, and queues the rest (service/backlog.h). */
     bool is_read;
     bool is_long_poll; /* True if the operation may wait for other clients until its timeout. */
+
+    /* The permission that the operation needs; authorize.c has the exceptions. */
+    enum acl_resource resource;
+    enum acl_operation operation;
+    bool is_listing; /* Any user may run it, and sees only what the ACLs allow. */
+    bool is_audited; /* It is an administrative change, which the audit log records. */
 };
 
 struct mail_queue {
     struct op_mail *first;
     struct op_mail *last;
 };
+
+/* Number of buckets for counting logins by the client's address. */
+#define LOGIN_HOSTS 64
 
 /* A shard's state for routing operations between shards; see service/routing.c. */
 struct service {
@@ -75,6 +85,7 @@ struct service {
     bool needs_step;             /* Work has arrived since the last step began. */
     struct op *spare_ops;
     uint32_t spare_count;
+    uint8_t logins_waiting[LOGIN_HOSTS]; /* See service/login.c. */
 };
 
 /* The memory that a shard's fetch results hold; see service/fetch_result.h. */
@@ -482,6 +493,29 @@ void queue_fail_all(struct broker_shard *broker,
                     struct op_queue *queue,
                     const struct pyr_error *error,
                     struct node_id leader);
+
+/* -- service/authorize.c and service/login.c -- */
+
+/** Decide whether the session of @op may run it. This is the only place that does so. */
+MUST_CHECK enum status op_authorize(const struct op *op, struct pyr_error *reterr);
+
+/** Record the completed administrative change @op in the audit log. */
+void op_audit(const struct op *op);
+
+/** Record @event, a string literal, of @session in the audit log. */
+void session_audit(const struct session *session, const char *event, const char *text);
+
+/** Return the address of the client of @session, without its port. */
+struct bytes session_host(const struct session *session);
+
+/** Run OP_LOGIN. */
+void login_start(struct broker_shard *broker, struct op *op);
+
+/** Run OP_ACCESS_LIST. */
+void access_list_start(struct broker_shard *broker, struct op *op);
+
+/** Return a copy of @table in @region. Its count is 0 if memory runs out. */
+struct access_table access_table_copy(struct access_table table, struct region *region);
 
 /* -- collect_stats.c -- */
 

@@ -25,6 +25,7 @@
 
 /* The state that a protocol implementation (Kafka or native) keeps for one connection. */
 struct protocol_session;
+struct session;
 
 /* An encoded response. Its pieces may point into the write cache, so that records are not
  * copied. */
@@ -103,9 +104,9 @@ struct protocol {
                                      const struct protocol_host *host,
                                      void *connection,
                                      const char *address);
-    /** Name the user that the client's certificate has authenticated. Called at most once, before
-     * the first frame. @principal must outlive the session. */
-    void (*set_principal)(struct protocol_session *session, const char *principal);
+    /** Return the service's part of @session, which knows its user and its quotas. May be NULL if
+     * the protocol has no users. */
+    struct session *(*service_session)(struct protocol_session *session);
     /** Handle an untrusted @frame, which includes its length prefix, and take ownership of it. */
     void (*receive)(struct protocol_session *session, const struct broker_frame *frame);
     /** Answer long polls (requests that are waiting for new records) immediately, to free their

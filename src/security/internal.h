@@ -1,13 +1,39 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What tls_context.c provides to tls_session.c.
+ * What the files of this module provide to each other.
  */
 #ifndef SECURITY_INTERNAL_H
 #define SECURITY_INTERNAL_H
 
 #include <openssl/ssl.h>
 
+#include "security/credential.h"
 #include "security/tls_context.h"
+
+/* -- credential.c. Hashes and keys have credential_key_bytes. False means failure. -- */
+
+/** Return the size of a hash for credentials of @type. */
+size_t credential_key_bytes(enum credential_type type);
+
+/** Compute the hash of @data. */
+bool credential_hash(enum credential_type type, struct bytes data, uint8_t *ret_hash);
+
+/** Compute the HMAC of @data under @key. */
+bool credential_hmac(enum credential_type type,
+                     const uint8_t *key,
+                     struct bytes data,
+                     uint8_t *ret_hash);
+
+/** Compute the keys of @credential from @password and its salt, and SCRAM's client key. */
+bool credential_derive(struct credential *credential,
+                       struct bytes password,
+                       uint8_t *ret_client_key);
+
+/** Open the file at @path, which holds @what. Return NULL if that fails, or if other users have
+ * access to it. */
+FILE *secret_open(const char *path, const char *what, struct pyr_error *reterr);
+
+/* -- tls_context.c and tls_session.c -- */
 
 /** Return a new connection with the current files of @context, or NULL if out of memory. */
 SSL *tls_context_new_ssl(struct tls_context *context);

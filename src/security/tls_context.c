@@ -8,7 +8,6 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <time.h>
 
 #include "base/bytes.h"
@@ -60,34 +59,23 @@ enum pyr_err tls_context_check_node(const struct tls_context *context,
                               node, uri);
 }
 
-/* Load the private key at @path. As in PostgreSQL, the group may read a key that root owns. */
 static enum pyr_err load_key(SSL_CTX *ssl, const char *path, struct pyr_error *reterr)
 {
-    struct stat status;
     char no_password[] = ""; /* Without one, OpenSSL would prompt for it. */
-    FILE *file = fopen(path, "re");
+    FILE *file = secret_open(path, "private key", reterr);
+    if (!file) {
+        return PYR_ERR_INVALID;
+    }
     enum pyr_err err = PYR_OK;
-    if (!file || fstat(fileno(file), &status) != 0) {
-        err = err_set(reterr, PYR_ERR_INVALID, "cannot read the private key '%s': %s", path,
-                      strerror(errno));
-    } else if ((status.st_mode & (status.st_uid == 0 ? 0037U : 0077U)) != 0) {
+    EVP_PKEY *key = PEM_read_PrivateKey(file, NULL, NULL, no_password);
+    if (!key) {
+        err = err_set(reterr, PYR_ERR_INVALID, "'%s' is not an unencrypted PEM private key", path);
+    } else if (SSL_CTX_use_PrivateKey(ssl, key) != 1 || SSL_CTX_check_private_key(ssl) != 1) {
         err = err_set(reterr, PYR_ERR_INVALID,
-                      "other users have access to the private key '%s' (mode %04o); run chmod 600",
-                      path, status.st_mode & 07777U);
-    } else {
-        EVP_PKEY *key = PEM_read_PrivateKey(file, NULL, NULL, no_password);
-        if (!key) {
-            err = err_set(reterr, PYR_ERR_INVALID, "'%s' is not an unencrypted PEM private key",
-                          path);
-        } else if (SSL_CTX_use_PrivateKey(ssl, key) != 1 || SSL_CTX_check_private_key(ssl) != 1) {
-            err = err_set(reterr, PYR_ERR_INVALID,
-                          "the private key '%s' does not belong to the certificate", path);
-        }
-        EVP_PKEY_free(key);
+                      "the private key '%s' does not belong to the certificate", path);
     }
-    if (file) {
-        (void)fclose(file);
-    }
+    EVP_PKEY_free(key);
+    (void)fclose(file);
     return err;
 }
 

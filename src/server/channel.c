@@ -6,6 +6,7 @@
 #include <sys/epoll.h>
 
 #include "base/endian.h"
+#include "node/service/access_ops.h"
 #include "transport/socket_address.h"
 
 /* PARTS_MAX limits the I/O vectors in one write. WRITES_MAX limits the writes to one connection in
@@ -50,12 +51,13 @@ static bool needs_buffer(const struct channel *channel)
 }
 
 /* Return whether @channel must stop reading new requests, because it has reached its limit on
- * unfinished requests or on unsent responses. */
+ * unfinished requests or on unsent responses, or a quota. */
 static bool is_throttled(const struct channel *channel)
 {
-    return !channel->frame && (channel->pending_count >= CHANNEL_PENDING_MAX ||
-                               channel->pending_bytes >= CHANNEL_PENDING_BYTES_MAX ||
-                               channel->unsent_bytes >= CHANNEL_UNSENT_BYTES_MAX);
+    return !channel->frame &&
+           (channel->resume.is_started || channel->pending_count >= CHANNEL_PENDING_MAX ||
+            channel->pending_bytes >= CHANNEL_PENDING_BYTES_MAX ||
+            channel->unsent_bytes >= CHANNEL_UNSENT_BYTES_MAX);
 }
 
 static void schedule_flush(struct channel *channel)
@@ -75,6 +77,28 @@ static void schedule_read(struct channel *channel)
     if (is_due && may_read && !list_is_linked(&channel->read_link)) {
         list_push_back(&channel->processor->readable, &channel->read_link);
     }
+}
+
+static void on_resume(struct io_timer *timer)
+{
+    schedule_read(timer->ctx);
+}
+
+/* Pause reading for as long as the client is over a quota. */
+static void apply_quota(struct channel *channel)
+{
+    if (channel->state == CHANNEL_OPEN && channel->service &&
+        channel->service->resume_ns > channel->resume.deadline_ns) {
+        channel->resume.fire = on_resume;
+        channel->resume.ctx = channel;
+        io_timer_start(broker_loop(channel->processor->broker), &channel->resume,
+                       channel->service->resume_ns);
+    }
+}
+
+static bool is_logged_in(const struct channel *channel)
+{
+    return !channel->service || session_is_logged_in(channel->service);
 }
 
 void channel_wake(struct channel *channel)
@@ -115,6 +139,9 @@ static void begin_ending(struct channel *channel, enum channel_state state, uint
     if (list_is_linked(&channel->read_link)) {
         list_remove(&channel->read_link);
     }
+    if (channel->resume.is_started) {
+        io_timer_stop(broker_loop(processor->broker), &channel->resume);
+    }
     channel->state = state;
     channel->ending_ms = processor->ending_count > CHANNEL_ENDING_MAX ? 0 : within_ms;
     channel->paused_ms = 0;
@@ -144,6 +171,7 @@ static void host_send(void *connection, struct response *response)
         response->release(response);
         return;
     }
+    apply_quota(channel);
     response->next = NULL;
     if (channel->first) {
         channel->last->next = response; /* FRO-2 */
@@ -395,6 +423,11 @@ static void parse_prefix(struct channel *channel)
         (get_le32(channel->prefix) & 0xffffff) == TLS_HELLO_PREFIX) {
         err = err_set(&error, PYR_ERR_CORRUPT, "the client speaks TLS, but this listener does not");
     }
+    if (err == PYR_OK && !is_logged_in(channel) &&
+        (bytes > CHANNEL_LOGIN_FRAME_BYTES || ++channel->login_frames > CHANNEL_LOGIN_FRAMES)) {
+        session_refuse(channel->service);
+        err = err_set(&error, PYR_ERR_UNAUTHENTICATED, "%s", status_text(STATUS_UNAUTHENTICATED));
+    }
     if (err != PYR_OK) {
         channel_reject(channel, &error);
         return;
@@ -442,6 +475,7 @@ static void deliver(struct channel *channel)
     channel->pending_bytes += buffer->bytes;
     channel->processor->request_count++;
     channel->protocol->receive(channel->session, &frame);
+    apply_quota(channel);
 }
 
 /* Move as many bytes as fit from the front of @input to the buffer @to. The buffer's size is
@@ -543,8 +577,8 @@ static void on_tls_established(struct channel *channel)
     channel->stream.is_writable = true;
     channel->request = (struct progress){.bytes = 0};
     schedule_flush(channel);
-    if (principal && channel->state == CHANNEL_OPEN) {
-        channel->protocol->set_principal(channel->session, principal);
+    if (principal && channel->state == CHANNEL_OPEN && channel->service) {
+        session_set_certificate(channel->service, principal);
         LOG(channel->processor->server->options.logger, LOGGER_DEBUG, "client_authenticated",
             LOGGER_STRING("address", channel->address), LOGGER_STRING("principal", principal));
     }
@@ -627,6 +661,8 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
     channel->session = channel->protocol->open(processor->broker, &host, channel, channel->address);
     if (!channel->session) {
         host_disconnect(channel, "the node is out of memory");
+    } else if (channel->protocol->service_session) {
+        channel->service = channel->protocol->service_session(channel->session);
     }
 }
 
@@ -672,6 +708,14 @@ static enum pyr_err tick_input(struct channel *channel, uint64_t now_ns, struct 
     if (channel->stream.is_handshaking && !is_paused) {
         return progress_tick(&channel->request, "complete the TLS handshake", CHANNEL_HANDSHAKE_MS,
                              false, reterr);
+    }
+    if (!is_logged_in(channel)) {
+        channel->login_ms += is_paused || channel->pending_count > 0 ? 0 : CHANNEL_TICK_MS;
+        if (channel->service->user || channel->login_ms > CHANNEL_LOGIN_MS) {
+            return err_set(reterr, PYR_ERR_UNAUTHENTICATED,
+                           channel->service->user ? "the user's credential was deleted or changed"
+                                                  : "the client did not log in in time");
+        }
     }
     if (is_paused || channel->prefix_count == 0) {
         return PYR_OK;

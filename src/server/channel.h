@@ -7,9 +7,9 @@
  * one read, only the start of a large frame is copied, and an idle connection holds no buffer.
  *
  * Reading pauses before the next frame if the connection has too many pending requests or unsent
- * bytes, if the shard is overloaded, or if there is no memory. Bytes that were already read are
- * then kept aside. The timeouts for receiving from the client do not run while reading is paused,
- * and the idle timeout does not run while a request is pending.
+ * bytes, if its user is over a quota, if the shard is overloaded, or if there is no memory. Bytes
+ * that were already read are then kept aside. The timeouts for receiving from the client do not run
+ * while reading is paused, and the idle timeout does not run while a request is pending.
  *
  *            the client closed its end, or the node stops
  *     OPEN ------------------------------------------------> FINISHING ---+
@@ -59,6 +59,7 @@ struct channel {
     struct processor *processor;
     const struct protocol *protocol;
     struct protocol_session *session;
+    struct session *service; /* The part of `session` that knows the user; may be NULL. */
     enum channel_state state;
     struct list_node link;       /* In `channels`. */
     struct list_node read_link;  /* In `readable` or `starved`, or in neither. */
@@ -75,6 +76,8 @@ struct channel {
     uint32_t leftover_used;
     uint32_t pending_count; /* Frames that the protocol has not released. */
     uint64_t pending_bytes;
+    uint32_t login_frames;  /* Frames that arrived before the client logged in. */
+    struct io_timer resume; /* Runs while reading is paused because of a quota. */
     bool has_input_ended;
 
     /* Output. */
@@ -88,6 +91,7 @@ struct channel {
     uint32_t silent_ms;    /* Since the last read. */
     uint32_t unwritten_ms; /* Since the last write. */
     uint32_t paused_ms;
+    uint32_t login_ms;  /* How long the node has waited for the client to log in. */
     uint32_t ending_ms; /* Time left in CHANNEL_FINISHING or CHANNEL_REJECTING. */
     struct progress request;
     struct progress response;

@@ -57,6 +57,12 @@
 #define CHANNEL_HANDSHAKE_MS         5000
 #define CHANNEL_HANDSHAKE_WORK_BYTES ((size_t)(512 * KIB))
 
+/* Until it has logged in, a client may send only this many requests of this size, and it has this
+ * long to send them. */
+#define CHANNEL_LOGIN_FRAMES      16
+#define CHANNEL_LOGIN_FRAME_BYTES 4096
+#define CHANNEL_LOGIN_MS          5000
+
 /* A node pauses reading from a client while it lacks memory or a shard is busy. If a pause lasts
  * longer than CHANNEL_STALL_MS, the node reports itself as stalled. If it lasts longer than
  * CHANNEL_HUNG_UP_MS and the client has disconnected, the node drops the unread requests. */

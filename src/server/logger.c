@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/limits.h"
 #include "base/mpsc_queue.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
@@ -55,6 +56,7 @@ struct logger {
     char file[CONFIG_TEXT_BYTES_MAX];
     enum logger_format format;
     int64_t node;
+    uint32_t lines_per_second;
     _Atomic int level;
     struct logger_line *lines;
     struct mpsc_queue ring;
@@ -193,12 +195,12 @@ static bool is_rate_limited(struct logger *logger, const char *event)
     do {
         bool is_same = before >> COUNT_BITS == (second & COUNT_MASK);
         after = is_same ? before + 1 : second << COUNT_BITS | 1;
-        if (is_same && (before & COUNT_MASK) >= LOGGER_LINES_PER_SECOND) {
+        if (is_same && (before & COUNT_MASK) >= logger->lines_per_second) {
             (void)atomic_fetch_add(&row->suppressed, 1);
             return true;
         }
     } while (!atomic_compare_exchange_weak(&row->second, &before, after));
-    ASSERT((after & COUNT_MASK) <= LOGGER_LINES_PER_SECOND);
+    ASSERT((after & COUNT_MASK) <= logger->lines_per_second);
     return false;
 }
 
@@ -445,6 +447,8 @@ enum pyr_err logger_open(struct io *io,
     logger->io = io;
     logger->format = options->format;
     logger->node = options->node;
+    logger->lines_per_second =
+        options->lines_per_second > 0 ? options->lines_per_second : LOGGER_LINES_PER_SECOND;
     logger->sink = options->sink > 0 ? options->sink : STDERR_FILENO;
     atomic_init(&logger->level, (int)options->level);
     mpsc_init(&logger->ring, logger->cells, LOGGER_LINES_MAX);

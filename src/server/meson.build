@@ -2,6 +2,7 @@
 server_deps = [base_dep, io_dep, stats_dep, profile_dep, config_dep, wire_dep, transport_dep, partition_dep, node_dep, native_dep, kafka_dep,
   http_dep, embed_dep, console_dep, dep_threads, dep_microhttpd]
 server_lib = static_library('server', files(
+  'access_setup.c',
   'channel.c',
   'channel_stream.c',
   'client_memory.c',

@@ -18,6 +18,7 @@
 #include "profile/resources.h"
 #include "protocol/http/api.h"
 #include "protocol/http/tables.h"
+#include "server/access_setup.h"
 #include "server/channel_limits.h"
 #include "server/dispatch.h"
 #include "server/free_port.h"
@@ -56,6 +57,7 @@ struct server {
     struct identity identity;
     struct tls_context *tls; /* NULL without TLS. */
     struct view_publisher views;
+    struct server_access access;
     struct seed_node *seeds; /* This and the next array have an element per configured node. */
     struct stats_peer *peer_stats;
     struct broker_node node;
@@ -317,6 +319,7 @@ static void node_fill(struct server *server)
         .self = {.node = {(int32_t)config->node_id}},
         .identity = &server->identity,
         .views = &server->views,
+        .access = &server->access.control,
         .boot_id = io_random_seed(server->io),
         .timeout_ns = (uint64_t)config->election_timeout_ms * NS_PER_MS,
         .heartbeat_ns = (uint64_t)config->heartbeat_ms * NS_PER_MS,
@@ -461,6 +464,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         .node = &server->node,
         .network_bytes = (uint64_t)server->options.config->node.network_bytes_max,
         .connections_max = connections_max(server),
+        .host_connections_max = (uint32_t)server->options.config->node.host_connections_max,
         .shard_count = shards,
         .is_overloaded = service_is_overloaded,
         .lacks_fetch_memory = service_lacks_fetch_memory};
@@ -691,6 +695,7 @@ static bool server_teardown(struct server *server)
     pyr_profile_stop(server->profiler.continuous);
     network_close(&server->network);
     tls_context_release(server->tls);
+    server_access_close(&server->access);
     view_publisher_deinit(&server->views, server->io);
     stats_destroy(server->stats);
     io_free(server->io, server->workers);
@@ -731,6 +736,10 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
     enum pyr_err err = server->seeds && server->peer_stats
                            ? start_tls(server, reterr)
                            : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");
+    if (err == PYR_OK) {
+        err = server_access_open(&server->access, server->io, &server->options.config->node,
+                                 server->options.logger, reterr);
+    }
     if (err == PYR_OK) {
         err = start_dir(server, reterr);
     }
@@ -822,9 +831,12 @@ bool server_stop(struct server *server)
     return is_stopped;
 }
 
-void server_reload_tls(const struct server *server)
+void server_reload(const struct server *server)
 {
     struct pyr_error error;
+    if (server->access.audit_file) {
+        logger_reopen(server->access.audit_file);
+    }
     if (server->tls && tls_context_reload(server->tls, &error) != PYR_OK) {
         LOG(server->options.logger, LOGGER_ERROR, "tls_reload_failed",
             LOGGER_STRING("reason", error.message),

@@ -38,9 +38,9 @@ MUST_CHECK enum pyr_err server_start(const struct server_options *options,
  * exit without cleanup. */
 MUST_CHECK bool server_stop(struct server *server);
 
-/** Load the TLS files again, if @server uses TLS, and log the outcome. After an error, the previous
- * files stay in use. */
-void server_reload_tls(const struct server *server);
+/** Reopen the audit log. Also load the TLS files again, if @server uses TLS, and log the outcome.
+ * After an error, the previous files stay in use. */
+void server_reload(const struct server *server);
 
 /** Return the bound client address, valid as long as @server. */
 const char *server_client_address(const struct server *server);

@@ -147,10 +147,17 @@ static struct channel *find_victim(struct processor *processor, uint32_t host)
 static void admit(struct processor *processor, struct channel *channel)
 {
     uint32_t count_max = processor->server->options.connections_max;
+    uint32_t host_max = processor->server->options.host_connections_max;
     struct pyr_error error;
     bool is_refused = atomic_fetch_add(&processor->server->open_count, 1) >= count_max;
     if (processor->is_stopping) {
         (void)err_set(&error, PYR_ERR_CLOSED, "the node is stopping");
+        is_refused = true;
+    } else if (host_max > 0 && processor->server->host_counts[channel->host] >= host_max) {
+        (void)err_set(&error, PYR_ERR_BUSY,
+                      "too many connections from this address: the limit is %" PRIu32
+                      "; close some, or raise limits.connections_per_address",
+                      host_max);
         is_refused = true;
     } else if (is_refused) {
         struct channel *victim = find_victim(processor, channel->host);

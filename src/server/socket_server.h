@@ -42,6 +42,7 @@ struct socket_server_options {
     bool requires_cert;
     uint64_t network_bytes;
     uint32_t connections_max;
+    uint32_t host_connections_max; /* For one IP address; 0 means no limit. */
     uint32_t shard_count;
     /** Return whether the shard @broker can take no more requests for now. */
     bool (*is_overloaded)(const struct broker_shard *broker);

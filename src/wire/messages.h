@@ -44,6 +44,13 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #define WIRE_TABLE_CHANGES_MAX  32768
 #define WIRE_POSITION_BYTES_MAX (KV_FIELD_BYTES_MAX + KV_KEY_BYTES_MAX)
 
+/* Limits of access control: the size of a name and of a salt or key, the entries that one request
+ * can change, and those that a cluster can have. */
+#define WIRE_USER_BYTES_MAX     255
+#define WIRE_HASH_BYTES_MAX     64
+#define WIRE_ACCESS_CHANGES_MAX 4096
+#define WIRE_ACCESS_ENTRIES_MAX 16384
+
 /* Supported protocol versions. */
 #define WIRE_VERSION_MIN 1
 #define WIRE_VERSION     3

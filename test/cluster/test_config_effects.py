@@ -22,6 +22,7 @@ import clients
 import collector
 import harness
 import preload
+import test_auth
 import wire
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -109,6 +110,27 @@ key("limits.network_bytes", "1000000GiB")(says("pyralog: serve: .*memory"))
 key("limits.table_bytes", "1000000GiB")(says("pyralog: serve: .*memory"))
 key("log.format", "json")(says('"node_started"'))
 key("log.file", "own.log")(has_files("own.log"))
+key("log.audit_file", "audit.log")(has_files("audit.log"))
+key("auth.admin_password_file", "missing.txt", beside={"auth.enabled": True})(says("missing.txt"))
+
+
+@key("auth.enabled", True)
+def asks_for_a_login(cluster):
+    return cluster.launch() or (lambda: "log in" in cluster.type("topic", "list", "--timeout=1s").stderr)
+
+
+@key("auth.super_users", "root", beside={"auth.enabled": True, "auth.admin_password_file": "admin.txt"})
+def denies_admin(cluster):
+    secret = cluster.nodes[1].directory / "admin.txt"
+    secret.touch(0o600)
+    secret.write_text(test_auth.password_of("admin"))
+
+    def is_denied():
+        with contextlib.suppress(OSError, wire.WireError), cluster.connect(1) as client:
+            test_auth.scram(lambda text: client.call("LOGIN", mechanism="SCRAM-SHA-256", message=text)[0]["reply"], "admin")
+            client.ask("ACCESS_LIST")
+        return "access_denied" in cluster.nodes[1].log.read_text()
+    return cluster.launch() or is_denied
 
 
 @key("log.level", "debug")
@@ -242,6 +264,7 @@ def has_no_nng(cluster):
 
 
 @key("limits.connections", 2)
+@key("limits.connections_per_address", 2)
 def rejects_connections(cluster):
     def is_refused():
         with contextlib.suppress(OSError, wire.WireError), contextlib.ExitStack() as held:

@@ -7,6 +7,7 @@ fuzz_targets = {
   'config': config_dep,
   'index': segment_dep,
   'kafka': kafka_codec_dep,
+  'login': metadata_dep,
   'replica': [partition_dep, sim_dep],
   'segment': [segment_dep, sim_dep],
   'table': kv_dep,

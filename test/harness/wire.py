@@ -270,10 +270,12 @@ def records_of(batches):
 class Client:
     """A blocking connection to one node. Methods raise WireError or OSError on failure."""
 
-    def __init__(self, address, timeout_s=10, version_max=None):
+    def __init__(self, address, timeout_s=10, version_max=None, context=None):
         host, port = address.rsplit(":", 1)
         self.socket = socket.create_connection((host.strip("[]"), int(port)), timeout_s)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if context:
+            self.socket = context.wrap_socket(self.socket, server_hostname=host)
         self.correlation, self.version = 0, 1
         self.shard_key = 0  # Must be set to reach a log on a node that has several shards.
         self.hello, _ = self.call("CLIENT_HELLO", version_min=1, version_max=version_max or TABLES.version,

@@ -136,6 +136,42 @@ def tool_cluster(kafka):
     kafka.fails("acls --list", "SecurityDisabledException")
 
 
+def tool_security(kafka):
+    """kafka-configs adds a user, kafka-acls gives it access, and the Java clients log in with SCRAM"""
+    def login(user, mechanism):
+        return kafka.file(f"{user}.properties", {
+            "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": mechanism, "sasl.jaas.config":
+            f'org.apache.kafka.common.security.scram.ScramLoginModule required username="{user}" password="{user}-password";'})
+    secret = kafka.directory / "admin.password"
+    secret.touch(0o600)
+    secret.write_text("admin-password")
+    admin, ann = login("admin", "SCRAM-SHA-256"), login("ann", "SCRAM-SHA-512")
+    with harness.Cluster(1, {"auth.enabled": True, "auth.admin_password_file": str(secret)}, with_proxy=False) as cluster:
+        cluster.launch()
+
+        def as_user(user, command, **options):
+            return "".join(kafka.execute(f"{command} --command-config {user}", bootstrap=cluster.kafka_bootstrap, **options)[1:])
+        assert "Created topic" in as_user(admin, "topics --create --topic shop.orders")
+        assert "Created topic" in as_user(admin, "topics --create --topic payroll")
+        assert "SaslAuthenticationException" in as_user(ann, "topics --list")
+        as_user(admin, "configs --user ann --alter --add-config SCRAM-SHA-512=[iterations=8192,password=ann-password]")
+        assert "SCRAM-SHA-512=iterations=8192" in as_user(admin, "configs --user ann --describe")
+        grant = "--allow-principal User:ann --topic shop. --resource-pattern-type prefixed --producer --consumer --group shop."
+        as_user(admin, f"acls --add {grant}")
+        listed = as_user(admin, "acls --list --topic shop.orders --resource-pattern-type match")
+        assert sorted(re.findall(r"operation=(\w+), permissionType=ALLOW", listed)) == ["CREATE", "DESCRIBE", "READ", "WRITE"], listed
+        assert as_user(ann, "topics --list").split() == ["shop.orders"]
+        assert "ClusterAuthorizationException" in as_user(ann, "acls --list")
+        as_user(ann, "console-producer --topic shop.orders", lines="hello\n")
+        consume = "console-consumer --topic shop.orders --from-beginning --max-messages 1 --group"
+        assert "hello" in as_user(ann, f"{consume} shop.billing")
+        assert "GroupAuthorizationException" in as_user(ann, f"{consume} other")
+        as_user(admin, f"acls --remove --force {grant}")
+        assert not as_user(ann, "topics --list").split()
+        as_user(admin, "configs --user ann --alter --delete-config SCRAM-SHA-512")
+        assert "SaslAuthenticationException" in as_user(ann, "topics --list")
+
+
 def tool_topics(kafka):
     """kafka-topics and kafka-configs"""
     kafka.create("orders", 4, "--config retention.ms=3600000")
@@ -347,8 +383,8 @@ def mirror_maker(kafka):
 
 def run(target, report):
     with contextlib.closing(Tools(target)) as kafka:
-        report.functions([tool_cluster, tool_topics, tool_console, tool_groups, tool_verifiable, tool_reassign, tool_unsupported,
-                          streams, connect, mirror_maker], kafka)
+        report.functions([tool_cluster, tool_security, tool_topics, tool_console, tool_groups, tool_verifiable, tool_reassign,
+                          tool_unsupported, streams, connect, mirror_maker], kafka)
 
 
 if __name__ == "__main__":

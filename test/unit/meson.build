@@ -13,6 +13,7 @@ foreach module : [
   'profile',
   'wal',
   'segment',
+  'security',
   'transport',
   'partition',
   'kv',

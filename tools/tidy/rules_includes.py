@@ -24,15 +24,15 @@ MAY_INCLUDE = {
     "wal": ["base", "io"],
     "segment": ["base", "record", "io"],
     "replication": ["base", "record", "quorum"],
-    "security": ["base"],
+    "security": ["base", "wire"],
     "transport": ["base", "wire", "io", "security"],
     "partition": _TO_3,
     "kv": _TO_4,
-    "metadata": _TO_5 + ["transport"],
+    "metadata": _TO_5 + ["security", "transport"],
     "group": _TO_5 + ["transport", "metadata"],
     # The pyr_kv_* functions pass the calls on a served table to client/table.
     "embed": _TO_5 + ["client"],
-    "node": _TO_5 + ["metadata", "group"],
+    "node": _TO_5 + ["security", "metadata", "group"],
     # client/table merges scans in the key order that kv defines.
     "client": ["base", "record", "wire", "security", "transport", "io", "kv"],
     "admin": _TO_6 + ["client"],

@@ -112,6 +112,16 @@ class FencedError(Error):
     code = "PYR_ERR_FENCED"
 
 
+class UnauthenticatedError(Error):
+    """The client has not logged in, or its login has failed."""
+    code = "PYR_ERR_UNAUTHENTICATED"
+
+
+class DeniedError(Error):
+    """The user lacks the permission for the request."""
+    code = "PYR_ERR_DENIED"
+
+
 class GapError(OutOfRangeError):
     """A consumer reached records that no longer exist. Its next poll continues at `offset_next`.
 

@@ -150,6 +150,9 @@ enum pyr_err api_fetch_metadata(struct pyr_client *client,
         return err;
     }
     const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
+    if (topic && response->topic_count > 0 && response->topics[0].error == PYR_ERR_DENIED) {
+        return client_topic_error(PYR_ERR_DENIED, topic, reterr);
+    }
     bool is_missing = response->topic_count == 0 || response->topics[0].error != PYR_OK;
     ASSERT(response->topic_count <= 1);
     return is_missing ? err_set(reterr, PYR_ERR_NOT_FOUND, "there is no topic '%s'", topic)

@@ -14,6 +14,7 @@
 
 #include "base/time_units.h"
 #include "group/offsets.h"
+#include "metadata/access.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "node/reassignment.h"
@@ -205,6 +206,9 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
         const struct node_op *args = (const struct node_op *)op;
         return cluster_node_decommission(&ctx, args->node, args->is_undo, &manager->change, reterr);
     }
+    if (op->kind == OP_ACCESS_ALTER) {
+        return cluster_access_alter(&ctx, &topic->request, topic->access, &manager->change, reterr);
+    }
     topic->rejected = REQUEST_PART_NONE;
     ctx.ret_rejected = &topic->rejected;
     enum pyr_err err = op->kind == OP_REASSIGN ? evaluate_reassignment(manager, &ctx, topic, reterr)
@@ -366,6 +370,7 @@ static void complete_request(struct metadata_manager *manager, struct op *op)
 
     if (topic) {
         topic->topic = manager->change.topic.id;
+        topic->metadata_end = metadata_image_end(manager->meta);
     }
     /* A retried request may refer to a topic that is no longer in the metadata. Then
      * partition_count is 0, and only the topic id is returned. */

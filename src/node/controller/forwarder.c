@@ -17,7 +17,7 @@ enum {
 
 /* The operations that can be forwarded, indexed by the field `action` of an ADMIN message. */
 static const enum op_kind actions[] = {OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC_DELETE,
-                                       OP_REASSIGN};
+                                       OP_REASSIGN, OP_ACCESS_ALTER};
 
 #define ACTION_COUNT (sizeof actions / sizeof *actions)
 
@@ -137,6 +137,8 @@ static void copy_arguments(struct topic_op *copy, const struct wire_admin *reque
         nodes[index] = request->assigneds[index].node;
     }
     copy->name = region_copy(memory, request->name);
+    copy->access =
+        access_table_copy((struct access_table){request->changes, request->change_count}, memory);
     copy->configs =
         (struct topic_config_changes){items, request->config_count, request->replaces_configs};
     copy->assignment =
@@ -220,7 +222,9 @@ static enum pyr_err build_request(struct broker_shard *broker,
                                    .assigned_count = (uint32_t)node_count,
                                    .assignment_width = assignment->replica_count,
                                    .log = topic->op.log,
-                                   .reassignments = topic->reassignments};
+                                   .reassignments = topic->reassignments,
+                                   .changes = topic->access.entries,
+                                   .change_count = topic->access.count};
     while (request->action < ACTION_COUNT && actions[request->action] != topic->op.kind) {
         request->action++;
     }

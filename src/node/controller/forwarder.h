@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Lets any node accept changes to topics, by forwarding them to the controller.
+ * Lets any node accept changes to topics and users, by forwarding them to the controller.
  *
  *     1. The node sends the client's operation to the controller in an ADMIN message, and resends
  *        it until the controller responds.

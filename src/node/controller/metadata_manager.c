@@ -548,6 +548,7 @@ enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr)
     manager->broker = broker;
     manager->bootstrap.broker = broker;
     session_init(&manager->forwarder.session, broker, "another node");
+    manager->forwarder.session.is_trusted = manager->forwarder.session.is_internal = true;
     manager->memory = io_alloc_raw(io, CLUSTER_DECISION_BYTES_MAX, BLOCK_BYTES);
     if (!manager->memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");

@@ -11,9 +11,10 @@
 #include "node/service/service.h"
 
 /* OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC_DELETE and OP_TOPIC_RESTORE (metadata/topics.h), and
- * OP_REASSIGN for the partition `op.log`. The operation completes once this node's copy of the
- * cluster metadata shows the change and any new partitions have leaders. It stops waiting for
- * leaders when most of its timeout has passed. */
+ * OP_REASSIGN for the partition `op.log`. OP_ACCESS_ALTER uses only `access`, `is_direct` and
+ * `request`. The operation completes once this node's copy of the cluster metadata shows the change
+ * and any new partitions have leaders. It stops waiting for leaders when most of its timeout has
+ * passed. */
 struct topic_op {
     struct op op;
 
@@ -29,7 +30,8 @@ struct topic_op {
     /* For OP_REASSIGN: the partition's expected number of earlier reassignments, which detects a
      * concurrent one. */
     uint32_t reassignments;
-    bool is_dry_run; /* Only check the change. */
+    bool is_dry_run;            /* Only check the change. */
+    struct access_table access; /* The entries to store or delete, in any order of users. */
 
     /* True if the client finds the controller and retries by itself, so the operation is never
      * forwarded. A node that is not the controller then fails it with STATUS_NOT_LEADER. The

@@ -269,6 +269,24 @@ static bool has_unknown_topic(const struct groups *groups, struct bytes name)
     return false;
 }
 
+/* Advance @row to the group's next offset in a topic that the client of @op may describe. */
+static bool next_visible_offset(const struct groups *groups,
+                                const struct group_op *op,
+                                struct group_offset *row)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+
+    while (offsets_next(groups->offsets, op->group, row)) {
+        const struct view_topic *topic = view_topic_by_id(service_metadata(broker), &row->topic);
+        if (!topic || session_may(op->op.session, broker,
+                                  (struct acl_action){ACL_DESCRIBE, ACL_TOPIC, topic->name})) {
+            return true;
+        }
+        row->partition = INT32_MAX; /* Continue with the next topic. */
+    }
+    return false;
+}
+
 /* Complete @op with the requested offsets (GRP-6). */
 static void handle_offsets_fetch(struct groups *groups, struct group_op *op)
 {
@@ -276,14 +294,14 @@ static void handle_offsets_fetch(struct groups *groups, struct group_op *op)
     uint32_t count = op->offset_count;
 
     while (op->offset_count == 0 && count < WIRE_OFFSETS_MAX &&
-           offsets_next(groups->offsets, op->group, &row)) {
+           next_visible_offset(groups, op, &row)) {
         count++;
     }
     struct group_offset *rows = region_alloc(&op->op.results, count, sizeof *rows);
     row = (struct group_offset){.partition = -1};
     for (uint32_t index = 0; rows && index < count; index++) {
         if (op->offset_count == 0) {
-            (void)offsets_next(groups->offsets, op->group, &row);
+            (void)next_visible_offset(groups, op, &row);
         } else {
             row = (struct group_offset){.topic = op->offsets[index].topic,
                                         .partition = op->offsets[index].partition};
@@ -319,18 +337,35 @@ static struct group_summary summarize(const struct groups *groups, struct bytes 
     return (struct group_summary){.group = name};
 }
 
+/* Advance @name to the next group that the client of @op may describe. As in Kafka, a user who
+ * may describe the cluster may list all groups. */
+static bool next_visible_group(const struct groups *groups, const struct op *op, struct bytes *name)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+    bool sees_all =
+        session_may(op->session, broker, (struct acl_action){ACL_DESCRIBE, ACL_CLUSTER, {0}});
+
+    while (offsets_group_next(groups->offsets, name)) {
+        if (sees_all ||
+            session_may(op->session, broker, (struct acl_action){ACL_DESCRIBE, ACL_GROUP, *name})) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void groups_list(struct groups *groups, struct group_op *op)
 {
     struct region *results = &op->op.results;
     struct bytes name = op->group;
     uint32_t count = 0;
 
-    while (count < WIRE_GROUPS_MAX && offsets_group_next(groups->offsets, &name)) {
+    while (count < WIRE_GROUPS_MAX && next_visible_group(groups, &op->op, &name)) {
         count++;
     }
     struct group_summary *rows = region_alloc(results, count, sizeof *rows);
     name = op->group;
-    while (rows && op->group_count < count && offsets_group_next(groups->offsets, &name)) {
+    while (rows && op->group_count < count && next_visible_group(groups, &op->op, &name)) {
         struct group_summary *row = &rows[op->group_count++];
         *row = summarize(groups, name);
         row->group = region_copy(results, row->group);
@@ -438,15 +473,6 @@ static struct bytes shorten(struct bytes text, size_t bytes_max)
     return (struct bytes){text.data, count};
 }
 
-/* Return the host in @address, which ends with a port. */
-static struct bytes host_of(const char *address)
-{
-    const char *colon = strrchr(address, ':');
-    size_t count = colon ? (size_t)(colon - address) : strlen(address);
-
-    return shorten((struct bytes){(const uint8_t *)address, count}, GROUP_ID_BYTES_MAX);
-}
-
 /* Give @op a member id in Kafka's form: the instance id or client id, and a random UUID. */
 static void generate_member_id(struct group_op *op, struct prng *prng)
 {
@@ -470,16 +496,17 @@ static bool handle_join(struct groups *groups, struct group_op *op)
     if (op->is_new && op->member.count == 0) {
         generate_member_id(op, &groups->hosted->broker->prng);
     }
-    const struct group_join_request joining = {.caller = caller_of(groups, op),
-                                               .is_new = op->is_new,
-                                               .only_reserves_id = op->only_reserves_id,
-                                               .client = shorten(op->client, GROUP_ID_BYTES_MAX),
-                                               .host = host_of(op->op.session->address),
-                                               .session_ms = op->session_ms,
-                                               .rebalance_ms = op->rebalance_ms,
-                                               .type = op->type,
-                                               .protocols = op->protocols,
-                                               .protocol_count = op->protocol_count};
+    const struct group_join_request joining = {
+        .caller = caller_of(groups, op),
+        .is_new = op->is_new,
+        .only_reserves_id = op->only_reserves_id,
+        .client = shorten(op->client, GROUP_ID_BYTES_MAX),
+        .host = shorten(session_host(op->op.session), GROUP_ID_BYTES_MAX),
+        .session_ms = op->session_ms,
+        .rebalance_ms = op->rebalance_ms,
+        .type = op->type,
+        .protocols = op->protocols,
+        .protocol_count = op->protocol_count};
 
     if (op->is_new && offsets_is_full(groups->offsets)) {
         op->wait.result = GROUP_FULL;

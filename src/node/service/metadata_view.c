@@ -290,6 +290,7 @@ void view_publisher_deinit(struct view_publisher *publisher, struct io *io)
         retire_topics(&draft, newest);
         draft_retire(&draft, newest->by_name);
         draft_retire(&draft, newest->view.nodes);
+        draft_retire(&draft, newest->view.access.entries);
         draft_retire(&draft, newest);
     }
     blocks_free(io, draft.retired);
@@ -436,6 +437,29 @@ static void topics_rebuild(struct draft *draft)
     }
 }
 
+static void access_rebuild(struct draft *draft)
+{
+    struct metadata_view *view = &draft->next->view;
+    size_t rows_bytes =
+        metadata_image_counts(draft->meta).access_entries * sizeof(struct wire_access);
+    size_t bytes = rows_bytes;
+    for (struct wire_access entry = {0}; metadata_image_next_access(draft->meta, &entry);) {
+        bytes += access_text_bytes(entry);
+    }
+    struct wire_access *entries = draft_alloc(draft, bytes);
+    if (!entries) {
+        return;
+    }
+    uint8_t *memory = (uint8_t *)entries + rows_bytes;
+    draft_retire(draft, view->access.entries);
+    view->access = (struct access_table){entries, 0};
+    view->has_quotas = false;
+    for (struct wire_access entry = {0}; metadata_image_next_access(draft->meta, &entry);) {
+        entries[view->access.count++] = access_copy(entry, &memory);
+        view->has_quotas |= entry.kind == ACCESS_QUOTA;
+    }
+}
+
 /* Update @draft, the next version of the published cluster metadata. It starts as a copy of the
  * version @old, and receives the metadata changes made since then. */
 static void records_update(struct draft *draft, const struct view_version *old)
@@ -472,8 +496,10 @@ static void records_update(struct draft *draft, const struct view_version *old)
     next->changes_end += changes;
     if (is_far_behind) {
         topics_rebuild(draft);
+        access_rebuild(draft);
         return;
     }
+    bool has_access_changes = false;
     for (uint64_t number = old->changes_end; number < next->changes_end; number++) {
         const struct cluster_change change = metadata_image_change(draft->meta, number);
         bool is_partition = change.kind == METADATA_RECORD_PARTITION;
@@ -483,6 +509,10 @@ static void records_update(struct draft *draft, const struct view_version *old)
         if (is_partition && view_partition(topic, change.partition)) {
             partition_load(draft, topic, change.partition);
         }
+        has_access_changes |= change.kind == METADATA_RECORD_ACCESS;
+    }
+    if (has_access_changes) {
+        access_rebuild(draft);
     }
 }
 

@@ -88,6 +88,9 @@ struct metadata_view {
     const struct view_topic *const *topics; /* Sorted by name. */
     uint32_t topic_count;
     uint32_t partition_count; /* The total over all topics. */
+
+    struct access_table access; /* All credentials, quotas and ACLs. */
+    bool has_quotas;
 };
 
 /** Return this node's newest read-only copy of the cluster metadata, never NULL (VIW-1). Call this

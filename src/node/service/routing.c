@@ -80,12 +80,11 @@ static void outboxes_post(struct broker_shard *broker)
 
 /* -- On the shard that runs the operation -- */
 
-static void op_arrive(struct broker_shard *broker, struct op *op)
+static void op_begin(struct broker_shard *broker, struct op *op)
 {
     op->since_ns = broker->now_ns;
     op->deadline_ns = UINT64_MAX;
     broker->service.running_count++;
-    backlog_admit(broker, op);
 }
 
 /* Note that @op, or the request to cancel it, has returned to the shard that serves the client's
@@ -113,7 +112,8 @@ static void mail_receive(struct broker_shard *broker, struct op_mail *mail)
 {
     switch (mail->kind) {
     case MAIL_OP:
-        op_arrive(broker, container_of(mail, struct op, mail));
+        op_begin(broker, container_of(mail, struct op, mail));
+        backlog_admit(broker, container_of(mail, struct op, mail));
         break;
     case MAIL_RESULT:
         op_come_back(broker, container_of(mail, struct op, mail));
@@ -149,9 +149,11 @@ void session_init(struct session *session, struct broker_shard *broker, const ch
 {
     uint64_t number = ++broker->service.session_count;
 
-    *session = (struct session){.broker = broker,
-                                .id = (number * broker->node->dir->shards) + broker->index,
-                                .address = address};
+    *session =
+        (struct session){.broker = broker,
+                         .id = (number * broker->node->dir->shards) + broker->index,
+                         .address = address,
+                         .is_trusted = !broker->node->access || !broker->node->access->is_enabled};
     list_init(&session->ops);
 }
 
@@ -175,6 +177,20 @@ static bool waits_for_rebalance(const struct op *op)
            ((const struct group_op *)op)->waits_for_rebalance;
 }
 
+/* Return the size of the records of @op, a produce or a write to a table. */
+static size_t written_bytes(const struct op *op)
+{
+    if (op->kind == OP_PRODUCE) {
+        return ((const struct produce_op *)op)->batch.count;
+    }
+    const struct wire_table_write *write = &((const struct table_write_op *)op)->args;
+    size_t bytes = 0;
+    for (uint32_t index = 0; index < write->change_count; index++) {
+        bytes += write->changes[index].key.count + write->changes[index].value.count;
+    }
+    return bytes;
+}
+
 void service_submit(struct session *session, struct op *op)
 {
     struct broker_shard *broker = session->broker;
@@ -188,7 +204,13 @@ void service_submit(struct session *session, struct op *op)
     op->timer.start_ns = op->timer.start_ns > 0 ? op->timer.start_ns : broker->now_ns;
     trace_enter(&op->timer, TRACE_QUEUE, broker->now_ns);
     op->session = session;
+    struct pyr_error error;
+    enum status verdict = op_authorize(op, &error);
     op->shard = rule->needs_shard_0 ? 0 : op->shard_key % broker->node->dir->shards;
+    op->shard = verdict != STATUS_OK || op->kind == OP_LOGIN ? broker->index : op->shard;
+    if (op_has_records(op)) {
+        session_charge(session, QUOTA_PRODUCE_BYTES, written_bytes(op));
+    }
     op->away_count = 1;
     op->is_long_poll = would_wait && service->long_poll_count < LONG_POLLS_MAX;
     op->is_canceled = would_wait && !op->is_long_poll;
@@ -200,7 +222,12 @@ void service_submit(struct session *session, struct op *op)
         return;
     }
     service->needs_step = true;
-    op_arrive(broker, op);
+    op_begin(broker, op);
+    if (verdict == STATUS_OK) {
+        backlog_admit(broker, op);
+    } else {
+        op_fail_as(broker, op, verdict, error.message);
+    }
 }
 
 void service_cancel(struct op *op)
@@ -283,6 +310,18 @@ void service_op_destroy(struct op *op)
 
 /* -- The shard -- */
 
+/* Record the completed @op in its user's quotas, or in the audit log. */
+static void account_for(const struct op *op)
+{
+    if (op->kind == OP_FETCH) {
+        session_charge(op->session, QUOTA_FETCH_BYTES, ((const struct fetch_op *)op)->bytes);
+    } else if (op_is_table_read(op)) {
+        session_charge(op->session, QUOTA_FETCH_BYTES, ((const struct table_read_op *)op)->bytes);
+    } else if (op_rules_of(op)->is_audited) {
+        op_audit(op);
+    }
+}
+
 void routing_step(struct broker_shard *broker)
 {
     struct service *service = &broker->service;
@@ -296,6 +335,7 @@ void routing_step(struct broker_shard *broker)
             list_remove(&op->session_link);
             service->long_poll_count -= op->is_long_poll;
             service->pending_count--;
+            account_for(op);
             op->done(op); /* SVC-1 */
         }
     }

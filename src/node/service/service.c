@@ -56,53 +56,69 @@ static void metadata_start(struct broker_shard *broker, struct op *op)
 }
 
 #define WRITE_RULES .start_on = produce_start, .cancel = produce_cancel, .is_write = true
-#define WAIT_RULES  .start_on = group_enqueue, .cancel = group_cancel, .is_long_poll = true
+#define GROUP_RULES .start_on = group_enqueue
+#define WAIT_RULES  GROUP_RULES, .cancel = group_cancel, .is_long_poll = true
 #define TABLE_RULES .start_on = table_read_start, .cancel = table_read_cancel, .is_read = true
-#define ADMIN_RULES .start = forwarder_start, .needs_shard_0 = true
+#define ADMIN_RULES .start = forwarder_start, .needs_shard_0 = true, AUDITED
 
+#define NEEDS(what, on) .operation = ACL_##what, .resource = ACL_##on
+#define LISTING         .is_listing = true
+#define AUDITED         .is_audited = true
+
+/* clang-format off */
 static const struct op_rules rules[OP_KIND_COUNT] = {
-    [OP_PRODUCE] = {.name = "produce", WRITE_RULES},
-    [OP_RAISE_TOKEN] = {.name = "raise_token", WRITE_RULES},
-    [OP_DELETE_RECORDS] = {.name = "delete_records", WRITE_RULES},
-    [OP_FETCH] = {.name = "fetch",
-                  .start_on = fetch_start,
-                  .cancel = fetch_cancel,
-                  .is_read = true,
-                  .is_long_poll = true},
-    [OP_FIND_OFFSET] = {.name = "list_offsets", .start_on = list_offsets_start, .is_read = true},
-    [OP_PRODUCER_ID] = {.name = "producer_id", .start = producer_id_start, .needs_shard_0 = true},
+    [OP_PRODUCE] = {.name = "produce", NEEDS(WRITE, TOPIC), WRITE_RULES},
+    [OP_RAISE_TOKEN] = {.name = "raise_token", NEEDS(WRITE, TOPIC), WRITE_RULES},
+    [OP_DELETE_RECORDS] = {.name = "delete_records", NEEDS(DELETE, TOPIC), WRITE_RULES, AUDITED},
+    [OP_FETCH] = {.name = "fetch", NEEDS(READ, TOPIC), .start_on = fetch_start,
+                  .cancel = fetch_cancel, .is_read = true, .is_long_poll = true},
+    [OP_FIND_OFFSET] = {.name = "list_offsets", NEEDS(DESCRIBE, TOPIC),
+                        .start_on = list_offsets_start, .is_read = true},
+    [OP_PRODUCER_ID] = {.name = "producer_id", NEEDS(IDEMPOTENT_WRITE, CLUSTER),
+                        .start = producer_id_start, .needs_shard_0 = true},
 
-    [OP_TABLE_READ] = {.name = "table_read", TABLE_RULES},
-    [OP_TABLE_SCAN] = {.name = "table_scan", TABLE_RULES},
-    [OP_TABLE_STAT] = {.name = "table_stat", TABLE_RULES},
-    [OP_TABLE_WRITE] = {.name = "table_write", WRITE_RULES},
+    [OP_TABLE_READ] = {.name = "table_read", NEEDS(READ, TOPIC), TABLE_RULES},
+    [OP_TABLE_SCAN] = {.name = "table_scan", NEEDS(READ, TOPIC), TABLE_RULES},
+    [OP_TABLE_STAT] = {.name = "table_stat", NEEDS(DESCRIBE, TOPIC), TABLE_RULES},
+    [OP_TABLE_WRITE] = {.name = "table_write", NEEDS(WRITE, TOPIC), WRITE_RULES},
 
-    [OP_OFFSETS_COMMIT] = {.name = "offsets_commit", .start_on = group_enqueue},
-    [OP_OFFSETS_FETCH] = {.name = "offsets_fetch", .start_on = group_enqueue},
-    [OP_OFFSETS_DELETE] = {.name = "offsets_delete", .start_on = group_enqueue},
-    [OP_GROUP_JOIN] = {.name = "group_join", WAIT_RULES},
-    [OP_GROUP_SYNC] = {.name = "group_sync", WAIT_RULES},
-    [OP_GROUP_HEARTBEAT] = {.name = "group_heartbeat", .start_on = group_enqueue},
-    [OP_GROUP_LEAVE] = {.name = "group_leave", .start_on = group_enqueue},
-    [OP_GROUP_LIST] = {.name = "group_list", .start_on = group_enqueue},
-    [OP_GROUP_DESCRIBE] = {.name = "group_describe", .start_on = group_enqueue},
-    [OP_GROUP_DELETE] = {.name = "group_delete", .start_on = group_enqueue},
+    [OP_OFFSETS_COMMIT] = {.name = "offsets_commit", NEEDS(READ, GROUP), GROUP_RULES},
+    [OP_OFFSETS_FETCH] = {.name = "offsets_fetch", NEEDS(DESCRIBE, GROUP), GROUP_RULES},
+    [OP_OFFSETS_DELETE] = {.name = "offsets_delete", NEEDS(DELETE, GROUP), GROUP_RULES, AUDITED},
+    [OP_GROUP_JOIN] = {.name = "group_join", NEEDS(READ, GROUP), WAIT_RULES},
+    [OP_GROUP_SYNC] = {.name = "group_sync", NEEDS(READ, GROUP), WAIT_RULES},
+    [OP_GROUP_HEARTBEAT] = {.name = "group_heartbeat", NEEDS(READ, GROUP), GROUP_RULES},
+    [OP_GROUP_LEAVE] = {.name = "group_leave", NEEDS(READ, GROUP), GROUP_RULES},
+    [OP_GROUP_LIST] = {.name = "group_list", LISTING, GROUP_RULES},
+    [OP_GROUP_DESCRIBE] = {.name = "group_describe", NEEDS(DESCRIBE, GROUP), GROUP_RULES},
+    [OP_GROUP_DELETE] = {.name = "group_delete", NEEDS(DELETE, GROUP), GROUP_RULES, AUDITED},
 
-    [OP_TOPIC_CREATE] = {.name = "topic_create", ADMIN_RULES},
-    [OP_TOPIC_ALTER] = {.name = "topic_alter", ADMIN_RULES},
-    [OP_TOPIC_DELETE] = {.name = "topic_delete", ADMIN_RULES},
-    [OP_TOPIC_RESTORE] = {.name = "topic_restore", ADMIN_RULES},
-    [OP_REASSIGN] = {.name = "reassign", ADMIN_RULES},
-    [OP_FORCE_RECONFIGURE] = {.name = "force_reconfigure", .start_on = force_reconfigure_start},
-    [OP_LEADER_MOVE] = {.name = "leader_move", .start_on = leader_move_start},
-    [OP_LEADER_REQUEST] = {.name = "leader_request", .start = leader_request_start},
-    [OP_DECOMMISSION] = {.name = "decommission",
-                         .start = controller_enqueue,
-                         .needs_shard_0 = true},
-    [OP_LOG_USAGE] = {.name = "log_usage", .start = log_usage_start, .is_read = true},
-    [OP_NODE_STATUS] = {.name = "node_status", .start = node_status_start, .is_read = true},
-    [OP_METADATA] = {.name = "metadata", .start = metadata_start, .is_read = true},
+    [OP_TOPIC_CREATE] = {.name = "topic_create", NEEDS(CREATE, TOPIC), ADMIN_RULES},
+    [OP_TOPIC_ALTER] = {.name = "topic_alter", NEEDS(ALTER_CONFIGS, TOPIC), ADMIN_RULES},
+    [OP_TOPIC_DELETE] = {.name = "topic_delete", NEEDS(DELETE, TOPIC), ADMIN_RULES},
+    [OP_TOPIC_RESTORE] = {.name = "topic_restore", NEEDS(CREATE, TOPIC), ADMIN_RULES},
+    [OP_REASSIGN] = {.name = "reassign", NEEDS(ALTER, CLUSTER), ADMIN_RULES},
+    [OP_FORCE_RECONFIGURE] = {.name = "force_reconfigure", NEEDS(ALTER, CLUSTER),
+                              .start_on = force_reconfigure_start, AUDITED},
+    [OP_LEADER_MOVE] = {.name = "leader_move", NEEDS(ALTER, CLUSTER),
+                        .start_on = leader_move_start, AUDITED},
+    [OP_LEADER_REQUEST] = {.name = "leader_request", NEEDS(ALTER, CLUSTER),
+                           .start = leader_request_start, AUDITED},
+    [OP_DECOMMISSION] = {.name = "decommission", NEEDS(ALTER, CLUSTER),
+                         .start = controller_enqueue, .needs_shard_0 = true, AUDITED},
+    [OP_LOG_USAGE] = {.name = "log_usage", NEEDS(DESCRIBE, CLUSTER), .start = log_usage_start,
+                      .is_read = true},
+    [OP_NODE_STATUS] = {.name = "node_status", LISTING, .start = node_status_start,
+                        .is_read = true},
+    [OP_METADATA] = {.name = "metadata", LISTING, .start = metadata_start, .is_read = true},
+    [OP_ACCESS_ALTER] = {.name = "access_alter", NEEDS(ALTER, CLUSTER), ADMIN_RULES},
+
+    [OP_ACCESS_LIST] = {.name = "access_list", NEEDS(DESCRIBE, CLUSTER),
+                        .start = access_list_start, .needs_shard_0 = true, .is_read = true},
+    [OP_LOGIN] = {.name = "login", .start = login_start},
 };
+
+/* clang-format on */
 
 const struct op_rules *op_rules_of(const struct op *op)
 {
@@ -113,11 +129,10 @@ const struct op_rules *op_rules_of(const struct op *op)
 
 /* -- Checks -- */
 
-/* Decide whether the session of @op may run it. This is the only place that does so. @hosted is the
- * partition that @op addresses, or NULL. */
-static enum status authorize(const struct op *op,
-                             const struct hosted_partition *hosted,
-                             struct pyr_error *reterr)
+/* @hosted is the partition that @op addresses, or NULL. */
+static enum status check_internal(const struct op *op,
+                                  const struct hosted_partition *hosted,
+                                  struct pyr_error *reterr)
 {
     /* A client's write would break the state machine of an internal log on all replicas. */
     if (hosted && rules[op->kind].is_write && hosted->is_internal) {
@@ -194,7 +209,7 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
     const struct op_rules *rule = op_rules_of(op);
     struct hosted_partition *hosted = rule->start_on ? hosted_find(broker, &op->log) : NULL;
     struct pyr_error error;
-    enum status status = authorize(op, hosted, &error);
+    enum status status = check_internal(op, hosted, &error);
 
     /* A group join or sync waits for the other members. A fetch sets its own stages. */
     trace_enter(&op->timer, rule->is_long_poll ? TRACE_WAIT : TRACE_EXECUTE, broker->now_ns);

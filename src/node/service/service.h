@@ -3,11 +3,11 @@
  * The service layer: what a node can do for a client, independent of any wire protocol.
  *
  * A front end (src/protocol) decodes a request into one or more operations and submits them on the
- * shard that owns the client's connection. The service runs each operation on the shard that owns
- * its partition, and calls `done` on the first shard again:
+ * shard that owns the client's connection. The service authorizes each operation there, runs it on
+ * the shard that owns its partition, and calls `done` on the first shard again:
  *
  *     connection's shard                      partition's shard
- *     service_submit(op) ---- mailbox ---->   authorize, run, wait for a commit or for records
+ *     service_submit(op) ---- mailbox ---->   run, wait for a commit or for records
  *     op->done(op)       <--- mailbox -----   complete
  *     ...send the response...
  *     service_release(op)
@@ -33,6 +33,7 @@
 
 struct broker_shard;
 struct op_queue;
+struct scram;
 
 enum status {
 
@@ -83,6 +84,11 @@ enum op_kind {
     OP_NODE_STATUS,       /* struct node_status_op */
     OP_LOG_USAGE,         /* struct log_usage_op */
     OP_METADATA,          /* struct metadata_op */
+    OP_ACCESS_ALTER,      /* struct topic_op */
+
+    /* Declared in access_ops.h. */
+    OP_ACCESS_LIST, /* struct access_list_op */
+    OP_LOGIN,       /* struct login_op */
 
     OP_KIND_COUNT
 };
@@ -91,9 +97,20 @@ enum op_kind {
 struct session {
     struct broker_shard *broker; /* The shard that owns the connection. */
     uint64_t id;                 /* Unique on this node. */
-    const char *address;   /* The client's address, for messages. Valid as long as the session. */
-    const char *principal; /* The authenticated user; NULL without authentication. */
-    struct list ops;       /* Private: the submitted operations that have not completed. */
+    const char *address; /* The client's address, for messages. Valid as long as the session. */
+    char *user;          /* Who has logged in, or NULL; see ACC-3 in access_ops.h. */
+    uint64_t resume_ns;  /* The client is over a quota, and must not be read before this time. */
+
+    /* Private to the service. */
+    struct list ops;  /* The submitted operations that have not completed. */
+    bool is_trusted;  /* The user is a superuser, or authentication is off. */
+    bool is_internal; /* The operations come from other nodes, which have authorized them. */
+    /* The login lasts only while the metadata has a credential whose key starts with key_start. */
+    bool is_revocable;
+    uint8_t key_start[16];
+
+    enum login_state { LOGIN_NONE, LOGIN_CHALLENGED, LOGIN_DONE, LOGIN_FAILED } login;
+    struct scram *exchange; /* The login in progress, or NULL. */
 };
 
 /* Private: the list link of an operation, cancellation or fetch result that is sent to another
@@ -160,6 +177,9 @@ const char *status_text(enum status status);
 
 /** Start @session for a connection from @address on the shard @broker. */
 void session_init(struct session *session, struct broker_shard *broker, const char *address);
+
+/** Free the memory of @session, which has no pending operation. */
+void session_deinit(struct session *session);
 
 /** Cancel all operations of @session, whose connection has closed. The session must stay valid
  * until they have completed. */

@@ -173,9 +173,24 @@ static void put_partition(const struct hosted_partition *hosted, struct strbuf *
     strbuf_put(text, "}");
 }
 
+/* Return whether @session may see the status of @hosted. Clients need the internal logs to find the
+ * controller and the group coordinators. */
+static bool is_visible(const struct session *session, const struct hosted_partition *hosted)
+{
+    const char *name = hosted->partition->name;
+    const char *dash = strrchr(name, '-');
+    const struct bytes topic = {(const uint8_t *)name, dash ? (size_t)(dash - name) : 0};
+
+    return hosted->is_internal || session_may(session, hosted->broker,
+                                              (struct acl_action){ACL_DESCRIBE, ACL_TOPIC, topic});
+}
+
 /* Append the JSON status of this shard's replicas to @text, starting at hash bucket @bucket, until
  * this page of the status response is full. */
-static void put_partitions(struct broker_shard *broker, int64_t bucket, struct strbuf *text)
+static void put_partitions(struct broker_shard *broker,
+                           const struct session *session,
+                           int64_t bucket,
+                           struct strbuf *text)
 {
     uint32_t rows = 0;
     ASSERT(bucket >= 0);
@@ -184,8 +199,10 @@ static void put_partitions(struct broker_shard *broker, int64_t bucket, struct s
            text->count < WIRE_STATUS_BYTES_MAX / 2) {
         for (struct hosted_partition *one = broker->hosted_partitions[bucket]; one;
              one = one->next) {
-            strbuf_put(text, rows++ > 0 ? "," : "");
-            put_partition(one, text);
+            if (is_visible(session, one)) {
+                strbuf_put(text, rows++ > 0 ? "," : "");
+                put_partition(one, text);
+            }
         }
         bucket++;
     }
@@ -229,12 +246,13 @@ void node_status_start(struct broker_shard *broker, struct op *op)
         strbuf_format(&text, ",\"anonymous_bytes\":%" PRIu64 ",\"cache_bytes_held\":%" PRIu64,
                       broker->node->anonymous_bytes(), broker->counters->cache_bytes);
     }
-    if (broker->counters) {
+    if (broker->counters &&
+        session_may(op->session, broker, (struct acl_action){ACL_DESCRIBE, ACL_CLUSTER, {0}})) {
         put_wal(broker, &text);
         put_requests(broker, &text);
     }
     put_peers(broker, &text);
-    put_partitions(broker, bucket, &text);
+    put_partitions(broker, op->session, bucket, &text);
     strbuf_put(&text, "}");
     if (text.is_truncated) {
         (void)err_set(&error, PYR_ERR_TOO_LARGE, "the node status does not fit into one response");

@@ -14,6 +14,19 @@ bool kafka_reject(struct kafka_outcome outcome, int16_t code, const char *messag
     return false;
 }
 
+bool kafka_check(struct kafka_call *call, struct acl_action action, struct kafka_outcome outcome)
+{
+    struct pyr_error error;
+    enum status status = session_check(call->session, action, &error);
+
+    if (status != STATUS_OK) {
+        *outcome.code =
+            (int16_t)(status == STATUS_BUSY ? KAFKA_REQUEST_TIMED_OUT : kafka_error_of(status));
+        *outcome.message = kafka_copy(call, bytes_of_text(error.message));
+    }
+    return status == STATUS_OK;
+}
+
 static int16_t error_of(const struct topic_op *op)
 {
     static const int16_t by_part[] = {[REQUEST_PART_NAME] = KAFKA_INVALID_TOPIC_EXCEPTION,

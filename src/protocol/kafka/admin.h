@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What the handlers of the administrative APIs share: topics.c, configs.c and replicas.c.
+ * What the handlers of the administrative APIs share: topics.c, configs.c, replicas.c and
+ * access.c.
  *
  * A handler checks what is particular to Kafka's request, and submits one struct topic_op for each
  * topic or partition. The controller checks the rest.
@@ -30,6 +31,9 @@ enum kafka_config_source {
 /** Set @outcome to the error @code and @message, and return false. @message is not copied, so it
  * must stay valid until the response is sent. */
 bool kafka_reject(struct kafka_outcome outcome, int16_t code, const char *message);
+
+/** Return whether the client may perform @action. If not, record the refusal and set @outcome. */
+bool kafka_check(struct kafka_call *call, struct acl_action action, struct kafka_outcome outcome);
 
 /** Set @outcome to the result of the completed @op. */
 void kafka_report(struct kafka_outcome outcome, const struct topic_op *op);

@@ -38,7 +38,7 @@
 #ifndef KAFKA_CALL_H
 #define KAFKA_CALL_H
 
-#include "node/service/service.h"
+#include "node/service/access_ops.h"
 #include "protocol/kafka/messages.h"
 
 struct cluster_node;
@@ -114,7 +114,7 @@ struct bytes kafka_format(struct kafka_call *call, const char *format, ...)
 void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, void *ctx);
 
 /** Address @op to partition @index of the topic called @topic, and return KAFKA_NONE. If this node
- * knows no such partition, return the error code for the response. */
+ * knows no such partition, or the client may not learn that, return the error code. */
 int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, int32_t index);
 
 /* A hash set of the partitions that a request has named so far. */
@@ -166,6 +166,22 @@ void kafka_node_address(struct kafka_call *call,
                         const struct cluster_node *node,
                         struct bytes *ret_host,
                         int32_t *ret_port);
+
+/* -- Authorization, for what a handler answers without an operation -- */
+
+/** Return whether the client may perform @operation on the @resource called @name. Nothing is
+ * recorded, so this suits listings. */
+bool kafka_may(struct kafka_call *call,
+               enum acl_operation operation,
+               enum acl_resource resource,
+               struct bytes name);
+
+/** Return KAFKA_NONE if the client may perform @operation on the @resource called @name. Otherwise
+ * record the refusal, and return the error code. */
+int16_t kafka_authorize(struct kafka_call *call,
+                        enum acl_operation operation,
+                        enum acl_resource resource,
+                        struct bytes name);
 
 /* -- Errors -- */
 

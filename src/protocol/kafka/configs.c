@@ -180,7 +180,11 @@ static void describe_broker(const struct description *description)
                node->rack[0] ? bytes_of_text(node->rack) : (struct bytes){0},
                TOPIC_CONFIG_TYPE_STRING);
     add_config(description, "advertised.listeners",
-               kafka_format(call, "PLAINTEXT://%s", node->kafka_address), TOPIC_CONFIG_TYPE_LIST);
+               kafka_format(call, "%s%s://%s",
+                            node->access && node->access->is_enabled ? "SASL_" : "",
+                            node->access && node->access->has_tls ? "SSL" : "PLAINTEXT",
+                            node->kafka_address),
+               TOPIC_CONFIG_TYPE_LIST);
     add_config(description, "log.dirs", bytes_of_text(node->dir->path), TOPIC_CONFIG_TYPE_LIST);
     /* Web consoles read this to decide which requests they can send. */
     add_config(description, "inter.broker.protocol.version", bytes_of_text("3.9-IV0"),
@@ -198,6 +202,13 @@ static void describe_resource(const struct description *description)
     bool is_this_node =
         type == RESOURCE_BROKER && check_broker(call, name, outcome) && name.count > 0;
 
+    if (!kafka_check(call,
+                     (struct acl_action){ACL_DESCRIBE_CONFIGS,
+                                         type == RESOURCE_TOPIC ? ACL_TOPIC : ACL_CLUSTER,
+                                         type == RESOURCE_TOPIC ? name : (struct bytes){0}},
+                     outcome)) {
+        return;
+    }
     if (topic || is_this_node) {
         KAFKA_ROWS(call, description->result, configs,
                    topic ? TOPIC_CONFIG_COUNT : BROKER_CONFIGS_MAX);
@@ -269,8 +280,13 @@ static bool check_changes(struct kafka_call *call,
 }
 
 /* Accept and ignore the throttles that kafka-reassign-partitions sets. Reject anything else. */
-static void alter_broker(const struct topic_config_changes *changes, struct kafka_outcome outcome)
+static void alter_broker(struct kafka_call *call,
+                         const struct topic_config_changes *changes,
+                         struct kafka_outcome outcome)
 {
+    if (!kafka_check(call, (struct acl_action){ACL_ALTER_CONFIGS, ACL_CLUSTER, {0}}, outcome)) {
+        return;
+    }
     for (uint32_t index = 0; index < changes->count; index++) {
         struct bytes name = changes->items[index].name;
         if (changes->items[index].action != TOPIC_CONFIG_ACTION_DELETE &&
@@ -316,7 +332,7 @@ static void alter_resources(struct kafka_call *call,
         } else if (!check_changes(call, &changes[index], outcome)) {
             continue;
         } else if (result->resource_type == RESOURCE_BROKER) {
-            alter_broker(&changes[index], outcome);
+            alter_broker(call, &changes[index], outcome);
         } else if (result->resource_type != RESOURCE_TOPIC) {
             reject_resource_type(outcome);
         } else if (kafka_check_name(call, result->resource_name, outcome)) {

@@ -64,6 +64,7 @@ static int16_t fetch_error(const struct kafka_call *call, enum status status)
     case KAFKA_OFFSET_OUT_OF_RANGE:
     case KAFKA_FENCED_LEADER_EPOCH:
     case KAFKA_UNKNOWN_LEADER_EPOCH:
+    case KAFKA_TOPIC_AUTHORIZATION_FAILED:
         return code;
     case KAFKA_KAFKA_STORAGE_ERROR:
         return call->version >= VERSION_STORAGE_ERROR ? KAFKA_KAFKA_STORAGE_ERROR

@@ -38,6 +38,11 @@ struct group_op *kafka_group_op(struct kafka_call *call,
     const struct metadata_view *view = service_metadata(call->broker);
     const struct view_partition *partition = partition_of(view, group);
 
+    /* Every permission on a group implies this one. The service checks the operation's own. */
+    *ret_error = kafka_authorize(call, ACL_DESCRIBE, ACL_GROUP, group);
+    if (*ret_error != KAFKA_NONE) {
+        return NULL;
+    }
     if (offsets_group_check(group, NULL) != PYR_OK) {
         *ret_error = KAFKA_INVALID_GROUP_ID;
         return NULL;
@@ -67,7 +72,7 @@ int16_t kafka_group_error(const struct op *op)
         return KAFKA_INVALID_COMMIT_OFFSET_SIZE;
     }
     bool is_final = op->status == STATUS_OK || op->status == STATUS_INVALID_REQUEST ||
-                    op->status == STATUS_TOO_LARGE ||
+                    op->status == STATUS_TOO_LARGE || status_error(op->status) == PYR_ERR_DENIED ||
                     (op->status >= STATUS_GROUP_PENDING && op->status <= STATUS_OFFSETS_FULL);
 
     /* Any other failure may be transient, or may move the group to another node. NOT_COORDINATOR is
@@ -124,6 +129,10 @@ static void fill_coordinator(struct kafka_call *call, struct kafka_find_coordina
         result->error_code = KAFKA_INVALID_REQUEST;
         result->error_message =
             kafka_format(call, "Pyralog has no coordinators for key type %d", key_type);
+    } else if (kafka_authorize(call, ACL_DESCRIBE, ACL_GROUP, result->key) ==
+               KAFKA_GROUP_AUTHORIZATION_FAILED) {
+        result->error_code = KAFKA_GROUP_AUTHORIZATION_FAILED;
+        result->error_message = bytes_of_text(status_text(STATUS_GROUP_DENIED));
     } else if (node) {
         result->node_id = (int32_t)node->id.value;
         kafka_node_address(call, node, &result->host, &result->port);

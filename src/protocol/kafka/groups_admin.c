@@ -4,10 +4,6 @@
  */
 #include "protocol/kafka/groups.h"
 
-/* The bits of Kafka's ACL operations on a group: Read (3), Delete (6), Describe (8),
- * DescribeConfigs (10) and AlterConfigs (11). Without authorization, all are allowed. */
-enum { GROUP_OPERATIONS = 0xd48 };
-
 static struct bytes state_name(enum group_state state)
 {
     static const char *const names[] = {[GROUP_STATE_EMPTY] = "Empty",
@@ -79,7 +75,8 @@ static void start_describe(struct kafka_call *call, uint32_t index)
 
     result->group_id = request->groups[index];
     if (request->include_authorized_operations) {
-        result->authorized_operations = GROUP_OPERATIONS;
+        result->authorized_operations =
+            (int32_t)session_operations(call->session, ACL_GROUP, result->group_id);
     }
     if (describe) {
         kafka_submit(call, &describe->op, on_described, result);

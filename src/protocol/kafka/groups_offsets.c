@@ -14,10 +14,20 @@ enum { CONFIRM_MS = 2000 };
 
 /* -- OffsetCommit and OffsetDelete -- */
 
-/* Initialize @row, a group's offset entry, for partition @number of @topic. Return KAFKA_NONE, or a
- * Kafka error code if @topic is NULL or has no such partition. */
-static int16_t row_init(struct group_offset *row, const struct view_topic *topic, int32_t number)
+/* Initialize @row, a group's offset entry, for partition @number of the topic @name. Return
+ * KAFKA_NONE, or an error code if the client may not read the topic or there is no such
+ * partition. */
+static int16_t row_init(struct kafka_call *call,
+                        struct group_offset *row,
+                        struct bytes name,
+                        int32_t number)
 {
+    const struct view_topic *topic = view_topic_by_name(service_metadata(call->broker), name);
+    int16_t refusal = kafka_authorize(call, ACL_READ, ACL_TOPIC, name);
+
+    if (refusal != KAFKA_NONE) {
+        return refusal;
+    }
     if (!view_partition(topic, number)) {
         return KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
     }
@@ -49,7 +59,9 @@ static void on_committed(struct kafka_call *call, struct op *op, void *ctx)
         error = call->version >= 9 ? KAFKA_GROUP_ID_NOT_FOUND : KAFKA_ILLEGAL_GENERATION;
     }
     if (error != KAFKA_NONE) {
-        fail_commit(call, error, KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
+        fail_commit(call, error,
+                    error == KAFKA_GROUP_AUTHORIZATION_FAILED ? error
+                                                              : KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
     }
 }
 
@@ -60,8 +72,6 @@ static uint32_t add_commits(struct kafka_call *call,
                             struct kafka_topic_errors *result,
                             struct group_offset *rows)
 {
-    const struct view_topic *topic =
-        view_topic_by_name(service_metadata(call->broker), wanted->name);
     struct kafka_partition_error *errors =
         KAFKA_ROWS(call, result, partitions, wanted->partitions_count);
     uint32_t count = 0;
@@ -69,7 +79,7 @@ static uint32_t add_commits(struct kafka_call *call,
     result->name = wanted->name;
     for (uint32_t index = 0; index < wanted->partitions_count; index++) {
         const struct kafka_offset_commit_request_partition *given = &wanted->partitions[index];
-        int16_t error = row_init(&rows[count], topic, given->partition_index);
+        int16_t error = row_init(call, &rows[count], wanted->name, given->partition_index);
         if (error == KAFKA_NONE && given->committed_metadata.count > OFFSETS_METADATA_BYTES_MAX) {
             error = KAFKA_OFFSET_METADATA_TOO_LARGE;
         }
@@ -141,7 +151,6 @@ void kafka_handle_offset_delete(struct kafka_call *call)
 {
     const struct kafka_offset_delete_request *request = &call->request.offset_delete;
     struct kafka_offset_delete_response *response = &call->response.offset_delete;
-    const struct metadata_view *view = service_metadata(call->broker);
     struct group_op *deletion =
         kafka_group_op(call, OP_OFFSETS_DELETE, request->group_id, &response->error_code);
     size_t count_max = 0;
@@ -156,14 +165,14 @@ void kafka_handle_offset_delete(struct kafka_call *call)
     struct kafka_topic_errors *results = KAFKA_ROWS(call, response, topics, request->topics_count);
     for (uint32_t at = 0; at < request->topics_count; at++) {
         const struct kafka_offset_delete_request_topic *wanted = &request->topics[at];
-        const struct view_topic *topic = view_topic_by_name(view, wanted->name);
         struct kafka_partition_error *errors =
             KAFKA_ROWS(call, &results[at], partitions, wanted->partitions_count);
         results[at].name = wanted->name;
         for (uint32_t index = 0; index < wanted->partitions_count; index++) {
             int32_t number = wanted->partitions[index].partition_index;
             errors[index].partition_index = number;
-            errors[index].error_code = row_init(&rows[deletion->offset_count], topic, number);
+            errors[index].error_code =
+                row_init(call, &rows[deletion->offset_count], wanted->name, number);
             deletion->offset_count += errors[index].error_code == KAFKA_NONE;
         }
     }
@@ -204,10 +213,13 @@ static void list_requested(struct kafka_call *call,
         const struct kafka_topic_partitions *topic = &wanted->topics[at];
         struct kafka_offset_fetch_response_partition *partitions =
             KAFKA_ROWS(call, &topics[at], partitions, topic->partition_indexes_count);
+        bool is_hidden = result->error_code == KAFKA_NONE &&
+                         kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, topic->name) != KAFKA_NONE;
         topics[at].name = topic->name;
         for (uint32_t index = 0; index < topic->partition_indexes_count; index++) {
             partitions[index].partition_index = topic->partition_indexes[index];
-            partitions[index].error_code = result->error_code;
+            partitions[index].error_code =
+                (int16_t)(is_hidden ? KAFKA_TOPIC_AUTHORIZATION_FAILED : result->error_code);
             fill_offset(call, &partitions[index], rows ? rows++ : NULL);
         }
     }
@@ -287,7 +299,9 @@ static bool resolve_topics(struct kafka_call *call, struct group_fetch *group)
     for (uint32_t at = 0; at < group->wanted->topics_count; at++) {
         const struct kafka_topic_partitions *named = &group->wanted->topics[at];
         const struct view_topic *topic =
-            view_topic_by_name(service_metadata(call->broker), named->name);
+            kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, named->name)
+                ? view_topic_by_name(service_metadata(call->broker), named->name)
+                : NULL;
         const struct topic_id id = topic ? topic->topic.id : (struct topic_id){0};
         for (uint32_t index = 0; index < named->partition_indexes_count; index++, row++) {
             /* This node's metadata may lag, so do not check that the partition exists. For an

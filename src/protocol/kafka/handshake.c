@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The handlers for ApiVersions, and for the APIs that only tell the client that authentication,
- * authorization and the group protocol of KIP-848 are not available.
+ * The handlers for ApiVersions, and for the API that only tells the client that the group protocol
+ * of KIP-848 is not available.
  */
 #include "base/strbuf.h"
 #include "protocol/kafka/session.h"
-
-#define NO_SASL "this listener does not support SASL; set security.protocol=PLAINTEXT in the client"
 
 /* Kafka's rule: alphanumeric characters, with dots and hyphens between them. */
 static bool is_software_name(struct bytes name)
@@ -71,26 +69,4 @@ void kafka_handle_consumer_group_heartbeat(struct kafka_call *call)
     call->response.consumer_group_heartbeat.error_code = KAFKA_UNSUPPORTED_VERSION;
     call->response.consumer_group_heartbeat.error_message = bytes_of_text(
         "Pyralog does not support group.protocol=consumer; set group.protocol=classic");
-}
-
-/* SASL is not supported. Respond with ILLEGAL_SASL_STATE, as a Kafka PLAINTEXT listener does. */
-void kafka_handle_sasl_handshake(struct kafka_call *call)
-{
-    call->response.sasl_handshake.error_code = KAFKA_ILLEGAL_SASL_STATE;
-    kafka_disconnect(call, NO_SASL);
-}
-
-void kafka_handle_sasl_authenticate(struct kafka_call *call)
-{
-    call->response.sasl_authenticate.error_code = KAFKA_ILLEGAL_SASL_STATE;
-    call->response.sasl_authenticate.error_message = bytes_of_text(NO_SASL);
-    kafka_disconnect(call, NO_SASL);
-}
-
-/* Respond with SECURITY_DISABLED. That error makes MirrorMaker skip copying ACLs; it treats any
- * other error as a failure. */
-void kafka_handle_describe_acls(struct kafka_call *call)
-{
-    call->response.describe_acls.error_code = KAFKA_SECURITY_DISABLED;
-    call->response.describe_acls.error_message = bytes_of_text("Pyralog does not support ACLs");
 }

@@ -12,6 +12,7 @@ kafka_lib = static_library('kafka',
   'errors.c',
   'handshake.c',
   'route.c',
+  'sasl.c',
   'session.c',
   # Records.
   'fetch.c',
@@ -28,6 +29,7 @@ kafka_lib = static_library('kafka',
   'groups_offsets.c',
 
   # Administration.
+  'access.c',
   'admin.c',
   'configs.c',
   'replicas.c',

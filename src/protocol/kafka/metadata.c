@@ -24,10 +24,6 @@ enum {
     ENDPOINT_BROKER = 1,
     ENDPOINT_CONTROLLER = 2,
     POLL_MS = 5,
-    /* There are no ACLs, so a client may do everything. These are the bits of the operations that
-     * Kafka defines for each kind of resource. */
-    TOPIC_OPERATIONS = 0xdf8,
-    CLUSTER_OPERATIONS = 0x1fa0,
 };
 
 /* A topic that the request names. */
@@ -181,7 +177,8 @@ static void topic_fill(struct kafka_call *call,
     memcpy(row->topic_id.value, topic->topic.id.value, TOPIC_ID_BYTES);
     row->is_internal = strcmp(topic->topic.name, OFFSETS_TOPIC) == 0;
     if (call->request.metadata.include_topic_authorized_operations) {
-        row->topic_authorized_operations = TOPIC_OPERATIONS;
+        row->topic_authorized_operations =
+            (int32_t)session_operations(call->session, ACL_TOPIC, topic->name);
     }
     for (int32_t number = 0; number < topic->topic.partition_count; number++) {
         partitions[number].partition_index = number;
@@ -230,21 +227,29 @@ static void respond(struct kafka_call *call)
     }
     brokers_fill(call, view, response);
     if (call->request.metadata.include_cluster_authorized_operations) {
-        response->cluster_authorized_operations = CLUSTER_OPERATIONS;
+        response->cluster_authorized_operations =
+            (int32_t)session_operations(call->session, ACL_CLUSTER, (struct bytes){0});
     }
     struct kafka_metadata_response_topic *rows = KAFKA_ROWS(
         call, response, topics, lookup->is_all ? view->topic_count : lookup->topic_count);
+    response->topics_count = lookup->topic_count;
     for (uint32_t index = 0; lookup->is_all && index < view->topic_count; index++) {
-        topic_fill(call, view, view->topics[index], &rows[index]);
+        if (kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, view->topics[index]->name)) {
+            topic_fill(call, view, view->topics[index], &rows[response->topics_count++]);
+        }
     }
     for (uint32_t index = 0; index < lookup->topic_count; index++) {
         const struct wanted *wanted = &lookup->topics[index];
         const struct view_topic *topic = view_topic_by_name(view, wanted->name);
-        if (topic) {
+        int16_t refusal = (int16_t)(wanted->name.data ? kafka_authorize(call, ACL_DESCRIBE,
+                                                                        ACL_TOPIC, wanted->name)
+                                                      : KAFKA_NONE);
+        if (topic && refusal == KAFKA_NONE) {
             topic_fill(call, view, topic, &rows[index]);
             continue;
         }
-        rows[index].error_code = missing_error(view, wanted);
+        rows[index].error_code =
+            (int16_t)(refusal != KAFKA_NONE ? refusal : missing_error(view, wanted));
         rows[index].name = wanted->name;
         rows[index].topic_id = wanted->id;
     }
@@ -287,7 +292,7 @@ static void on_created(struct kafka_call *call, struct op *op, void *ctx)
 
     wanted->is_new = err == PYR_OK || err == PYR_ERR_EXISTS;
     if (!wanted->is_new) {
-        bool is_final = err == PYR_ERR_INVALID || err == PYR_ERR_TOO_LARGE;
+        bool is_final = err == PYR_ERR_INVALID || err == PYR_ERR_TOO_LARGE || err == PYR_ERR_DENIED;
         wanted->error =
             (int16_t)(is_final ? kafka_error_of(op->status) : KAFKA_LEADER_NOT_AVAILABLE);
     }
@@ -301,7 +306,8 @@ static void create_missing(struct kafka_call *call, const struct metadata_view *
     for (uint32_t index = 0; index < lookup->topic_count; index++) {
         struct wanted *wanted = &lookup->topics[index];
         if (!wanted->name.data || view_topic_by_name(view, wanted->name) ||
-            !is_creatable(wanted->name)) {
+            !is_creatable(wanted->name) ||
+            !kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, wanted->name)) {
             continue;
         }
         if (count++ >= KAFKA_AUTO_CREATE_TOPICS_MAX) {
@@ -353,9 +359,10 @@ static void resolve(struct kafka_call *call)
         struct topic_id id;
         memcpy(id.value, named->topic_id.value, TOPIC_ID_BYTES);
         const struct view_topic *topic = has_id(named) ? view_topic_by_id(view, &id) : NULL;
-        if (topic) {
+        if (topic && kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, topic->name)) {
             topics[index].name = kafka_copy(call, topic->name);
         } else if (has_id(named)) {
+            topics[index].error = topic ? KAFKA_TOPIC_AUTHORIZATION_FAILED : KAFKA_NONE;
             topics[index].id = named->topic_id;
         } else {
             topics[index].name = named->name;
@@ -417,7 +424,8 @@ static void describe_cluster(struct kafka_call *call)
                                                                       broker->port, broker->rack};
     }
     if (call->request.describe_cluster.include_cluster_authorized_operations) {
-        response->cluster_authorized_operations = CLUSTER_OPERATIONS;
+        response->cluster_authorized_operations =
+            (int32_t)session_operations(call->session, ACL_CLUSTER, (struct bytes){0});
     }
 }
 

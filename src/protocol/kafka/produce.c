@@ -158,6 +158,9 @@ static void produce_partition(struct kafka_call *call,
     if (row->error_code == KAFKA_NONE) {
         track_first_batch(call, write, row->index);
         row->error_code = kafka_route(call, &produce->op, topic, row->index);
+        message = row->error_code == KAFKA_TOPIC_AUTHORIZATION_FAILED
+                      ? status_text(STATUS_TOPIC_DENIED)
+                      : message;
     }
     if (row->error_code != KAFKA_NONE) {
         fail_partition(call, write, row, bytes_of_text(message));
@@ -199,6 +202,9 @@ static void on_producer_id(struct kafka_call *call, struct op *op, void *ctx)
 
     if (op->status == STATUS_OK) {
         response->producer_id = container_of(op, struct producer_id_op, op)->producer;
+    } else if (op->status == STATUS_CLUSTER_DENIED) {
+        response->error_code = kafka_error_of(op->status);
+        response->producer_epoch = -1;
     } else if (kafka_remaining_ms(call, PRODUCER_ID_WAIT_MS) > 0) {
         kafka_sleep(call, PRODUCER_ID_RETRY_MS, kafka_handle_init_producer_id);
     } else {

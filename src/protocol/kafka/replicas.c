@@ -182,7 +182,10 @@ static void reassign_topics(struct kafka_call *call)
 
 void kafka_handle_alter_partition_reassignments(struct kafka_call *call)
 {
-    kafka_await_metadata(call, reassign_topics);
+    if (kafka_check(call, (struct acl_action){ACL_ALTER, ACL_CLUSTER, {0}},
+                    KAFKA_OUTCOME(&call->response.alter_partition_reassignments))) {
+        kafka_await_metadata(call, reassign_topics);
+    }
 }
 
 /* -- ListPartitionReassignments -- */
@@ -251,7 +254,10 @@ static void list_reassignments(struct kafka_call *call)
 
 void kafka_handle_list_partition_reassignments(struct kafka_call *call)
 {
-    kafka_await_metadata(call, list_reassignments);
+    if (kafka_check(call, (struct acl_action){ACL_DESCRIBE, ACL_CLUSTER, {0}},
+                    KAFKA_OUTCOME(&call->response.list_partition_reassignments))) {
+        kafka_await_metadata(call, list_reassignments);
+    }
 }
 
 /* -- ElectLeaders -- */
@@ -382,6 +388,11 @@ void kafka_handle_elect_leaders(struct kafka_call *call)
 {
     int8_t type = call->request.elect_leaders.election_type;
 
+    call->response.elect_leaders.error_code =
+        kafka_authorize(call, ACL_ALTER, ACL_CLUSTER, (struct bytes){0});
+    if (call->response.elect_leaders.error_code != KAFKA_NONE) {
+        return;
+    }
     if (type == ELECTION_PREFERRED || type == ELECTION_UNCLEAN) {
         kafka_await_metadata(call, start_elections);
     } else {
@@ -463,6 +474,11 @@ void kafka_handle_describe_log_dirs(struct kafka_call *call)
     const struct dir *dir = broker_node_of(call->broker)->dir;
     struct log_usage_op *ops = KAFKA_NEW(call, struct log_usage_op, dir->shards);
 
+    call->response.describe_log_dirs.error_code =
+        kafka_authorize(call, ACL_DESCRIBE, ACL_CLUSTER, (struct bytes){0});
+    if (call->response.describe_log_dirs.error_code != KAFKA_NONE) {
+        return;
+    }
     KAFKA_ROWS(call, &call->response.describe_log_dirs, results, 1)->log_dir =
         bytes_of_text(dir->path);
     call->state = ops;

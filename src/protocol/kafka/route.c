@@ -2,10 +2,33 @@
 #include "node/service/metadata_view.h"
 #include "protocol/kafka/call.h"
 
+bool kafka_may(struct kafka_call *call,
+               enum acl_operation operation,
+               enum acl_resource resource,
+               struct bytes name)
+{
+    return session_may(call->session, call->broker, (struct acl_action){operation, resource, name});
+}
+
+int16_t kafka_authorize(struct kafka_call *call,
+                        enum acl_operation operation,
+                        enum acl_resource resource,
+                        struct bytes name)
+{
+    enum status status =
+        session_check(call->session, (struct acl_action){operation, resource, name}, NULL);
+    return (int16_t)(status == STATUS_BUSY && resource == ACL_GROUP ? KAFKA_NOT_COORDINATOR
+                                                                    : kafka_error_of(status));
+}
+
 int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, int32_t index)
 {
     const struct metadata_view *view = service_metadata(call->broker);
     const struct view_partition *partition = view_partition(view_topic_by_name(view, topic), index);
+    int16_t refusal = kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, topic);
+    if (refusal != KAFKA_NONE) {
+        return refusal;
+    }
     if (!partition) {
         /* A node whose metadata may be out of date must not tell a client that the topic does not
          * exist. */

@@ -96,6 +96,7 @@ static void free_session_if_unused(struct kafka_session *session)
     void *connection = session->connection;
     struct io *io = io_loop_io(session->loop);
     io_timer_stop(session->loop, &session->resume);
+    session_deinit(&session->service);
     io_free(io, session->reason);
     io_free(io, session);
     host->closed(connection);
@@ -142,9 +143,32 @@ static bool may_start(struct kafka_session *session, const struct call_state *st
                          previous->header.key == KAFKA_API_Produce && !previous->step);
 }
 
+static bool needs_login(const struct call_state *state)
+{
+    int16_t key = state->header.key;
+    return key != KAFKA_API_ApiVersions && key != KAFKA_API_SaslHandshake &&
+           key != KAFKA_API_SaslAuthenticate && !session_is_logged_in(state->call.session);
+}
+
+static enum pyr_err decode(struct call_state *state, struct pyr_error *reterr)
+{
+    struct bytes frame = state->frame.bytes;
+    if (!state->is_bare) {
+        return kafka_decode_request(frame, &state->region, &state->call.request, reterr);
+    }
+    state->call.request.sasl_authenticate.auth_bytes =
+        (struct bytes){frame.data + KAFKA_PREFIX_BYTES, frame.count - KAFKA_PREFIX_BYTES};
+    return PYR_OK;
+}
+
 static void start(struct call_state *state)
 {
     struct kafka_call *call = &state->call;
+    state->is_bare = state->session->has_bare_sasl;
+    if (state->is_bare) {
+        state->header = (struct kafka_header){.key = KAFKA_API_SaslAuthenticate};
+        call->client_id = bytes_of_text(""); /* It may be a part of a password. */
+    }
     const struct kafka_api *api = kafka_api_of(state->header.key);
     state->start_ns = io_now_mono_ns(state->region.io);
     state->step = kafka_handler_of(state->header.key);
@@ -152,10 +176,15 @@ static void start(struct call_state *state)
         reject(state, "this node does not support that API; see docs/reference/kafka-apis.md");
         return;
     }
+    if (needs_login(state)) {
+        session_refuse(call->session);
+        reject(state, "this node requires a login; set sasl.mechanism, and a security.protocol "
+                      "with SASL, in the client");
+        return;
+    }
     struct pyr_error error;
     (void)call_charge(state);
-    enum pyr_err err =
-        kafka_decode_request(state->frame.bytes, &state->region, &call->request, &error);
+    enum pyr_err err = decode(state, &error);
     (void)call_charge(state);
     kafka_set_defaults(api->response, &call->response);
     if (err == PYR_ERR_UNSUPPORTED && api->key == KAFKA_API_ApiVersions) {
@@ -197,20 +226,52 @@ static void on_response_sent(struct response *response)
     free_session_if_unused(session);
 }
 
+/* Tell the client for how long the server stops reading because of a quota (KIP-219). */
+static void set_throttle_time(struct call_state *state)
+{
+    uint32_t throttle_ms = session_throttle_ms(state->call.session);
+    const struct kafka_layout *layout = kafka_layout_of(kafka_api_of(state->header.key)->response);
+    for (uint32_t index = 0; throttle_ms > 0 && index < layout->field_count; index++) {
+        const struct kafka_field *field = &layout->fields[index];
+        if (strcmp(field->name, "throttle_time_ms") == 0) {
+            kafka_number_set(field, (uint8_t *)&state->call.response + field->at, throttle_ms);
+        }
+    }
+}
+
+static enum pyr_err encode_bare(struct call_state *state,
+                                struct kafka_frame *ret_frame,
+                                struct pyr_error *reterr)
+{
+    struct bytes message = state->call.response.sasl_authenticate.auth_bytes;
+    struct bytes *pieces = region_alloc(&state->region, 2, sizeof *pieces);
+    uint8_t *prefix = region_alloc(&state->region, KAFKA_PREFIX_BYTES, 1);
+    if (!pieces || !prefix) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory");
+    }
+    put_be32(prefix, (uint32_t)message.count);
+    pieces[0] = (struct bytes){prefix, KAFKA_PREFIX_BYTES};
+    pieces[1] = message;
+    *ret_frame = (struct kafka_frame){pieces, 2, KAFKA_PREFIX_BYTES + message.count};
+    return PYR_OK;
+}
+
 /* Return whether there is a response to send. */
 static bool encode_response(struct call_state *state)
 {
     if (state->session->is_mute || state->is_aborted || state->call.has_no_response) {
         return false;
     }
-    struct kafka_frame frame;
+    struct kafka_frame frame = {0};
     struct pyr_error error;
     /* Let this request use up to half of the node's memory limit for requests, even if other
      * requests have used up that memory, so that it still gets its response. Once queued for
      * sending, the response counts toward the server's separate limit for responses. */
     state->region.bytes_max = (size_t)call_charge(state).bytes_max / 2;
-    enum pyr_err err = kafka_encode_response(&state->header, &state->call.response, &state->region,
-                                             &frame, &error);
+    set_throttle_time(state);
+    enum pyr_err err = state->is_bare ? encode_bare(state, &frame, &error)
+                                      : kafka_encode_response(&state->header, &state->call.response,
+                                                              &state->region, &frame, &error);
     (void)call_charge(state);
     if (err != PYR_OK) {
         err_wrap(&error, "cannot encode the response");
@@ -332,9 +393,9 @@ static struct protocol_session *session_open(struct broker_shard *broker,
     return (struct protocol_session *)session;
 }
 
-static void session_set_principal(struct protocol_session *opaque, const char *principal)
+static struct session *service_session(struct protocol_session *opaque)
 {
-    ((struct kafka_session *)opaque)->service.principal = principal;
+    return &((struct kafka_session *)opaque)->service;
 }
 
 static void session_receive(struct protocol_session *opaque, const struct broker_frame *frame)
@@ -356,6 +417,7 @@ static void session_receive(struct protocol_session *opaque, const struct broker
     if (kafka_decode_header(frame->bytes, &state->header, NULL) != PYR_OK) {
         state->header.key = (int16_t)get_be16(frame->bytes.data + KAFKA_PREFIX_BYTES);
     }
+    session_charge(&session->service, QUOTA_REQUESTS, 1);
     state->session = session;
     state->frame = *frame;
     state->region = (struct region){.io = io};
@@ -406,7 +468,7 @@ const struct protocol protocol_kafka = {
     .frame_bytes = frame_bytes,
     .idle_ms = KAFKA_IDLE_MS,
     .open = session_open,
-    .set_principal = session_set_principal,
+    .service_session = service_session,
     .receive = session_receive,
     .end_long_polls = session_end_long_polls,
     .close = session_close,

@@ -45,6 +45,9 @@ struct kafka_session {
     bool is_closed;             /* The host has called `close`. */
     bool is_advancing;          /* kafka_session_advance is running. */
 
+    const char *mechanism; /* Chosen by SaslHandshake, or NULL. */
+    bool has_bare_sasl;    /* After SaslHandshake v0, SASL messages come without a Kafka header. */
+
     uint32_t first_batches[KAFKA_FIRST_BATCHES_MAX];
     char software[KAFKA_LOGGED_NAME_BYTES]; /* From ApiVersions; empty until then. */
     char *reason; /* Why the connection must close; NULL if there was no memory for the text. */
@@ -78,6 +81,7 @@ struct call_state {
     jmp_buf *on_no_memory;
     bool is_aborted;  /* The request was abandoned: run no more callbacks and send no response. */
     bool disconnects; /* The connection closes after this call. */
+    bool is_bare;     /* The request and its response are only a SASL message and its size. */
     bool is_large;    /* The call must not start while working memory is short. */
 };
 

@@ -407,6 +407,29 @@ static void other_request_in(struct native_request *request, const struct wire_m
     }
 }
 
+static void access_in(struct native_request *request, const struct wire_message *message)
+{
+    struct op *op = &request->as.op;
+    const struct wire_access_alter *alter = &message->as.access_alter;
+
+    if (message->kind == WIRE_LOGIN) {
+        op->kind = OP_LOGIN;
+        request->as.login.mechanism = message->as.login.mechanism;
+        request->as.login.message = message->as.login.message;
+    } else if (message->kind == WIRE_ACCESS_LIST) {
+        op->kind = OP_ACCESS_LIST;
+        request->as.access_list.only_caller = message->as.access_list.only_caller;
+        request->as.access_list.with_secrets = message->as.access_list.with_secrets;
+    } else {
+        address(op, OP_ACCESS_ALTER, NULL, alter->timeout_ms);
+        request->as.topic.is_direct = true;
+        memcpy(request->as.topic.request.value, alter->request.value, REQUEST_ID_BYTES);
+        request->as.topic.access = (struct access_table){
+            rows_in(op, alter->changes, alter->change_count, sizeof *alter->changes),
+            alter->change_count};
+    }
+}
+
 enum pyr_err native_to_op(struct native_request *request,
                           const struct wire_message *message,
                           struct pyr_error *reterr)
@@ -427,6 +450,11 @@ enum pyr_err native_to_op(struct native_request *request,
     case WIRE_TABLE_SCAN:
     case WIRE_TABLE_STAT:
         err = table_read_in(&request->as.table_read, message, reterr);
+        break;
+    case WIRE_LOGIN:
+    case WIRE_ACCESS_ALTER:
+    case WIRE_ACCESS_LIST:
+        access_in(request, message);
         break;
     default:
         other_request_in(request, message);

@@ -62,12 +62,34 @@ static void topic_fill(struct region *rows, const struct view_topic *topic, stru
     }
 }
 
+static struct acl_action describe(struct bytes topic)
+{
+    return (struct acl_action){ACL_DESCRIBE, ACL_TOPIC, topic};
+}
+
+/* Return the topic called @name. If it is missing, or hidden from the client, describe that in
+ * @row. Every consumer needs to find its group's coordinator, which leads a part of `__offsets`. */
+static const struct view_topic *find_topic(const struct op *op,
+                                           struct broker_shard *broker,
+                                           struct bytes name,
+                                           struct wire_topic *row)
+{
+    bool is_visible = bytes_equal(name, bytes_of_text(OFFSETS_TOPIC)) ||
+                      session_may(op->session, broker, describe(name));
+
+    *row =
+        (struct wire_topic){.error = is_visible ? PYR_ERR_NOT_FOUND : PYR_ERR_DENIED, .name = name};
+    return is_visible ? view_topic_by_name(service_metadata(broker), name) : NULL;
+}
+
 /* An empty list in @args stands for all topics. */
 static void response_fill(struct region *rows,
-                          const struct metadata_view *view,
-                          const struct wire_metadata *args,
+                          struct broker_shard *broker,
+                          const struct native_metadata *request,
                           struct wire_metadata_response *response)
 {
+    const struct metadata_view *view = service_metadata(broker);
+    const struct wire_metadata *args = &request->args;
     uint32_t count = args->topic_count > 0 ? args->topic_count : view->topic_count;
     struct wire_node *nodes = region_alloc(rows, view->node_count, sizeof *nodes);
     struct wire_topic *topics = region_alloc(rows, count, sizeof *topics);
@@ -75,8 +97,7 @@ static void response_fill(struct region *rows,
     *response = (struct wire_metadata_response){.controller = view->controller,
                                                 .nodes = nodes,
                                                 .node_count = view->node_count,
-                                                .topics = topics,
-                                                .topic_count = count};
+                                                .topics = topics};
     memcpy(response->cluster.value, view->cluster.value, CLUSTER_ID_BYTES);
     for (uint32_t index = 0; nodes && index < view->node_count; index++) {
         const struct cluster_node *node = &view->nodes[index];
@@ -87,15 +108,18 @@ static void response_fill(struct region *rows,
                                           .held = view->replica_counts[index]};
     }
     for (uint32_t index = 0; topics && index < count; index++) {
-        const struct view_topic *topic = args->topic_count > 0
-                                             ? view_topic_by_name(view, args->topics[index].name)
-                                             : view->topics[index];
-        if (topic) {
-            topic_fill(rows, topic, &topics[index]);
-        } else {
-            topics[index] =
-                (struct wire_topic){.error = PYR_ERR_NOT_FOUND, .name = args->topics[index].name};
+        struct wire_topic *row = &topics[response->topic_count];
+        const struct view_topic *topic = NULL;
+        if (args->topic_count > 0) {
+            topic = find_topic(&request->op.op, broker, args->topics[index].name, row);
+        } else if (session_may(request->op.op.session, broker,
+                               describe(view->topics[index]->name))) {
+            topic = view->topics[index];
         }
+        if (topic) {
+            topic_fill(rows, topic, row);
+        }
+        response->topic_count += topic || args->topic_count > 0;
     }
 }
 
@@ -140,7 +164,7 @@ static void read_metadata(struct metadata_op *op, struct broker_shard *broker)
                "only once");
         return;
     }
-    response_fill(&rows, view, args, &response.as.metadata_response);
+    response_fill(&rows, broker, &request->as.metadata, &response.as.metadata_response);
     /* Clients trust the controller when it says that a topic does not exist, so this node names
      * itself as the controller only while it holds the leader lease. */
     if (has_missing && node_id_equal(view->controller, broker_node_of(broker)->self.node) &&

@@ -43,6 +43,8 @@ struct native_request {
         struct node_op node;
         struct node_status_op status;
         struct native_metadata metadata;
+        struct login_op login;
+        struct access_list_op access_list;
     } as;
 
     struct protocol_session *session;

@@ -223,6 +223,32 @@ static void group_out(const struct native_request *request, struct wire_message 
     }
 }
 
+/* -- Access control -- */
+
+static void access_out(const struct native_request *request, struct wire_message *response)
+{
+    const struct op *op = &request->as.op;
+    const struct access_list_op *list = &request->as.access_list;
+    struct wire_access_response *body = &response->as.access_response;
+
+    if (request->kind == WIRE_LOGIN) {
+        response->as.login_response =
+            (struct wire_login_response){OUTCOME(op), .reply = request->as.login.reply,
+                                         .is_complete = request->as.login.is_complete};
+        return;
+    }
+    *body = (struct wire_access_response){OUTCOME(op), .controller = op->leader};
+    if (op->status == STATUS_OK && request->kind == WIRE_ACCESS_ALTER) {
+        body->metadata_end = request->as.topic.metadata_end;
+    } else if (op->status == STATUS_OK) {
+        body->metadata_end = list->metadata_end;
+        body->user = bytes_of_text(op->session->user ? op->session->user : "");
+        body->cluster_operations = list->cluster_operations;
+        body->rows = list->table.entries;
+        body->row_count = list->table.count;
+    }
+}
+
 /* -- Responses -- */
 
 static void result_out(const struct native_request *request, struct wire_message *response)
@@ -283,7 +309,7 @@ static void result_out(const struct native_request *request, struct wire_message
         }
         break;
     default:
-        group_out(request, response);
+        (request->kind >= WIRE_LOGIN ? access_out : group_out)(request, response);
         break;
     }
 }

@@ -15,6 +15,8 @@ enum {
     /* A request of a few bytes can ask for megabytes of metadata or offsets. A session starts no
      * further request of that sort while this many are running or have an unsent response. */
     LARGE_RESPONSES_MAX = 4,
+    /* A client is told of pauses this long, or it would take the node for unresponsive. */
+    ANNOUNCED_PAUSE_MS = 100,
 };
 
 struct protocol_session {
@@ -25,6 +27,7 @@ struct protocol_session {
     uint32_t large_count;
     struct native_request *waiting_first; /* Requests that wait because of LARGE_RESPONSES_MAX. */
     struct native_request *waiting_last;
+    uint64_t announced_ns; /* The end of the last pause that the client was told of. */
     bool is_closed;
 };
 
@@ -76,6 +79,7 @@ static void session_unreference(struct protocol_session *session)
     if (--session->references == 0) {
         const struct protocol_host *host = session->host;
         void *connection = session->connection;
+        session_deinit(&session->session);
         io_free(session->session.broker->io, session);
         host->closed(connection); /* FRO-1 */
     }
@@ -162,6 +166,30 @@ static void request_finish(struct native_request *request, bool has_response)
     request_free(request);
 }
 
+/* If the server is about to stop reading because of a quota, tell the client for how long. */
+static void announce_pause(struct protocol_session *session)
+{
+    const struct session *service = &session->session;
+    uint32_t pause_ms =
+        service->resume_ns > session->announced_ns ? session_throttle_ms(service) : 0;
+    struct native_request *notice =
+        pause_ms >= ANNOUNCED_PAUSE_MS && !session->is_closed
+            ? (struct native_request *)service_op_create(service->broker)
+            : NULL;
+    if (!notice) {
+        return;
+    }
+    struct wire_message message = {.as.throttled.pause_ms = pause_ms};
+    session->references++;
+    session->announced_ns = service->resume_ns;
+    notice->session = session;
+    notice->kind = WIRE_THROTTLED - 1; /* A response has the kind after that of its request. */
+    notice->version = WIRE_VERSION_MIN;
+    native_encode(notice, &message);
+    (void)response_assemble(notice); /* It is small enough to need no memory. */
+    session->host->send(session->connection, &notice->response);
+}
+
 static void on_op_done(struct op *op)
 {
     struct native_request *request = op->ctx;
@@ -170,7 +198,16 @@ static void on_op_done(struct op *op)
     if (has_response && request->head.count == 0) {
         native_encode_result(request);
     }
-    request_finish(request, has_response);
+    announce_pause(request->session);
+    if (op->kind != OP_LOGIN || op->status == STATUS_OK || !has_response) {
+        request_finish(request, has_response);
+        return;
+    }
+    /* The session outlives the request, because its connection is still open. */
+    struct protocol_session *session = request->session;
+    const char *reason = "the login has failed";
+    request_finish(request, true);
+    session->host->disconnect(session->connection, reason);
 }
 
 /* -- Requests -- */
@@ -238,7 +275,8 @@ static void request_admit(struct native_request *request)
     request->as.op.done = on_op_done;
     request->as.op.ctx = request;
     request->is_large = kind == OP_METADATA || kind == OP_NODE_STATUS || kind == OP_OFFSETS_FETCH ||
-                        kind == OP_GROUP_LIST || kind == OP_GROUP_DESCRIBE;
+                        kind == OP_GROUP_LIST || kind == OP_GROUP_DESCRIBE ||
+                        kind == OP_ACCESS_LIST;
     if (!request->is_large || session->large_count < LARGE_RESPONSES_MAX) {
         request_start(request);
         return;
@@ -271,6 +309,7 @@ static void session_receive(struct protocol_session *session, const struct broke
     request->kind = message.kind;
     request->version = message.version;
     request->correlation = message.correlation;
+    session_charge(&session->session, QUOTA_REQUESTS, 1);
     if (message.kind == WIRE_CLIENT_HELLO || message.kind == WIRE_PING) {
         respond_at_once(request, &message);
     } else if (native_to_op(request, &message, &error) == PYR_OK) {
@@ -281,6 +320,7 @@ static void session_receive(struct protocol_session *session, const struct broke
         native_encode_result(request);
         request_finish(request, true);
     }
+    announce_pause(session);
 }
 
 /* -- Sessions -- */
@@ -302,9 +342,9 @@ static struct protocol_session *session_open(struct broker_shard *broker,
     return session;
 }
 
-static void session_set_principal(struct protocol_session *session, const char *principal)
+static struct session *service_session(struct protocol_session *session)
 {
-    session->session.principal = principal;
+    return &session->session;
 }
 
 static void session_close(struct protocol_session *session)
@@ -329,6 +369,6 @@ const struct protocol protocol_native = {.name = "native",
                                          .idle_ms = TRANSPORT_IDLE_MS_DEFAULT,
                                          .encode_error = encode_error,
                                          .open = session_open,
-                                         .set_principal = session_set_principal,
+                                         .service_session = service_session,
                                          .receive = session_receive,
                                          .close = session_close};

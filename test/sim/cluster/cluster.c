@@ -141,6 +141,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .self = {.node = {node->number + 1}},
                              .identity = &node->identity,
                              .views = &node->views,
+                             .access = cluster->options.access,
                              .boot_id = prng_next(&cluster->prng),
                              .timeout_ns = cluster->options.timeout_ns,
                              .heartbeat_ns = cluster->options.timeout_ns / 10,

@@ -5,8 +5,8 @@ test('kafka_codec', executable('test_kafka_codec', 'test_kafka_codec.c', 'genera
 
 # The session, with stand-ins for the service and for most handlers.
 test('kafka_session', executable('test_kafka_session', 'test_kafka_session.c', 'generate.c',
-  objects: kafka_lib.extract_objects('call.c', 'errors.c', 'handshake.c', 'session.c'),
-  implicit_include_directories: false, dependencies: [kafka_codec_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
+  objects: kafka_lib.extract_objects('call.c', 'errors.c', 'handshake.c', 'sasl.c', 'session.c'),
+  implicit_include_directories: false, dependencies: [kafka_codec_dep, security_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
 
 # Checks that the reference page is current.
 kafka_pages = executable('kafka_pages', 'kafka_docgen.c', implicit_include_directories: false,

@@ -70,6 +70,41 @@ void session_init(struct session *session, struct broker_shard *broker, const ch
     *session = (struct session){.broker = broker, .address = address};
 }
 
+/* Authentication is off, and there are no quotas. */
+void session_deinit(struct session *session)
+{
+    (void)session;
+}
+
+bool session_is_logged_in(const struct session *session)
+{
+    return session != NULL;
+}
+
+void session_refuse(const struct session *session)
+{
+    CHECK(!session);
+}
+
+void session_charge(struct session *session, enum quota_type type, uint64_t amount)
+{
+    (void)session;
+    (void)type;
+    (void)amount;
+}
+
+uint32_t session_throttle_ms(const struct session *session)
+{
+    return (uint32_t)session->resume_ns;
+}
+
+const char *const *session_mechanisms(const struct session *session)
+{
+    static const char *const none[] = {NULL};
+    (void)session;
+    return none;
+}
+
 void service_submit(struct session *session, struct op *op)
 {
     (void)session;

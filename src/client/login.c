@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Logs in on each new connection. No call is sent on a connection until its login is complete.
+ */
+#include "client/internal.h"
+#include "security/scram.h"
+
+/* A node delays its answer to a failed login, so this must be well above that delay. */
+#define LOGIN_NS_MAX (3 * NS_PER_S)
+
+enum pyr_err login_configure(struct client *client,
+                             const struct client_login *login,
+                             struct pyr_error *reterr)
+{
+    const char *secret = login->token ? login->token : login->password;
+    const char *mechanism = login->mechanism ? login->mechanism : credential_names[1];
+    if (!login->user && !secret) {
+        return PYR_OK;
+    }
+    if (login->token ? login->user || login->password : !login->user || !login->password) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "to log in, give either a user and a password, or a token");
+    }
+    if (strlen(secret) >= sizeof client->secret ||
+        (login->user && strlen(login->user) >= sizeof client->user)) {
+        return err_set(reterr, PYR_ERR_INVALID, "the user name, password or token is too long");
+    }
+    if (login->token && !client->tls) {
+        return err_set(reterr, PYR_ERR_INVALID, "a token is sent only over TLS; give a CA file");
+    }
+    enum credential_type type =
+        strcmp(mechanism, credential_names[1]) == 0 ? CREDENTIAL_SHA_256 : CREDENTIAL_SHA_512;
+    if (strcmp(mechanism, credential_names[type]) != 0) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "unknown mechanism '%s': expected SCRAM-SHA-256 or SCRAM-SHA-512",
+                       mechanism);
+    }
+    client->login_type = login->token ? CREDENTIAL_TOKEN : type;
+    memcpy(client->secret, secret, strlen(secret) + 1);
+    if (login->user) {
+        memcpy(client->user, login->user, strlen(login->user) + 1);
+    }
+    return PYR_OK;
+}
+
+struct client_login client_login_of(const struct client *client)
+{
+    if (client->login_type == CREDENTIAL_TOKEN) {
+        return (struct client_login){.token = client->secret};
+    }
+    return client->login_type == 0
+               ? (struct client_login){0}
+               : (struct client_login){.user = client->user,
+                                       .password = client->secret,
+                                       .mechanism = credential_names[client->login_type]};
+}
+
+static enum pyr_err send_message(struct client *client,
+                                 struct connection_id connection,
+                                 const char *text,
+                                 struct pyr_error *reterr)
+{
+    const struct wire_message message = {
+        .kind = WIRE_LOGIN,
+        .version = WIRE_VERSION_MIN,
+        .as.login = {bytes_of_text(credential_names[client->login_type]), bytes_of_text(text)}};
+    return link_send_urgent(client, connection, &message, reterr);
+}
+
+enum pyr_err login_begin(struct client *client,
+                         struct client_link *link,
+                         struct connection_id connection,
+                         struct pyr_error *reterr)
+{
+    bool is_token = client->login_type == CREDENTIAL_TOKEN;
+    if (client->login_type == 0) {
+        return PYR_OK;
+    }
+    link->login = io_alloc(client->io, sizeof *link->login, _Alignof(struct scram));
+    link->login_ns = io_now_mono_ns(client->io) + LOGIN_NS_MAX;
+    if (!link->login || !(is_token || scram_client_begin(link->login, client->user))) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory logging in");
+    }
+    link->login->credential.type = client->login_type;
+    return send_message(client, connection, is_token ? client->secret : link->login->reply, reterr);
+}
+
+void login_end(struct client *client, struct client_link *link)
+{
+    if (link->login) {
+        secret_erase(link->login, sizeof *link->login);
+        io_free(client->io, link->login);
+        link->login = NULL;
+    }
+}
+
+enum pyr_err login_continue(struct client *client,
+                            struct client_link *link,
+                            const struct wire_login_response *response,
+                            struct pyr_error *reterr)
+{
+    struct scram *scram = link->login;
+    if (response->error != PYR_OK) {
+        return err_set(reterr, response->error, "%.*s", (int)response->message.count,
+                       (const char *)response->message.data);
+    }
+    if (client->login_type == CREDENTIAL_TOKEN || scram_client_finish(scram, response->reply)) {
+        login_end(client, link);
+        return PYR_OK;
+    }
+    if (scram->credential.iterations == 0 &&
+        scram_client_prove(scram, client->secret, response->reply)) {
+        return send_message(client, (struct connection_id){link->connection}, scram->reply, reterr);
+    }
+    return err_set(reterr, PYR_ERR_UNAUTHENTICATED,
+                   "authentication failed: the node did not prove that it knows the password");
+}

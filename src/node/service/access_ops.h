@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Access control in the service layer: logins, authorization, quotas and the audit log.
+ *
+ * service_submit authorizes every operation before it leaves the shard of its session. A front end
+ * needs the checks below only where it answers from the metadata view without an operation.
+ *
+ * Invariants:
+ *   ACC-1  With authentication on, no operation but OP_LOGIN runs for a session without a user.
+ *   ACC-2  An operation runs only if its user is a superuser, or the ACLs in this node's metadata
+ *          allow it. An operation whose rules name no permission is left to superusers.
+ *   ACC-3  The user of a session changes only while no other operation of it is pending, so the
+ *          shard that runs an operation may read it.
+ *
+ * Threads: the session's shard, unless noted.
+ */
+#ifndef SERVICE_ACCESS_OPS_H
+#define SERVICE_ACCESS_OPS_H
+
+#include <stdatomic.h>
+
+#include "node/service/service.h"
+#include "security/credential.h"
+
+/* The user whose password is in auth.admin_password_file. */
+#define ACCESS_ADMIN "admin"
+
+enum { QUOTA_SLOTS = 2048, SESSION_MECHANISMS_MAX = 4 };
+
+/* How much of its quotas one user has used on this node; see quota.c. */
+struct quota_slot {
+    _Atomic uint32_t key;
+    _Atomic uint64_t paid_ns[QUOTA_TYPE_COUNT];
+};
+
+/* A node's settings for access control, and its use of quotas. Zero it, then set the settings. */
+struct access_control {
+    bool is_enabled;         /* Clients must log in, and ACLs apply. */
+    bool has_tls;            /* Clients may send a password or a token as it is. */
+    const char *super_users; /* Separated by semicolons. */
+    bool has_admin;
+    struct credential admin[2]; /* For SCRAM-SHA-256 and SCRAM-SHA-512. */
+    /** Record @event, a string literal. Called on any shard; it must not block. May be NULL. */
+    void (*audit)(void *ctx,
+                  const char *event,
+                  const char *user,
+                  const char *address,
+                  const char *text);
+    void *ctx;
+
+    struct quota_slot slots[QUOTA_SLOTS];
+};
+
+/* OP_LOGIN: one round of a SASL exchange. It fails with STATUS_UNAUTHENTICATED after a delay, and
+ * with STATUS_BUSY if the client may try again later. The front end then closes the connection. */
+struct login_op {
+    struct op op;
+    struct bytes mechanism; /* Used only in the first round. */
+    struct bytes message;
+
+    /* Results. */
+    struct bytes reply;
+    bool is_complete; /* The session is now logged in. */
+
+    /* Private to the service. */
+    struct io_job job;
+    struct io_timer delay;
+    struct bytes password;
+    bool is_verified;
+};
+
+/* OP_ACCESS_LIST. Changes are made by OP_ACCESS_ALTER, which is a struct topic_op. */
+struct access_list_op {
+    struct op op;
+    bool only_caller;  /* Return no entries, which needs no permission. */
+    bool with_secrets; /* Include the salts and keys. Only superusers may. */
+
+    /* Results. */
+    struct access_table table;
+    int64_t metadata_end;        /* This node has applied the metadata log up to here. */
+    uint32_t cluster_operations; /* As returned by session_operations. */
+};
+
+/* -- Logins -- */
+
+/** Return the SASL mechanisms that clients of @session's node may use, ending with NULL. The list
+ * is empty if authentication is off. */
+const char *const *session_mechanisms(const struct session *session);
+
+/** Log the new @session in as @subject, whom the client's certificate names. A SASL login may
+ * replace that user later. */
+void session_set_certificate(struct session *session, const char *subject);
+
+/** Return whether authentication is off, or @session has logged in with a credential that still
+ * exists. */
+bool session_is_logged_in(const struct session *session);
+
+/** Record in the audit log that @session sent a request without being logged in. */
+void session_refuse(const struct session *session);
+
+/* -- Authorization -- */
+
+/** Return whether @session may perform @action. This is for listings, so it records nothing. It
+ * reads the metadata of @broker, which may be any shard that runs an operation of @session. */
+bool session_may(const struct session *session,
+                 struct broker_shard *broker,
+                 struct acl_action action);
+
+/** Return STATUS_OK if @session may perform @action. Otherwise record the refusal in the audit log,
+ * and explain it in @reterr, which may be NULL. */
+MUST_CHECK enum status session_check(const struct session *session,
+                                     struct acl_action action,
+                                     struct pyr_error *reterr);
+
+/** Return the operations that @session may perform on the @resource called @name, as one bit for
+ * each enum acl_operation that applies to such a resource. */
+uint32_t session_operations(const struct session *session,
+                            enum acl_resource resource,
+                            struct bytes name);
+
+/* -- Quotas -- */
+
+/** Count @amount against the quota of @type of @session's user. If that exceeds the quota, advance
+ * session->resume_ns. The front end counts each request, and the service counts bytes. */
+void session_charge(struct session *session, enum quota_type type, uint64_t amount);
+
+/** Return for how long the server must not read from the client of @session, or 0. */
+uint32_t session_throttle_ms(const struct session *session);
+
+#endif /* SERVICE_ACCESS_OPS_H */

@@ -1,0 +1,356 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Decides what a session may do, and writes the audit log. The permission that each kind of
+ * operation needs is in its rules (service.c). This file finds the resource, and handles the
+ * operations whose permission depends on their arguments.
+ */
+#include <inttypes.h>
+
+#include "group/offsets.h"
+#include "node/internal.h"
+#include "node/service/group_ops.h"
+
+#define ON_CLUSTER(operation) ((struct acl_action){(operation), ACL_CLUSTER, {0}})
+
+void session_audit(const struct session *session, const char *event, const char *text)
+{
+    const struct access_control *access = session->broker->node->access;
+    if (access && access->audit && !session->is_internal) {
+        access->audit(access->ctx, event, session->user ? session->user : "", session->address,
+                      text);
+    }
+}
+
+void session_refuse(const struct session *session)
+{
+    session_audit(session, "access_denied",
+                  session->user ? "the user's credential was deleted or changed" : "not logged in");
+}
+
+/* -- Actions -- */
+
+bool session_may(const struct session *session,
+                 struct broker_shard *broker,
+                 struct acl_action action)
+{
+    return session->is_trusted ||
+           (session->user && access_allows(service_metadata(broker)->access,
+                                           bytes_of_text(session->user), session->address, action));
+}
+
+static enum status deny(const struct session *session,
+                        enum acl_resource resource,
+                        const char *needed,
+                        struct pyr_error *reterr)
+{
+    struct pyr_error error;
+    (void)err_set(&error, PYR_ERR_DENIED, "permission denied: user '%s' needs %s",
+                  session->user ? session->user : "", needed);
+    session_audit(session, "access_denied", error.message);
+    if (reterr) {
+        *reterr = error;
+    }
+    return resource == ACL_TOPIC   ? STATUS_TOPIC_DENIED
+           : resource == ACL_GROUP ? STATUS_GROUP_DENIED
+                                   : STATUS_CLUSTER_DENIED;
+}
+
+enum status session_check(const struct session *session,
+                          struct acl_action action,
+                          struct pyr_error *reterr)
+{
+    if (session_may(session, session->broker, action)) {
+        return STATUS_OK;
+    }
+    const char *not_ready = service_metadata(session->broker)->not_ready;
+    if (not_ready) { /* The node may not have loaded the ACL that allows it. */
+        (void)err_set(reterr, PYR_ERR_BUSY, "%s", not_ready);
+        return STATUS_BUSY;
+    }
+    char data[PYR_ERROR_MESSAGE_MAX];
+    struct strbuf needed = strbuf_of(data, sizeof data);
+    strbuf_format(&needed, "an ACL that allows '%s' on %s%s", acl_operation_names[action.operation],
+                  action.resource == ACL_CLUSTER ? "the "
+                  : action.name.data             ? ""
+                                                 : "some ",
+                  acl_resource_names[action.resource]);
+    if (action.name.data) {
+        strbuf_format(&needed, " '%.*s'", (int)action.name.count, (const char *)action.name.data);
+    }
+    return deny(session, action.resource, data, reterr);
+}
+
+static uint32_t operations_on(const struct session *session,
+                              struct broker_shard *broker,
+                              enum acl_resource resource,
+                              struct bytes name)
+{
+    /* The operations that Kafka defines for each type of resource. */
+    static const uint32_t defined[ACL_RESOURCE_END] =
+        {[ACL_TOPIC] = 0xdf8, [ACL_GROUP] = 0xd48, [ACL_CLUSTER] = 0x1fa0};
+    uint32_t allowed = 0;
+
+    for (enum acl_operation operation = ACL_READ; operation < ACL_OPERATION_END; operation++) {
+        const struct acl_action action = {operation, resource, name};
+        allowed |= (uint32_t)session_may(session, broker, action) << operation;
+    }
+    return allowed & defined[resource];
+}
+
+uint32_t session_operations(const struct session *session,
+                            enum acl_resource resource,
+                            struct bytes name)
+{
+    return operations_on(session, session->broker, resource, name);
+}
+
+/* -- Operations -- */
+
+static bool is_topic_op(const struct op *op)
+{
+    return op->kind >= OP_TOPIC_CREATE && op->kind <= OP_TOPIC_RESTORE;
+}
+
+/* Return the topic that @op addresses, or NULL if this node's metadata lacks it. */
+static const struct view_topic *topic_of(const struct op *op)
+{
+    const struct metadata_view *view = service_metadata(op->origin);
+    int32_t number = 0;
+    const struct topic_id id = is_topic_op(op) ? ((const struct topic_op *)op)->topic
+                                               : cluster_log_topic(&op->log, &number);
+
+    return view_topic_by_id(view, &id);
+}
+
+/* Return the name of the topic or group that @op addresses. It is null if @op has only the id of a
+ * topic, and this node's metadata lacks that. An id takes precedence, as on the controller. */
+static struct bytes resource_name(const struct op *op)
+{
+    const struct topic_op *admin = (const struct topic_op *)op;
+    struct bytes name = {0};
+
+    if (op_rules_of(op)->resource == ACL_GROUP) {
+        name = ((const struct group_op *)op)->group;
+    } else if (is_topic_op(op) && (op->kind == OP_TOPIC_CREATE ||
+                                   topic_id_equal(&admin->topic, &(struct topic_id){0}))) {
+        name = admin->name;
+    } else {
+        const struct view_topic *topic = topic_of(op);
+        return topic ? topic->name : (struct bytes){0};
+    }
+    return name.data ? name : bytes_of_text("");
+}
+
+/* Check the permission for each topic in the offsets of @group. An unknown topic has no name that
+ * an ACL could match, and its offsets tell nothing about any record. */
+static enum status check_offsets(const struct group_op *group, struct pyr_error *reterr)
+{
+    const struct op *op = &group->op;
+    enum acl_operation operation = op->kind == OP_OFFSETS_FETCH ? ACL_DESCRIBE : ACL_READ;
+    enum status status = STATUS_OK;
+
+    for (uint32_t index = 0; index < group->offset_count && status == STATUS_OK; index++) {
+        const struct topic_id *id = &group->offsets[index].topic;
+        const struct view_topic *topic = view_topic_by_id(service_metadata(op->origin), id);
+        if (topic && (index == 0 || !topic_id_equal(id, &group->offsets[index - 1].topic))) {
+            const struct acl_action action = {operation, ACL_TOPIC, topic->name};
+            status = session_check(op->session, action, reterr);
+        }
+    }
+    return status;
+}
+
+/* Return whether the result of @write reveals something about the table. */
+static bool reads_table(const struct wire_table_write *write)
+{
+    bool reads = write->seen_key_count > 0 || write->seen_range_count > 0;
+    for (uint32_t index = 0; index < write->change_count; index++) {
+        reads = reads || write->changes[index].kind == WIRE_CHANGE_ADD;
+    }
+    return reads;
+}
+
+static enum status check_alter(const struct topic_op *alter,
+                               struct acl_action action,
+                               struct pyr_error *reterr)
+{
+    const struct op *op = &alter->op;
+    const struct view_topic *topic = topic_of(op);
+
+    if (action.name.count == 0) {
+        return STATUS_OK; /* No topic has an empty name, so this only asks for current metadata. */
+    }
+    if (alter->is_direct) { /* A native request carries all settings, changed or not. */
+        enum status status = session_check(op->session, action, reterr);
+        if (status != STATUS_OK || alter->partition_count == 0 ||
+            (topic && alter->partition_count == topic->topic.partition_count)) {
+            return status;
+        }
+    }
+    action.operation = alter->partition_count != 0 ? ACL_ALTER : action.operation;
+    bool is_reassignment = !alter->is_direct && alter->rules.voter_count > 0;
+    return session_check(op->session, is_reassignment ? ON_CLUSTER(ACL_ALTER) : action, reterr);
+}
+
+/* Check @op, whose rules ask for @action. */
+static enum status check_arguments(const struct op *op,
+                                   struct acl_action action,
+                                   struct pyr_error *reterr)
+{
+    const struct session *session = op->session;
+    const struct access_list_op *list = (const struct access_list_op *)op;
+    struct acl_action second = action;
+
+    switch ((uint32_t)op->kind) {
+    case OP_TOPIC_ALTER:
+        return check_alter((const struct topic_op *)op, action, reterr);
+    case OP_TOPIC_CREATE: /* The first consumer creates `__offsets`, whose settings are fixed. */
+        if (bytes_equal(action.name, bytes_of_text(OFFSETS_TOPIC)) ||
+            session_may(session, op->origin, ON_CLUSTER(ACL_CREATE))) {
+            return STATUS_OK;
+        }
+        break;
+    case OP_PRODUCER_ID:
+        if (session_may(session, op->origin, (struct acl_action){ACL_WRITE, ACL_TOPIC, {0}})) {
+            return STATUS_OK;
+        }
+        break;
+    case OP_ACCESS_LIST:
+        if (list->with_secrets) {
+            return deny(session, ACL_CLUSTER, "to be a superuser to read credentials", reterr);
+        }
+        return list->only_caller ? STATUS_OK : session_check(session, action, reterr);
+    case OP_PRODUCE: /* A batch from a backup can skip offsets. */
+        second.operation = ((const struct produce_op *)op)->is_restored ? ACL_ALTER : ACL_WRITE;
+        break;
+    case OP_TABLE_WRITE:
+        second.operation =
+            reads_table(&((const struct table_write_op *)op)->args) ? ACL_READ : ACL_WRITE;
+        break;
+    default:
+        break;
+    }
+    enum status status = session_check(session, action, reterr);
+    if (status == STATUS_OK && second.operation != action.operation) {
+        return session_check(session, second, reterr);
+    }
+    bool has_offsets = op->kind >= OP_OFFSETS_COMMIT && op->kind <= OP_OFFSETS_DELETE;
+    return status == STATUS_OK && has_offsets ? check_offsets((const struct group_op *)op, reterr)
+                                              : status;
+}
+
+enum status op_authorize(const struct op *op, struct pyr_error *reterr)
+{
+    const struct op_rules *rule = op_rules_of(op);
+    const struct session *session = op->session;
+
+    if (op->kind != OP_LOGIN && !session_is_logged_in(session)) { /* ACC-1 */
+        (void)err_set(reterr, PYR_ERR_UNAUTHENTICATED, "%s", status_text(STATUS_UNAUTHENTICATED));
+        session_refuse(session);
+        return STATUS_UNAUTHENTICATED;
+    }
+    if (op->kind == OP_LOGIN || session->is_trusted || rule->is_listing) {
+        return STATUS_OK;
+    }
+    if (rule->operation == 0) { /* ACC-2 */
+        return deny(session, ACL_CLUSTER, "to be a superuser", reterr);
+    }
+    struct acl_action action = {rule->operation, rule->resource, {0}};
+    if (rule->resource != ACL_CLUSTER) {
+        action.name = resource_name(op);
+    }
+    if (rule->resource != ACL_CLUSTER && !action.name.data) {
+        /* This includes the metadata log, which holds the credentials and belongs to no topic. */
+        (void)err_set(reterr, PYR_ERR_NOT_FOUND, "this node knows no topic with that id");
+        return is_topic_op(op) && !((const struct topic_op *)op)->is_direct ? STATUS_NOT_FOUND
+                                                                            : STATUS_NOT_LEADER;
+    }
+    return check_arguments(op, action, reterr);
+}
+
+/* -- Listing entries -- */
+
+struct access_table access_table_copy(struct access_table table, struct region *region)
+{
+    size_t bytes = 0;
+    for (uint32_t index = 0; index < table.count; index++) {
+        bytes += access_text_bytes(table.entries[index]);
+    }
+    struct wire_access *entries = region_alloc(region, table.count, sizeof *entries);
+    uint8_t *memory = region_alloc(region, bytes, 1);
+    for (uint32_t index = 0; entries && memory && index < table.count; index++) {
+        entries[index] = access_copy(table.entries[index], &memory);
+    }
+    return (struct access_table){entries, entries && memory ? table.count : 0};
+}
+
+void access_list_start(struct broker_shard *broker, struct op *op)
+{
+    struct access_list_op *list = (struct access_list_op *)op;
+    const struct metadata_view *view = service_metadata(broker);
+
+    /* Only the controller is sure to have every change that has been acknowledged. */
+    if (!list->only_caller && !service_controller_has_lease(broker)) {
+        op->leader = view->controller;
+        op_fail_as(broker, op, STATUS_NOT_LEADER, "this node is not the controller");
+        return;
+    }
+    list->metadata_end = view->applied_end;
+    list->cluster_operations = operations_on(op->session, broker, ACL_CLUSTER, (struct bytes){0});
+    if (!list->only_caller) {
+        list->table = access_table_copy(view->access, &op->results);
+    }
+    struct wire_access *entries = bytes_unconst(list->table.entries);
+    for (uint32_t index = 0; index < list->table.count && !list->with_secrets; index++) {
+        entries[index].salt.count = 0;
+        entries[index].stored_key.count = entries[index].server_key.count = 0;
+    }
+    op_complete(broker, op, STATUS_OK);
+}
+
+/* -- The audit of changes -- */
+
+static void put_subject(const struct op *op, struct strbuf *text)
+{
+    const struct topic_op *admin = is_topic_op(op) ? (const struct topic_op *)op : NULL;
+    int32_t partition = -1;
+    if (op->kind == OP_DECOMMISSION) {
+        const struct node_op *node = (const struct node_op *)op;
+        strbuf_format(text, " node %" PRId32 "%s", node->node.value,
+                      node->is_undo ? " (undo)" : "");
+        return;
+    }
+    struct bytes name =
+        admin && admin->result ? bytes_of_text(admin->result->name) : resource_name(op);
+    strbuf_put(text, " '");
+    strbuf_put_bytes(text, name);
+    strbuf_put(text, "'");
+    if (!admin && op_rules_of(op)->resource != ACL_GROUP) {
+        (void)cluster_log_topic(&op->log, &partition);
+        strbuf_format(text, " partition %" PRId32, partition);
+    }
+}
+
+void op_audit(const struct op *op)
+{
+    const struct topic_op *admin = (const struct topic_op *)op;
+    bool is_unsure = op->status == STATUS_TIMEOUT || op->status == STATUS_CANCELED;
+    uint32_t count = op->kind == OP_ACCESS_ALTER ? admin->access.count : 1;
+
+    if ((op->status != STATUS_OK && !is_unsure) || (is_topic_op(op) && admin->is_dry_run)) {
+        return;
+    }
+    for (uint32_t index = 0; index < count; index++) {
+        char data[2 * PYR_ERROR_MESSAGE_MAX];
+        struct strbuf text = strbuf_of(data, sizeof data);
+        if (op->kind != OP_ACCESS_ALTER) {
+            strbuf_put(&text, op_rules_of(op)->name);
+            put_subject(op, &text);
+        } else if (access_check(&admin->access.entries[index], NULL) == PYR_OK) {
+            strbuf_put(&text, admin->access.entries[index].is_deletion ? "delete: " : "set: ");
+            access_format(&admin->access.entries[index], &text);
+        }
+        strbuf_put(&text, is_unsure ? " (the outcome is unknown)" : "");
+        session_audit(op->session, "change", data);
+    }
+}

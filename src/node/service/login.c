@@ -1,0 +1,334 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Logins, by certificate and by SASL. OP_LOGIN runs on the shard of its session.
+ *
+ * A failed login is answered only after a delay, and hashing a PLAIN password takes a job. While an
+ * address has LOGINS_WAITING_MAX logins in those two states, its further logins are refused without
+ * being checked. That limits both the rate of guesses and the work that they cause.
+ */
+#include <stdalign.h>
+
+#include "base/checksum.h"
+#include "base/time_units.h"
+#include "node/internal.h"
+#include "security/scram.h"
+
+#define FAILURE_DELAY_NS (500 * NS_PER_MS)
+
+enum { LOGINS_WAITING_MAX = 16, PLAIN_ONLY_COUNT = 2 };
+
+/* The first PLAIN_ONLY_COUNT mechanisms reveal the secret to an eavesdropper. */
+static const char *const mechanisms[] = {"TOKEN", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", NULL};
+
+const char *const *session_mechanisms(const struct session *session)
+{
+    const struct access_control *access = session->broker->node->access;
+    if (!access || !access->is_enabled) {
+        return &mechanisms[sizeof mechanisms / sizeof *mechanisms - 1];
+    }
+    return &mechanisms[access->has_tls ? 0 : PLAIN_ONLY_COUNT];
+}
+
+struct bytes session_host(const struct session *session)
+{
+    const char *colon = strrchr(session->address, ':');
+    size_t count = colon ? (size_t)(colon - session->address) : strlen(session->address);
+    return (struct bytes){(const uint8_t *)session->address, count};
+}
+
+/* -- The user of a session -- */
+
+static bool is_super_user(const struct access_control *access, const char *user)
+{
+    for (const char *at = access->super_users; at && *at;) {
+        size_t count = strcspn(at, ";");
+        if (bytes_equal((struct bytes){(const uint8_t *)at, count}, bytes_of_text(user))) {
+            return true;
+        }
+        at += count + (at[count] == ';');
+    }
+    return false;
+}
+
+/* Make @user the user of @session, which has none. Return false if memory runs out. */
+static bool set_user(struct session *session, const char *user, const char *method)
+{
+    const struct access_control *access = session->broker->node->access;
+    session->user = io_alloc(session->broker->io, strlen(user) + 1, 1);
+    if (!session->user) {
+        return false;
+    }
+    memcpy(session->user, user, strlen(user) + 1);
+    session->is_trusted = session->is_trusted || is_super_user(access, user);
+    session_audit(session, "login", method);
+    /* A client must not escape its quota by reconnecting. */
+    for (enum quota_type type = 0; type < QUOTA_TYPE_COUNT; type++) {
+        session_charge(session, type, 0);
+    }
+    return true;
+}
+
+void session_set_certificate(struct session *session, const char *subject)
+{
+    (void)set_user(session, subject, "certificate"); /* On failure, the client is not logged in. */
+}
+
+static void end_exchange(struct session *session)
+{
+    if (session->exchange) {
+        secret_erase(session->exchange, sizeof *session->exchange);
+        io_free(session->broker->io, session->exchange);
+        session->exchange = NULL;
+    }
+}
+
+void session_deinit(struct session *session)
+{
+    end_exchange(session);
+    io_free(session->broker->io, session->user);
+    session->user = NULL;
+}
+
+static bool has_key(const struct wire_access *entry, const uint8_t *key, size_t key_bytes)
+{
+    return entry->kind == ACCESS_CREDENTIAL && entry->stored_key.count >= key_bytes &&
+           memcmp(entry->stored_key.data, key, key_bytes) == 0;
+}
+
+bool session_is_logged_in(const struct session *session)
+{
+    if (!session->user || !session->is_revocable) {
+        return session->user || session->is_trusted;
+    }
+    struct access_table own =
+        access_of_user(service_metadata(session->broker)->access, bytes_of_text(session->user));
+    for (uint32_t index = 0; index < own.count; index++) {
+        if (has_key(&own.entries[index], session->key_start, sizeof session->key_start)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* -- Outcomes -- */
+
+static uint8_t *waiting_count(const struct session *session)
+{
+    uint32_t hash = checksum_crc32c(0, session_host(session));
+    return &session->broker->service.logins_waiting[hash % LOGIN_HOSTS];
+}
+
+static void on_delay_end(struct io_timer *timer)
+{
+    struct op *op = timer->ctx;
+    --*waiting_count(op->session);
+    op->origin->service.needs_step = true;
+    op_fail_as(op->origin, op, STATUS_UNAUTHENTICATED,
+               "authentication failed: wrong user name, password or token");
+}
+
+/* The client learns only that the login has failed. The audit log gets the @reason. */
+static void fail(struct login_op *login, const char *reason)
+{
+    struct session *session = login->op.session;
+    char text[PYR_ERROR_MESSAGE_MAX];
+    struct strbuf line = strbuf_of(text, sizeof text);
+    strbuf_put(&line, reason);
+    /* An unknown user name may be a password that was typed into the wrong field. */
+    if (session->is_revocable || strcmp(session->exchange->user, ACCESS_ADMIN) == 0) {
+        strbuf_format(&line, " for user '%s'", session->exchange->user);
+    }
+    session_audit(session, "login_failed", text);
+    session->login = LOGIN_FAILED;
+    ++*waiting_count(session);
+    login->delay = (struct io_timer){.fire = on_delay_end, .ctx = login};
+    io_timer_start(session->broker->loop, &login->delay,
+                   io_now_mono_ns(session->broker->io) + FAILURE_DELAY_NS);
+}
+
+static void finish(struct login_op *login, bool is_verified, const char *method)
+{
+    struct session *session = login->op.session;
+    const struct scram *exchange = session->exchange;
+    if (!is_verified) {
+        fail(login, "wrong user name, password or token");
+        return;
+    }
+    memcpy(session->key_start, exchange->credential.stored_key, sizeof session->key_start);
+    login->reply = region_copy(&login->op.results, bytes_of_text(exchange->reply));
+    login->is_complete = set_user(session, exchange->user, method);
+    session->login = LOGIN_DONE;
+    end_exchange(session);
+    op_complete(session->broker, &login->op, login->is_complete ? STATUS_OK : STATUS_NO_MEMORY);
+}
+
+/* -- Mechanisms -- */
+
+/* Find the password credential of the user in @session's exchange. It must have @type, unless that
+ * is 0. If there is none, use one that matches no password. Return false if this node cannot tell
+ * yet. */
+static bool find_password(struct session *session, enum credential_type type)
+{
+    const struct broker_node *node = session->broker->node;
+    const struct metadata_view *view = service_metadata(session->broker);
+    struct scram *exchange = session->exchange;
+    struct bytes user = bytes_of_text(exchange->user);
+    struct access_table own = access_of_user(view->access, user);
+
+    if (node->access->has_admin && strcmp(exchange->user, ACCESS_ADMIN) == 0) {
+        exchange->credential = node->access->admin[type == CREDENTIAL_SHA_512];
+        return true;
+    }
+    exchange->credential =
+        credential_for_unknown(type ? type : CREDENTIAL_SHA_256, node->boot_id, user);
+    for (uint32_t index = 0; index < own.count && !session->is_revocable; index++) {
+        const struct wire_access *entry = &own.entries[index];
+        session->is_revocable = entry->kind == ACCESS_CREDENTIAL &&
+                                (type ? entry->type == type : entry->type < CREDENTIAL_TOKEN) &&
+                                credential_from_entry(entry, &exchange->credential);
+    }
+    return view_is_ready(view);
+}
+
+static void refuse(struct login_op *login, enum status status, const char *message)
+{
+    login->op.session->login = LOGIN_FAILED;
+    op_fail_as(login->op.origin, &login->op, status, message);
+}
+
+static void refuse_not_ready(struct login_op *login)
+{
+    const char *reason = service_metadata(login->op.origin)->not_ready;
+    refuse(login, STATUS_BUSY, reason ? reason : status_text(STATUS_BUSY));
+}
+
+static void begin_scram(struct login_op *login, enum credential_type type)
+{
+    struct session *session = login->op.session;
+    if (!scram_server_begin(session->exchange, login->message)) {
+        fail(login, "malformed SCRAM message");
+    } else if (!find_password(session, type)) {
+        refuse_not_ready(login);
+    } else if (!scram_server_challenge(session->exchange)) {
+        fail(login, "the SCRAM nonce is too long");
+    } else {
+        session->login = LOGIN_CHALLENGED;
+        login->reply = region_copy(&login->op.results, bytes_of_text(session->exchange->reply));
+        op_complete(session->broker, &login->op, STATUS_OK);
+    }
+}
+
+static void verify_run(struct io_job *job)
+{
+    struct login_op *login = job->ctx;
+    login->is_verified =
+        credential_has_password(&login->op.session->exchange->credential, login->password);
+}
+
+static void verify_done(struct io_job *job)
+{
+    struct login_op *login = job->ctx;
+    --*waiting_count(login->op.session);
+    login->op.origin->service.needs_step = true;
+    finish(login, login->is_verified, "PLAIN");
+}
+
+/* The message of PLAIN is: the user to act as (may be empty), NUL, the user, NUL, the password. */
+static void begin_plain(struct login_op *login)
+{
+    struct session *session = login->op.session;
+    struct bytes parts[3] = {{0}, {0}, login->message};
+    bool is_valid = true;
+    for (size_t index = 0; index < 2 && is_valid; index++) {
+        const uint8_t *end = parts[2].count > 0 ? memchr(parts[2].data, 0, parts[2].count) : NULL;
+        is_valid = end != NULL;
+        if (end) {
+            parts[index] = (struct bytes){parts[2].data, (size_t)(end - parts[2].data)};
+            parts[2] = (struct bytes){end + 1, parts[2].count - parts[index].count - 1};
+        }
+    }
+    if (!is_valid || parts[1].count > WIRE_USER_BYTES_MAX ||
+        (parts[0].count > 0 && !bytes_equal(parts[0], parts[1]))) {
+        fail(login, "malformed PLAIN message");
+        return;
+    }
+    string_copy(parts[1], session->exchange->user, sizeof session->exchange->user);
+    if (!find_password(session, 0)) {
+        refuse_not_ready(login);
+        return;
+    }
+    ++*waiting_count(session);
+    login->password = parts[2];
+    login->job =
+        (struct io_job){.run = verify_run, .done = verify_done, .ctx = login, .is_bulk = true};
+    io_job_start(session->broker->loop, &login->job);
+}
+
+/* The message is the token. Comparing hashes in variable time reveals nothing about a token. */
+static void begin_token(struct login_op *login)
+{
+    struct session *session = login->op.session;
+    struct scram *exchange = session->exchange;
+    const struct metadata_view *view = service_metadata(session->broker);
+    if (!view_is_ready(view) || !credential_from_token(login->message, &exchange->credential)) {
+        refuse_not_ready(login);
+        return;
+    }
+    struct bytes key = credential_entry(&exchange->credential, (struct bytes){0}).stored_key;
+    for (uint32_t index = 0; index < view->access.count && !session->is_revocable; index++) {
+        const struct wire_access *entry = &view->access.entries[index];
+        if (entry->type == CREDENTIAL_TOKEN && has_key(entry, key.data, key.count)) {
+            session->is_revocable = true;
+            string_copy(entry->user, exchange->user, sizeof exchange->user);
+        }
+    }
+    finish(login, session->is_revocable, "TOKEN");
+}
+
+static void begin(struct login_op *login)
+{
+    struct session *session = login->op.session;
+    const char *const *mechanism = session_mechanisms(session);
+    while (*mechanism && !bytes_equal(login->mechanism, bytes_of_text(*mechanism))) {
+        mechanism++;
+    }
+    if (!*mechanism) {
+        refuse(login, STATUS_UNSUPPORTED,
+               *session_mechanisms(session)
+                   ? "unsupported SASL mechanism: use SCRAM-SHA-256 or SCRAM-SHA-512; PLAIN and "
+                     "tokens need TLS"
+                   : "this node does not use authentication; connect without a user or a token");
+        return;
+    }
+    session_deinit(session); /* ACC-3 */
+    session->is_trusted = false;
+    session->exchange = io_alloc(session->broker->io, sizeof(struct scram), alignof(struct scram));
+    if (!session->exchange) {
+        refuse(login, STATUS_BUSY, status_text(STATUS_NO_MEMORY));
+    } else if (mechanism == &mechanisms[0]) {
+        begin_token(login);
+    } else if (mechanism == &mechanisms[1]) {
+        begin_plain(login);
+    } else {
+        begin_scram(login, mechanism == &mechanisms[2] ? CREDENTIAL_SHA_256 : CREDENTIAL_SHA_512);
+    }
+}
+
+void login_start(struct broker_shard *broker, struct op *op)
+{
+    struct login_op *login = (struct login_op *)op;
+    struct session *session = op->session;
+    bool is_alone = session->ops.sentinel.next == session->ops.sentinel.previous;
+
+    if (!is_alone || session->login >= LOGIN_DONE) { /* ACC-3 */
+        op_fail_as(broker, op, STATUS_INVALID_REQUEST,
+                   "a connection can log in only once, and while it has no other request pending");
+    } else if (*waiting_count(session) >= LOGINS_WAITING_MAX) {
+        refuse(login, STATUS_BUSY, "too many slow or failed logins from this address; retry later");
+    } else if (session->login == LOGIN_CHALLENGED) {
+        finish(login, scram_server_finish(session->exchange, login->message),
+               credential_names[session->exchange->credential.type]);
+    } else {
+        begin(login);
+    }
+}

@@ -1,0 +1,390 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * DescribeAcls, CreateAcls, DeleteAcls, DescribeUserScramCredentials and AlterUserScramCredentials.
+ * The valid changes of a request are made together, by one operation.
+ */
+#include "node/broker_shard.h"
+#include "protocol/kafka/admin.h"
+
+/* Values that only a filter has. */
+enum { FILTER_ANY = 1, PATTERN_MATCH = 2 };
+
+enum { ITEMS_MAX = 1024, ALTER_TIMEOUT_MS = 25000 };
+
+#define USER_PREFIX "User:"
+
+/* The changes of a request, and where the result of each is reported. */
+struct changes {
+    struct wire_access *entries;
+    struct kafka_outcome *outcomes;
+    uint32_t count;
+};
+
+/* Return whether the client may perform @operation on the cluster with a request of @count items.
+ * If not, set @outcome. */
+static bool may_start(struct kafka_call *call,
+                      enum acl_operation operation,
+                      uint32_t count,
+                      struct kafka_outcome outcome)
+{
+    if (!*session_mechanisms(call->session)) {
+        /* This error makes MirrorMaker skip copying ACLs; it treats any other as a failure. */
+        return kafka_reject(outcome, KAFKA_SECURITY_DISABLED,
+                            "this node does not use authentication; see auth.enabled");
+    }
+    if (!kafka_check(call, (struct acl_action){operation, ACL_CLUSTER, {0}}, outcome)) {
+        return false;
+    }
+    if (!view_is_ready(service_metadata(call->broker))) {
+        kafka_report_missing(call, outcome);
+        return false;
+    }
+    return count <= ITEMS_MAX ||
+           kafka_reject(outcome, KAFKA_POLICY_VIOLATION, "a request can have at most 1024 items");
+}
+
+static struct changes *changes_create(struct kafka_call *call, uint32_t count_max)
+{
+    struct changes *changes = KAFKA_NEW(call, struct changes, 1);
+    changes->entries = KAFKA_NEW(call, struct wire_access, count_max);
+    changes->outcomes = KAFKA_NEW(call, struct kafka_outcome, count_max);
+    return changes;
+}
+
+/* Add @entry to @changes. If it is invalid, report the error @code in @outcome instead. */
+static void changes_add(struct kafka_call *call,
+                        struct changes *changes,
+                        struct wire_access entry,
+                        struct kafka_outcome outcome,
+                        int16_t code)
+{
+    struct pyr_error error;
+    if (access_check(&entry, &error) != PYR_OK) {
+        *outcome.code = code;
+        *outcome.message = kafka_copy(call, bytes_of_text(error.message));
+        return;
+    }
+    changes->entries[changes->count] = entry;
+    changes->outcomes[changes->count++] = outcome;
+}
+
+static void on_altered(struct kafka_call *call, struct op *op, void *ctx)
+{
+    const struct changes *changes = ctx;
+    (void)call;
+    for (uint32_t index = 0; index < changes->count; index++) {
+        kafka_report(changes->outcomes[index], (const struct topic_op *)op);
+    }
+}
+
+/* Submit the @changes, except those whose outcome has become an error. */
+static void changes_submit(struct kafka_call *call, struct changes *changes)
+{
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < changes->count; index++) {
+        changes->entries[count] = changes->entries[index];
+        changes->outcomes[count] = changes->outcomes[index];
+        count += *changes->outcomes[index].code == KAFKA_NONE;
+    }
+    changes->count = count;
+    if (count > 0) {
+        struct topic_op *op =
+            kafka_topic_op(call, OP_ACCESS_ALTER, (struct bytes){0}, ALTER_TIMEOUT_MS);
+        op->access = (struct access_table){changes->entries, count};
+        kafka_submit(call, &op->op, on_altered, changes);
+    }
+}
+
+/* -- ACLs -- */
+
+/* Return the user in @principal, or nothing if it is of another type. */
+static struct bytes user_of(struct bytes principal)
+{
+    size_t count = strlen(USER_PREFIX);
+    bool is_user = principal.count > count && memcmp(principal.data, USER_PREFIX, count) == 0;
+    return is_user ? (struct bytes){principal.data + count, principal.count - count}
+                   : (struct bytes){0};
+}
+
+static struct bytes principal_of(struct kafka_call *call, const struct wire_access *acl)
+{
+    return kafka_format(call, USER_PREFIX "%.*s", (int)acl->user.count, acl->user.data);
+}
+
+static bool is_any_or(int8_t wanted, uint8_t value)
+{
+    return wanted == FILTER_ANY || wanted == value;
+}
+
+static bool matches(const struct kafka_describe_acls_request *filter, const struct wire_access *acl)
+{
+    struct bytes name = filter->resource_name_filter;
+    bool matches_resource = filter->pattern_type_filter == PATTERN_MATCH
+                                ? !name.data || acl_covers(acl, name)
+                                : is_any_or(filter->pattern_type_filter, acl->pattern) &&
+                                      (!name.data || bytes_equal(name, acl->name));
+    return acl->kind == ACCESS_ACL && matches_resource &&
+           is_any_or(filter->resource_type_filter, acl->type) &&
+           is_any_or(filter->operation, acl->operation) &&
+           is_any_or(filter->permission_type, acl->permission) &&
+           (!filter->host_filter.data || bytes_equal(filter->host_filter, acl->host)) &&
+           (!filter->principal_filter.data ||
+            bytes_equal(user_of(filter->principal_filter), acl->user));
+}
+
+/* Return copies of the ACLs that match @filter. */
+static struct access_table find_acls(struct kafka_call *call,
+                                     const struct kafka_describe_acls_request *filter)
+{
+    const struct access_table all = service_metadata(call->broker)->access;
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < all.count; index++) {
+        count += matches(filter, &all.entries[index]);
+    }
+    struct wire_access *found = KAFKA_NEW(call, struct wire_access, count);
+    for (uint32_t index = 0, at = 0; at < count; index++) {
+        if (matches(filter, &all.entries[index])) {
+            uint8_t *memory = kafka_alloc(call, access_text_bytes(all.entries[index]), 1);
+            found[at++] = access_copy(all.entries[index], &memory);
+        }
+    }
+    return (struct access_table){found, count};
+}
+
+/* Each ACL is listed as a resource of its own. Clients merge them. */
+static void describe_acls(struct kafka_call *call)
+{
+    struct kafka_describe_acls_response *response = &call->response.describe_acls;
+    if (!may_start(call, ACL_DESCRIBE, 0, KAFKA_OUTCOME(response))) {
+        return;
+    }
+    const struct access_table found = find_acls(call, &call->request.describe_acls);
+    struct kafka_describe_acls_resource *rows = KAFKA_ROWS(call, response, resources, found.count);
+    for (uint32_t index = 0; index < found.count; index++) {
+        const struct wire_access *acl = &found.entries[index];
+        rows[index].resource_type = (int8_t)acl->type;
+        rows[index].resource_name = acl->name;
+        rows[index].pattern_type = (int8_t)acl->pattern;
+        *KAFKA_ROWS(call, &rows[index], acls, 1) = (struct kafka_acl_description){
+            principal_of(call, acl), acl->host, (int8_t)acl->operation, (int8_t)acl->permission};
+    }
+}
+
+void kafka_handle_describe_acls(struct kafka_call *call)
+{
+    kafka_await_metadata(call, describe_acls);
+}
+
+void kafka_handle_create_acls(struct kafka_call *call)
+{
+    const struct kafka_create_acls_request *request = &call->request.create_acls;
+    struct kafka_acl_result *rows =
+        KAFKA_ROWS(call, &call->response.create_acls, results, request->creations_count);
+    struct changes *changes = changes_create(call, request->creations_count);
+
+    for (uint32_t index = 0; index < request->creations_count; index++) {
+        const struct kafka_acl_creation *wanted = &request->creations[index];
+        const struct wire_access acl = {.kind = ACCESS_ACL,
+                                        .user = user_of(wanted->principal),
+                                        .type = (uint8_t)wanted->resource_type,
+                                        .name = wanted->resource_name,
+                                        .pattern = (uint8_t)wanted->resource_pattern_type,
+                                        .operation = (uint8_t)wanted->operation,
+                                        .permission = (uint8_t)wanted->permission_type,
+                                        .host = wanted->host};
+        struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);
+        if (may_start(call, ACL_ALTER, request->creations_count, outcome) &&
+            (acl.user.data || kafka_reject(outcome, KAFKA_INVALID_REQUEST,
+                                           "a principal must have the form User:NAME"))) {
+            changes_add(call, changes, acl, outcome, KAFKA_INVALID_REQUEST);
+        }
+    }
+    changes_submit(call, changes);
+}
+
+/* Add the deletions of the ACLs that match @wanted to @changes, and list them in @result. */
+static void delete_matching(struct kafka_call *call,
+                            const struct kafka_delete_acls_filter *wanted,
+                            struct kafka_delete_acls_result *result,
+                            struct changes *changes)
+{
+    const struct kafka_describe_acls_request filter = {
+        wanted->resource_type_filter, wanted->resource_name_filter, wanted->pattern_type_filter,
+        wanted->principal_filter,     wanted->host_filter,          wanted->operation,
+        wanted->permission_type};
+    const struct access_table found = find_acls(call, &filter);
+    if (changes->count + found.count > WIRE_ACCESS_CHANGES_MAX) {
+        kafka_reject(KAFKA_OUTCOME(result), KAFKA_POLICY_VIOLATION,
+                     "a request can delete at most 4096 ACLs; use narrower filters");
+        return;
+    }
+    struct kafka_deleted_acl *rows = KAFKA_ROWS(call, result, matching_acls, found.count);
+    for (uint32_t index = 0; index < found.count; index++) {
+        struct wire_access acl = found.entries[index];
+        rows[index] = (struct kafka_deleted_acl){.resource_type = (int8_t)acl.type,
+                                                 .resource_name = acl.name,
+                                                 .pattern_type = (int8_t)acl.pattern,
+                                                 .principal = principal_of(call, &acl),
+                                                 .host = acl.host,
+                                                 .operation = (int8_t)acl.operation,
+                                                 .permission_type = (int8_t)acl.permission};
+        acl.is_deletion = true;
+        changes_add(call, changes, acl, KAFKA_OUTCOME(&rows[index]), KAFKA_INVALID_REQUEST);
+    }
+}
+
+static void delete_acls(struct kafka_call *call)
+{
+    const struct kafka_delete_acls_request *request = &call->request.delete_acls;
+    struct kafka_delete_acls_result *rows =
+        KAFKA_ROWS(call, &call->response.delete_acls, filter_results, request->filters_count);
+    struct changes *changes = NULL;
+
+    for (uint32_t index = 0; index < request->filters_count; index++) {
+        if (may_start(call, ACL_ALTER, request->filters_count, KAFKA_OUTCOME(&rows[index]))) {
+            changes = changes ? changes : changes_create(call, WIRE_ACCESS_CHANGES_MAX);
+            delete_matching(call, &request->filters[index], &rows[index], changes);
+        }
+    }
+    if (changes) {
+        changes_submit(call, changes);
+    }
+}
+
+void kafka_handle_delete_acls(struct kafka_call *call)
+{
+    kafka_await_metadata(call, delete_acls);
+}
+
+/* -- SCRAM credentials -- */
+
+/* Return the iterations of the password of @type of @user, or 0 if there is none. */
+static int32_t iterations_of(struct kafka_call *call, struct bytes user, int8_t type)
+{
+    const struct access_table own = access_of_user(service_metadata(call->broker)->access, user);
+    for (uint32_t index = 0; index < own.count; index++) {
+        if (own.entries[index].kind == ACCESS_CREDENTIAL && own.entries[index].type == type) {
+            return (int32_t)own.entries[index].number;
+        }
+    }
+    return 0;
+}
+
+/* Describe the passwords of @user in @row. Return false if there is none. */
+static bool describe_user(struct kafka_call *call, struct bytes user, struct kafka_scram_user *row)
+{
+    struct kafka_scram_info *infos = KAFKA_ROWS(call, row, credential_infos, CREDENTIAL_SHA_512);
+    row->user = kafka_copy(call, user);
+    row->credential_infos_count = 0;
+    for (int8_t type = CREDENTIAL_SHA_256; type <= CREDENTIAL_SHA_512; type++) {
+        int32_t iterations = iterations_of(call, user, type);
+        infos[row->credential_infos_count] = (struct kafka_scram_info){type, iterations};
+        row->credential_infos_count += iterations > 0;
+    }
+    return row->credential_infos_count > 0;
+}
+
+static void describe_users(struct kafka_call *call)
+{
+    const struct kafka_describe_scram_request *request = &call->request.describe_scram;
+    struct kafka_describe_scram_response *response = &call->response.describe_scram;
+    const struct access_table all = service_metadata(call->broker)->access;
+    if (!may_start(call, ACL_DESCRIBE, request->users_count, KAFKA_OUTCOME(response))) {
+        return;
+    }
+    bool is_all = request->users_count == 0;
+    struct kafka_scram_user *rows =
+        KAFKA_ROWS(call, response, results, is_all ? all.count : request->users_count);
+    response->results_count = request->users_count;
+    for (uint32_t index = 0; index < request->users_count; index++) {
+        if (!describe_user(call, request->users[index].name, &rows[index])) {
+            kafka_reject(KAFKA_OUTCOME(&rows[index]), KAFKA_RESOURCE_NOT_FOUND,
+                         "the user has no password");
+        }
+    }
+    for (uint32_t index = 0; is_all && index < all.count; index++) {
+        struct bytes user = all.entries[index].user;
+        if (index == 0 || !bytes_equal(user, all.entries[index - 1].user)) {
+            response->results_count += describe_user(call, user, &rows[response->results_count]);
+        }
+    }
+}
+
+void kafka_handle_describe_scram(struct kafka_call *call)
+{
+    kafka_await_metadata(call, describe_users);
+}
+
+/* Find or add the result for @user, and check that the request may change the user's password of
+ * @type. An error in any change for a user prevents all of them. */
+static bool may_change(struct kafka_call *call,
+                       const struct changes *changes,
+                       struct wire_access entry,
+                       struct kafka_outcome *ret_outcome)
+{
+    const struct kafka_alter_scram_request *request = &call->request.alter_scram;
+    struct kafka_alter_scram_response *response = &call->response.alter_scram;
+    uint32_t count = request->deletions_count + request->upsertions_count;
+    uint32_t at = count > ITEMS_MAX ? response->results_count : 0;
+    while (at < response->results_count && !bytes_equal(response->results[at].user, entry.user)) {
+        at++;
+    }
+    response->results_count += at == response->results_count;
+    response->results[at].user = entry.user;
+    *ret_outcome = KAFKA_OUTCOME(&response->results[at]);
+
+    if (!may_start(call, ACL_ALTER, count, *ret_outcome)) {
+        return false;
+    }
+    for (uint32_t index = 0; index < changes->count; index++) {
+        const struct wire_access *other = &changes->entries[index];
+        if (other->type == entry.type && bytes_equal(other->user, entry.user)) {
+            return kafka_reject(*ret_outcome, KAFKA_DUPLICATE_RESOURCE,
+                                "the request changes the same credential twice");
+        }
+    }
+    if (entry.type != CREDENTIAL_SHA_256 && entry.type != CREDENTIAL_SHA_512) {
+        return kafka_reject(*ret_outcome, KAFKA_UNSUPPORTED_SASL_MECHANISM,
+                            "the mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512");
+    }
+    return !entry.is_deletion || iterations_of(call, entry.user, (int8_t)entry.type) > 0 ||
+           kafka_reject(*ret_outcome, KAFKA_RESOURCE_NOT_FOUND, "the user has no such credential");
+}
+
+static void alter_users(struct kafka_call *call)
+{
+    const struct kafka_alter_scram_request *request = &call->request.alter_scram;
+    uint32_t count = request->deletions_count + request->upsertions_count;
+    struct changes *changes = changes_create(call, count);
+    struct kafka_outcome outcome;
+
+    KAFKA_ROWS(call, &call->response.alter_scram, results, count);
+    call->response.alter_scram.results_count = 0;
+    for (uint32_t index = 0; index < request->deletions_count; index++) {
+        const struct wire_access entry = {.kind = ACCESS_CREDENTIAL,
+                                          .is_deletion = true,
+                                          .user = request->deletions[index].name,
+                                          .type = (uint8_t)request->deletions[index].mechanism};
+        if (may_change(call, changes, entry, &outcome)) {
+            changes_add(call, changes, entry, outcome, KAFKA_UNACCEPTABLE_CREDENTIAL);
+        }
+    }
+    for (uint32_t index = 0; index < request->upsertions_count; index++) {
+        const struct kafka_scram_upsertion *wanted = &request->upsertions[index];
+        struct credential *credential = KAFKA_NEW(call, struct credential, 1);
+        credential->type = (enum credential_type)(uint8_t)wanted->mechanism;
+        struct wire_access entry = credential_entry(credential, wanted->name);
+        entry.salt = wanted->salt;
+        entry.number = (uint32_t)wanted->iterations;
+        if (may_change(call, changes, entry, &outcome)) {
+            entry.stored_key.count *= credential_set_keys(credential, wanted->salted_password);
+            changes_add(call, changes, entry, outcome, KAFKA_UNACCEPTABLE_CREDENTIAL);
+        }
+    }
+    changes_submit(call, changes);
+}
+
+void kafka_handle_alter_scram(struct kafka_call *call)
+{
+    kafka_await_metadata(call, alter_users);
+}

@@ -1,0 +1,252 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "security/access.h"
+
+#include <arpa/inet.h>
+#include <inttypes.h>
+
+#include "security/credential.h"
+
+const char *const acl_resource_names[ACL_RESOURCE_END] = {[ACL_TOPIC] = "topic",
+                                                          "group",
+                                                          "cluster",
+                                                          "transactional-id"};
+const char *const acl_operation_names[ACL_OPERATION_END] = {
+    [ACL_ALL] = "all",  "read",          "write",           "create",
+    "delete",           "alter",         "describe",        "cluster-action",
+    "describe-configs", "alter-configs", "idempotent-write"};
+const char *const quota_names[QUOTA_TYPE_COUNT] = {"produce-bytes", "fetch-bytes", "requests"};
+const char *const credential_names[CREDENTIAL_TOKEN + 1] = {NULL, "SCRAM-SHA-256", "SCRAM-SHA-512",
+                                                            "TOKEN"};
+
+static bool is_any(struct bytes text)
+{
+    return bytes_equal(text, bytes_of_text(ACCESS_ANY));
+}
+
+/* -- Evaluation -- */
+
+static bool sorts_before(struct bytes left, struct bytes right)
+{
+    size_t count = left.count < right.count ? left.count : right.count;
+    int order = count > 0 ? memcmp(left.data, right.data, count) : 0;
+    return order != 0 ? order < 0 : left.count < right.count;
+}
+
+struct access_table access_of_user(struct access_table table, struct bytes user)
+{
+    uint32_t first = 0;
+    for (uint32_t end = table.count; first < end;) {
+        uint32_t middle = first + (end - first) / 2;
+        if (sorts_before(table.entries[middle].user, user)) {
+            first = middle + 1;
+        } else {
+            end = middle;
+        }
+    }
+    uint32_t end = first;
+    while (end < table.count && bytes_equal(table.entries[end].user, user)) {
+        end++;
+    }
+    return (struct access_table){end > first ? &table.entries[first] : NULL, end - first};
+}
+
+/* Parse the IP address @text. An IPv4 address becomes its IPv6 form, so that the two are equal. */
+static bool parse_host(struct bytes text, struct in6_addr *ret_host)
+{
+    char data[INET6_ADDRSTRLEN + sizeof "::ffff:"];
+    struct strbuf copy = strbuf_of(data, sizeof data);
+    if (text.count > 2 && text.data[0] == '[') {
+        text = (struct bytes){text.data + 1, text.count - 2};
+    }
+    strbuf_put(&copy, text.count > 0 && memchr(text.data, ':', text.count) ? "" : "::ffff:");
+    strbuf_put_bytes(&copy, text);
+    return !copy.is_truncated && inet_pton(AF_INET6, data, ret_host) == 1;
+}
+
+static bool covers_address(const struct wire_access *acl, const char *address)
+{
+    if (is_any(acl->host)) {
+        return true;
+    }
+    const char *colon = strrchr(address, ':');
+    struct in6_addr wanted;
+    struct in6_addr actual;
+    return colon && parse_host(acl->host, &wanted) &&
+           parse_host((struct bytes){(const uint8_t *)address, (size_t)(colon - address)},
+                      &actual) &&
+           memcmp(&wanted, &actual, sizeof wanted) == 0;
+}
+
+bool acl_covers(const struct wire_access *acl, struct bytes name)
+{
+    if (acl->pattern == ACL_PREFIXED && name.count > acl->name.count) {
+        name.count = acl->name.count;
+    }
+    return bytes_equal(acl->name, name) || (acl->pattern == ACL_LITERAL && is_any(acl->name));
+}
+
+/* A user who may use or change a resource may also describe it. A denial implies nothing. */
+static bool covers_operation(const struct wire_access *acl, enum acl_operation wanted)
+{
+    bool implies_describe =
+        acl->operation >= ACL_READ && acl->operation <= ACL_ALTER && acl->operation != ACL_CREATE;
+    bool is_implied = wanted == ACL_DESCRIBE
+                          ? implies_describe
+                          : wanted == ACL_DESCRIBE_CONFIGS && acl->operation == ACL_ALTER_CONFIGS;
+    return acl->operation == wanted || acl->operation == ACL_ALL ||
+           (is_implied && acl->permission == ACL_ALLOW);
+}
+
+bool access_allows(struct access_table table,
+                   struct bytes user,
+                   const char *address,
+                   struct acl_action action)
+{
+    const struct access_table parts[] = {access_of_user(table, user),
+                                         access_of_user(table, bytes_of_text(ACCESS_ANY))};
+    struct bytes name =
+        action.resource == ACL_CLUSTER ? bytes_of_text(ACCESS_CLUSTER_NAME) : action.name;
+    bool is_allowed = false;
+
+    for (size_t part = 0; part < 2; part++) {
+        for (uint32_t index = 0; index < parts[part].count; index++) {
+            const struct wire_access *acl = &parts[part].entries[index];
+            bool is_allow = acl->permission == ACL_ALLOW;
+            if (acl->kind != ACCESS_ACL || acl->type != action.resource ||
+                !covers_operation(acl, action.operation) ||
+                !(acl_covers(acl, name) || (!name.data && is_allow)) ||
+                !covers_address(acl, address)) {
+                continue;
+            }
+            if (!is_allow) {
+                return false;
+            }
+            is_allowed = true;
+        }
+    }
+    return is_allowed;
+}
+
+/* -- Validation -- */
+
+static bool is_name(struct bytes text)
+{
+    bool is_valid = text.count > 0 && text.count <= WIRE_USER_BYTES_MAX && strbuf_is_utf8(text);
+    for (size_t index = 0; is_valid && index < text.count; index++) {
+        is_valid = text.data[index] >= ' ' && text.data[index] != 0x7f;
+    }
+    return is_valid;
+}
+
+/* Each of the next two functions returns what is wrong with its argument, or NULL. */
+
+static const char *check_acl(const struct wire_access *acl)
+{
+    struct in6_addr host;
+    if (acl->type < ACL_TOPIC || acl->type >= ACL_RESOURCE_END) {
+        return "the resource of an ACL must be a topic, a group, the cluster or a transactional id";
+    }
+    if (acl->pattern != ACL_LITERAL && acl->pattern != ACL_PREFIXED) {
+        return "the pattern of an ACL must be literal or prefixed";
+    }
+    if (acl->operation < ACL_ALL || acl->operation >= ACL_OPERATION_END ||
+        (acl->permission != ACL_ALLOW && acl->permission != ACL_DENY)) {
+        return "an ACL must allow or deny a known operation";
+    }
+    if (!is_name(acl->name)) {
+        return "the resource name of an ACL must be 1 to 255 bytes of printable text";
+    }
+    if (acl->type == ACL_CLUSTER && !bytes_equal(acl->name, bytes_of_text(ACCESS_CLUSTER_NAME))) {
+        return "the name of the cluster resource must be " ACCESS_CLUSTER_NAME;
+    }
+    return is_any(acl->host) || (is_name(acl->host) && acl->host.count < INET6_ADDRSTRLEN &&
+                                 parse_host(acl->host, &host))
+               ? NULL
+               : "the host of an ACL must be an IP address, or * for any";
+}
+
+static const char *check_credential(const struct wire_access *entry)
+{
+    bool is_token = entry->type == CREDENTIAL_TOKEN;
+    struct credential credential;
+    if (entry->type < CREDENTIAL_SHA_256 || entry->type > CREDENTIAL_TOKEN || is_any(entry->user)) {
+        return "a credential must be a SCRAM-SHA-256 or SCRAM-SHA-512 password or a token, of a "
+               "user other than *";
+    }
+    if (is_token ? !is_name(entry->name) : entry->name.count > 0) {
+        return "a token needs a name of 1 to 255 bytes of printable text, and a password has none";
+    }
+    return entry->is_deletion || credential_from_entry(entry, &credential)
+               ? NULL
+               : "a password needs 4096 to 16384 iterations, a salt of 1 to 64 bytes, and keys of "
+                 "its hash function's size";
+}
+
+enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *reterr)
+{
+    const char *problem = NULL;
+    if (!is_name(entry->user)) {
+        problem = "a user name must be 1 to 255 bytes of printable text";
+    } else if (entry->kind == ACCESS_ACL) {
+        problem = check_acl(entry);
+    } else if (entry->pattern != 0 || entry->operation != 0 || entry->permission != 0 ||
+               entry->host.count > 0) {
+        problem = "only an ACL has a pattern, an operation, a permission and a host";
+    } else if (entry->kind == ACCESS_CREDENTIAL) {
+        problem = check_credential(entry);
+    } else if (entry->kind != ACCESS_QUOTA || entry->type >= QUOTA_TYPE_COUNT ||
+               entry->name.count > 0 || (entry->number == 0 && !entry->is_deletion)) {
+        problem = "expected a credential, an ACL, or a quota with a known type and a rate above 0";
+    }
+    return problem ? err_set(reterr, PYR_ERR_INVALID, "%s", problem) : PYR_OK;
+}
+
+/* -- Copying and printing -- */
+
+#define TEXT(bytes) (int)(bytes).count, (const char *)(bytes).data
+
+void access_format(const struct wire_access *entry, struct strbuf *text)
+{
+    if (entry->kind == ACCESS_ACL) {
+        strbuf_format(text, "%s %.*s to %s %s", entry->permission == ACL_ALLOW ? "allow" : "deny",
+                      TEXT(entry->user), acl_operation_names[entry->operation],
+                      acl_resource_names[entry->type]);
+        if (entry->type != ACL_CLUSTER) {
+            strbuf_format(text, "%s '%.*s'", entry->pattern == ACL_PREFIXED ? " prefix" : "",
+                          TEXT(entry->name));
+        }
+        if (!is_any(entry->host)) {
+            strbuf_format(text, " from %.*s", TEXT(entry->host));
+        }
+    } else if (entry->kind == ACCESS_QUOTA) {
+        strbuf_format(text, "%s quota of %.*s", quota_names[entry->type], TEXT(entry->user));
+        if (!entry->is_deletion) {
+            strbuf_format(text, ": %" PRIu64 " per second", entry->number);
+        }
+    } else if (entry->type == CREDENTIAL_TOKEN) {
+        strbuf_format(text, "token '%.*s' of %.*s", TEXT(entry->name), TEXT(entry->user));
+    } else {
+        strbuf_format(text, "%s password of %.*s", credential_names[entry->type],
+                      TEXT(entry->user));
+    }
+}
+
+size_t access_text_bytes(struct wire_access entry)
+{
+    return entry.user.count + entry.name.count + entry.host.count + entry.salt.count +
+           entry.stored_key.count + entry.server_key.count;
+}
+
+struct wire_access access_copy(struct wire_access entry, uint8_t **memory)
+{
+    struct bytes *texts[] = {&entry.user, &entry.name,       &entry.host,
+                             &entry.salt, &entry.stored_key, &entry.server_key};
+    for (size_t index = 0; index < sizeof texts / sizeof *texts; index++) {
+        if (texts[index]->count > 0) {
+            memcpy(*memory, texts[index]->data, texts[index]->count);
+        }
+        texts[index]->data = *memory;
+        *memory += texts[index]->count;
+    }
+    return entry;
+}

@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Access entries, and the evaluation of ACLs.
+ *
+ * Everything that a cluster knows about its users is a set of entries (struct wire_access): their
+ * credentials, their quotas and their ACLs. A user exists as long as an entry names it. The numbers
+ * below are Kafka's where Kafka has one, and they are stored in the metadata log.
+ *
+ * Threads: pure functions.
+ */
+#ifndef SECURITY_ACCESS_H
+#define SECURITY_ACCESS_H
+
+#include "wire/messages.h"
+
+/* As the user of an ACL, its host or its literal name: all. As the user of a quota: the default. */
+#define ACCESS_ANY "*"
+
+/* The name of the cluster resource. */
+#define ACCESS_CLUSTER_NAME "kafka-cluster"
+
+enum access_kind { ACCESS_CREDENTIAL = 1, ACCESS_QUOTA = 2, ACCESS_ACL = 3 };
+
+/* The `type` of a credential. */
+enum credential_type { CREDENTIAL_SHA_256 = 1, CREDENTIAL_SHA_512 = 2, CREDENTIAL_TOKEN = 3 };
+
+/* The `type` of a quota. */
+enum quota_type { QUOTA_PRODUCE_BYTES, QUOTA_FETCH_BYTES, QUOTA_REQUESTS, QUOTA_TYPE_COUNT };
+
+/* The `type` of an ACL. A table is a topic. ACLs for transactional ids are stored but unused. */
+enum acl_resource {
+    ACL_TOPIC = 2,
+    ACL_GROUP = 3,
+    ACL_CLUSTER = 4,
+    ACL_TRANSACTIONAL_ID = 5,
+    ACL_RESOURCE_END
+};
+
+enum acl_pattern { ACL_LITERAL = 3, ACL_PREFIXED = 4 };
+
+enum acl_permission { ACL_DENY = 2, ACL_ALLOW = 3 };
+
+enum acl_operation {
+    ACL_ALL = 2,
+    ACL_READ,
+    ACL_WRITE,
+    ACL_CREATE,
+    ACL_DELETE,
+    ACL_ALTER,
+    ACL_DESCRIBE,
+    ACL_CLUSTER_ACTION,
+    ACL_DESCRIBE_CONFIGS,
+    ACL_ALTER_CONFIGS,
+    ACL_IDEMPOTENT_WRITE,
+    ACL_OPERATION_END
+};
+
+/* Names such as "topic", "describe-configs" and "produce-bytes". Unused numbers have NULL. */
+extern const char *const acl_resource_names[ACL_RESOURCE_END];
+extern const char *const acl_operation_names[ACL_OPERATION_END];
+extern const char *const quota_names[QUOTA_TYPE_COUNT];
+extern const char *const credential_names[CREDENTIAL_TOKEN + 1];
+
+/* Entries, sorted by user and then by kind. */
+struct access_table {
+    const struct wire_access *entries;
+    uint32_t count;
+};
+
+/* An operation on one resource. */
+struct acl_action {
+    enum acl_operation operation;
+    enum acl_resource resource;
+    struct bytes name; /* Ignored for the cluster. If it is null: any resource of that type. */
+};
+
+/** Return the entries of @table that name @user. */
+struct access_table access_of_user(struct access_table table, struct bytes user);
+
+/** Return whether the ACLs in @table let @user, connected from @address ("host:port"), perform
+ * @action. As in Kafka, that takes an ACL that allows it and none that denies it. */
+bool access_allows(struct access_table table,
+                   struct bytes user,
+                   const char *address,
+                   struct acl_action action);
+
+/** Return whether the resource pattern of @acl includes @name. */
+bool acl_covers(const struct wire_access *acl, struct bytes name);
+
+/** Return PYR_ERR_INVALID, with the reason, if the untrusted @entry must not be stored. */
+MUST_CHECK enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *reterr);
+
+/** Describe the valid @entry, without its secrets: "allow alice to read topic 'orders'". */
+void access_format(const struct wire_access *entry, struct strbuf *text);
+
+/** Return the total size of the strings of @entry. */
+size_t access_text_bytes(struct wire_access entry);
+
+/** Return @entry with its strings copied to *@memory, which is advanced past them. */
+struct wire_access access_copy(struct wire_access entry, uint8_t **memory);
+
+#endif /* SECURITY_ACCESS_H */

@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/access_setup.h"
+
+/* Each kind of event has its own limit, so a flood of refusals cannot hide a change. */
+enum { AUDIT_LINES_PER_SECOND = 1000 };
+
+static void audit(void *ctx,
+                  const char *event,
+                  const char *user,
+                  const char *address,
+                  const char *text)
+{
+    bool is_refusal = strcmp(event, "login_failed") == 0 || strcmp(event, "access_denied") == 0;
+    LOG(ctx, is_refusal ? LOGGER_WARNING : LOGGER_INFO, event, LOGGER_STRING("user", user),
+        LOGGER_STRING("address", address), LOGGER_STRING("text", text));
+}
+
+static enum pyr_err load_admin(struct access_control *control,
+                               const char *path,
+                               struct pyr_error *reterr)
+{
+    char password[SECRET_BYTES_MAX];
+    enum pyr_err err = secret_read_file(path, password, reterr);
+    for (size_t index = 0; index < 2 && err == PYR_OK; index++) {
+        enum credential_type type = index == 0 ? CREDENTIAL_SHA_256 : CREDENTIAL_SHA_512;
+        if (!credential_from_password(type, bytes_of_text(password), &control->admin[index])) {
+            err = err_set(reterr, PYR_ERR_NO_MEMORY, "cannot hash the password");
+        }
+    }
+    secret_erase(password, sizeof password);
+    control->has_admin = err == PYR_OK;
+    if (err != PYR_OK) {
+        err_wrap(reterr, "auth.admin_password_file");
+    }
+    return err;
+}
+
+enum pyr_err server_access_open(struct server_access *access,
+                                struct io *io,
+                                const struct config_node *config,
+                                struct logger *logger,
+                                struct pyr_error *reterr)
+{
+    struct access_control *control = &access->control;
+    const struct logger_options options = {.file = config->audit_file,
+                                           .level = LOGGER_INFO,
+                                           .format = LOGGER_JSON,
+                                           .node = config->node_id,
+                                           .lines_per_second = AUDIT_LINES_PER_SECOND};
+    enum pyr_err err =
+        config->audit_file[0] ? logger_open(io, &options, &access->audit_file, reterr) : PYR_OK;
+    if (err != PYR_OK) {
+        err_wrap(reterr, "log.audit_file");
+        return err;
+    }
+    control->is_enabled = config->auth_enabled;
+    control->has_tls = config->tls_cert_file[0] != '\0';
+    control->super_users = config->super_users;
+    control->audit = config->auth_enabled || access->audit_file ? audit : NULL;
+    control->ctx = access->audit_file ? access->audit_file : logger;
+    return config->admin_password_file[0] ? load_admin(control, config->admin_password_file, reterr)
+                                          : PYR_OK;
+}
+
+void server_access_close(struct server_access *access)
+{
+    logger_close(access->audit_file);
+}

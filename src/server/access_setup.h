@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Sets up a node's access control from its configuration, and writes its audit log.
+ */
+#ifndef SERVER_ACCESS_SETUP_H
+#define SERVER_ACCESS_SETUP_H
+
+#include "config/keys.h"
+#include "node/service/access_ops.h"
+#include "server/logger.h"
+
+struct server_access {
+    struct access_control control;
+    struct logger *audit_file; /* NULL if the audit log is part of the server log, or off. */
+};
+
+/** Initialize the zeroed @access. Audit events go to @logger unless log.audit_file is set. The
+ * caller must call server_access_close, even after an error. */
+MUST_CHECK enum pyr_err server_access_open(struct server_access *access,
+                                           struct io *io,
+                                           const struct config_node *config,
+                                           struct logger *logger,
+                                           struct pyr_error *reterr);
+
+/** Close the audit log. No shard may be running. */
+void server_access_close(struct server_access *access);
+
+#endif /* SERVER_ACCESS_SETUP_H */

@@ -1,0 +1,218 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Logins, ACLs, quotas and the audit log on real nodes, with kcat and with an independent SCRAM client.
+
+This covers 'server/access_setup.c'.
+"""
+import base64
+import contextlib
+import hashlib
+import hmac
+import json
+import os
+import socket
+import struct
+import time
+
+import harness
+import test_tls
+import wire
+from test_tls import connect, execute, read_all
+
+CREDENTIAL, QUOTA, ACL = 1, 2, 3
+TOPIC, GROUP = 2, 3
+READ, WRITE = 3, 4
+HASHES = {"SCRAM-SHA-256": "sha256", "SCRAM-SHA-512": "sha512"}
+
+
+def password_of(user):
+    return f"the-password-of-{user}"
+
+
+def keys_of(mechanism, password, salt, iterations):
+    """Return SCRAM's client key, stored key and server key."""
+    name = HASHES[mechanism]
+    salted = hashlib.pbkdf2_hmac(name, password.encode(), salt, iterations)
+    client_key = hmac.digest(salted, b"Client Key", name)
+    return client_key, hashlib.new(name, client_key).digest(), hmac.digest(salted, b"Server Key", name)
+
+
+def scram(exchange, user, mechanism="SCRAM-SHA-256"):
+    """Log in through @exchange, which sends a message and returns the reply."""
+    first = f"n={user},r={os.urandom(8).hex()}"
+    challenge = exchange("n,," + first)
+    fields = dict(field.split("=", 1) for field in challenge.split(","))
+    client_key, stored_key, server_key = keys_of(mechanism, password_of(user), base64.b64decode(fields["s"]), int(fields["i"]))
+    signed = f"{first},{challenge},c=biws,r={fields['r']}".encode()
+    proof = bytes(a ^ b for a, b in zip(client_key, hmac.digest(stored_key, signed, HASHES[mechanism])))
+    final = exchange(f"c=biws,r={fields['r']},p={base64.b64encode(proof).decode()}")
+    assert final == "v=" + base64.b64encode(hmac.digest(server_key, signed, HASHES[mechanism])).decode(), final
+
+
+def credentials(user):
+    for number, mechanism in enumerate(HASHES, 1):
+        salt = os.urandom(16)
+        keys = (salt, *keys_of(mechanism, password_of(user), salt, 4096)[1:])
+        texts = dict(zip(["salt", "stored_key", "server_key"], (key.decode(errors="surrogateescape") for key in keys)))
+        yield {"kind": CREDENTIAL, "user": user, "type": number, "number": 4096, **texts}
+
+
+def allow(user, operation, resource, name):
+    return {"kind": ACL, "user": user, "type": resource, "name": name, "pattern": 3, "operation": operation, "permission": 3, "host": "*"}
+
+
+class Case(test_tls.Case):
+    context = None
+
+    @classmethod
+    def start(cls, settings, has_tls):
+        secret = cls.authority.directory / "admin.password"
+        secret.touch(0o600)
+        secret.write_text(password_of("admin") + "\n")
+        settings |= {"auth.enabled": True, "auth.admin_password_file": str(secret), "log.audit_file": "audit.log"}
+        if has_tls:
+            cls.cluster, cls.context = cls.configure(1, settings), cls.alice.context()
+        else:
+            cls.cluster = cls.enterClassContext(harness.Cluster(1, test_tls.SMALL | settings))
+        cls.node = cls.cluster.nodes[1]
+        cls.cluster.launch()
+
+        def is_up():
+            cls.node.must_run()
+            with contextlib.suppress(OSError, wire.WireError), cls.log_in("admin") as admin:
+                return admin.call("ACCESS_LIST")
+            return None
+        harness.wait_for("the node is the controller", is_up)
+
+    @classmethod
+    def log_in(cls, user, messages=None):
+        client = wire.Client(str(cls.node.client), 60, context=cls.context)
+
+        def exchange(message):
+            (messages if messages is not None else []).append(message)
+            return client.call("LOGIN", mechanism="SCRAM-SHA-256", message=message)[0]["reply"]
+        scram(exchange, user)
+        return client
+
+    def add(self, *entries, topic=None):
+        with self.log_in("admin") as admin:
+            admin.call("ACCESS_ALTER", changes=entries, timeout_ms=30000)
+            if topic:
+                admin.call("TOPIC_CREATE", name=topic, partition_count=1, timeout_ms=30000)
+
+    def kcat(self, user, mechanism, *words, password=None):
+        options = {"security.protocol": "SASL_SSL" if self.context else "SASL_PLAINTEXT", "ssl.ca.location": self.alice.ca,
+                   "sasl.mechanism": mechanism, "sasl.username": user, "sasl.password": password or password_of(user),
+                   "fetch.wait.max.ms": 10}
+        return ["kcat", "-b", self.node.kafka_address, *(f"-X{key}={value}" for key, value in options.items()), *words]
+
+    def audited(self, **wanted):
+        """Wait for an audit event whose fields contain the @wanted texts."""
+        def find():
+            lines = (self.node.directory / "audit.log").read_text().split("\n")[:-1]
+            return any(all(text in event.get(name, "") for name, text in wanted.items()) for event in map(json.loads, lines))
+        harness.wait_for(f"the audit log has {wanted}", find, 30)
+
+
+class WithTls(Case):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.start({}, has_tls=True)
+        cls.silent = cls.enterClassContext(connect(cls.node.kafka, test_tls.ssl.create_default_context(cafile=cls.alice.ca)))
+
+    @classmethod
+    def tearDownClass(cls):
+        logs = cls.node.log.read_text(errors="replace") + (cls.node.directory / "audit.log").read_text()
+        assert "the-password" not in logs
+
+    def test_kcat(self):
+        """auth: kcat logs in with each mechanism, and may do what the ACLs allow"""
+        self.add(*credentials("ann"), allow("ann", WRITE, TOPIC, "orders"), topic="orders")
+        self.add(topic="hidden")
+        for mechanism in [*HASHES, "PLAIN"]:
+            self.succeeds(*self.kcat("ann", mechanism, "-P", "-t", "orders", "-Xenable.idempotence=true"), lines=mechanism + "\n")
+            self.audited(event="login", user="ann", text=mechanism)
+        listing = self.succeeds(*self.kcat("ann", "PLAIN", "-L"))
+        self.assertEqual(("orders" in listing, "hidden" in listing), (True, False))
+        self.assertIn("Topic authorization failed", execute(*self.kcat("ann", "PLAIN", "-C", "-e", "-t", "orders")).stderr)
+        self.audited(event="access_denied", user="ann", text="'read' on topic 'orders'")
+
+        self.add(allow("ann", READ, TOPIC, "orders"))
+        self.audited(event="change", user="admin", text="set: allow ann to read topic 'orders'")
+        self.audited(event="change", user="admin", text="topic_create 'orders'")
+        self.assertEqual(self.succeeds(*self.kcat("ann", "PLAIN", "-C", "-e", "-t", "orders")).split(), [*HASHES, "PLAIN"])
+
+    def test_wrong_password(self):
+        """auth: a wrong password is refused, with the same words as an unknown user"""
+        for user, mechanism in ("admin", "PLAIN"), ("nobody", "SCRAM-SHA-512"):
+            done = execute(*self.kcat(user, mechanism, "-C", "-t", "orders", password="the-password-is-wrong"))
+            self.assertIn("wrong user name, password or token", done.stderr)
+        self.audited(event="login_failed", text="for user 'admin'")
+
+    def test_replay(self):
+        """auth: a recorded login cannot be replayed"""
+        messages = []
+        self.log_in("admin", messages).close()
+        with wire.Client(str(self.node.client), 60, context=self.context) as client:
+            client.call("LOGIN", mechanism="SCRAM-SHA-256", message=messages[0])
+            self.assertRaisesRegex(wire.WireError, "UNAUTHENTICATED", client.call, "LOGIN", message=messages[1])
+            self.assertRaises(OSError, client.call, "METADATA")
+
+    def test_certificate(self):
+        """auth: the subject of a client's certificate is its user"""
+        self.add(allow("CN=alice,O=test", WRITE, TOPIC, "orders-eu"), topic="orders-eu")
+        produce = self.cluster.command("produce", *self.alice.options())
+        self.succeeds(*produce, "orders-eu", lines="a\n")
+        self.assertIn("permission denied", execute(*produce, "others", lines="a\n").stderr)
+
+    def test_deleted_user(self):
+        """auth: deleting a user closes its idle connections"""
+        self.add(*credentials("bob"))
+        with self.log_in("bob") as bob:
+            self.add(*({**entry, "is_deletion": True} for entry in credentials("bob")))
+            self.assertIn("deleted or changed", bob.response().fields["message"])
+
+    def test_quota(self):
+        """auth: a producer is slowed down to its quota, and loses nothing"""
+        self.add(*credentials("cat"), allow("cat", WRITE, TOPIC, "bulk"), {"kind": QUOTA, "user": "cat", "number": 200_000}, topic="bulk")
+        start = time.monotonic()
+        self.succeeds(*self.kcat("cat", "PLAIN", "-P", "-t", "bulk", "-Xbatch.size=20000"), lines=("x" * 999 + "\n") * 500)
+        self.assertGreater(time.monotonic() - start, 1.3)
+        self.assertEqual(len(self.succeeds(*self.kcat("admin", "PLAIN", "-C", "-e", "-t", "bulk")).split()), 500)
+
+    def test_z_deadline(self):
+        """auth: a client that does not log in is disconnected"""
+        self.assertEqual(read_all(self.silent), b"")
+        harness.wait_for("the reason is logged", lambda: "did not log in in time" in self.node.log.read_text())
+
+
+class WithoutTls(Case):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.start({}, has_tls=False)
+
+    def test_mechanisms(self):
+        """auth: without TLS, SCRAM works and PLAIN is not offered"""
+        self.succeeds(*self.kcat("admin", "SCRAM-SHA-512", "-L"))
+        done = execute(*self.kcat("admin", "PLAIN", "-C", "-t", "a"))
+        self.assertIn("broker's supported mechanisms: SCRAM-SHA-256,SCRAM-SHA-512", done.stderr)
+
+    def test_bare_messages(self):
+        """auth: after version 0 of SaslHandshake, SASL messages have no Kafka header"""
+        with connect(self.node.kafka) as connection, connection.makefile("rb") as source:
+            def exchange(message):
+                connection.sendall(struct.pack(">i", len(message)) + message)
+                return source.read(int.from_bytes(source.read(4), "big"))
+            self.assertEqual(exchange(struct.pack(">hhihh", 17, 0, 1, -1, 13) + b"SCRAM-SHA-256")[4:6], b"\0\0")
+            scram(lambda message: exchange(message.encode()).decode(), "admin")
+            self.assertIn(harness.HOST.encode(), exchange(struct.pack(">hhihi", 3, 1, 2, -1, 0)))
+
+    def test_limits(self):
+        """auth: before a login, a client may send only a few small requests"""
+        for port, data in ((self.node.client, struct.pack("<I", 5000)), (self.node.client, wire.encode("PING", {}) * 17),
+                           (self.node.kafka, struct.pack(">i", 5000))):
+            with self.logs(self.node, "client_dropped .*requires a login"), connect(port) as connection:
+                connection.sendall(data)
+                connection.shutdown(socket.SHUT_WR)
+                read_all(connection)

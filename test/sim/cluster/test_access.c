@@ -1,0 +1,680 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests logins, authorization and quotas on simulated nodes: node/service/authorize.c,
+ * node/service/login.c, node/service/quota.c, metadata/access.c, protocol/kafka/sasl.c and
+ * protocol/kafka/access.c. The refusals are generated from the tables of operations, of native
+ * messages and of Kafka APIs, so a new request cannot be left out.
+ */
+#include <stdio.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "node/internal.h"
+#include "node/service/group_ops.h"
+#include "sim/cluster/client.h"
+#include "sim/cluster/kafka_client.h"
+#include "unit/protocol/generate.h"
+#include "wire/schema.h"
+
+enum { NODES = 3, ANSWER_BYTES = 1 << 16 };
+
+#define PASSWORD "secret"
+#define GROUP    "readers"
+
+static struct world {
+    struct cluster_sim *cluster;
+    struct access_control access;
+    struct log_id log;
+    struct topic_id topic;
+    struct prng prng;
+    uint8_t request_count;
+    int logins;
+    int refusals;
+} world;
+
+/* -- A native client -- */
+
+struct native {
+    struct cluster_sim_connection *connection;
+    struct wire_message response;
+    uint32_t pause_ms;
+    bool has_response;
+    bool is_closed;
+    uint8_t frame[ANSWER_BYTES];
+    _Alignas(max_align_t) uint8_t rows[ANSWER_BYTES];
+};
+
+static void on_native_frame(void *ctx, struct bytes frame)
+{
+    struct native *client = ctx;
+    struct wire_arena arena = {.data = client->rows, .bytes = sizeof client->rows};
+    struct wire_message message;
+    assert_int_equal(wire_decode(frame, &arena, &message, NULL), PYR_OK);
+    if (message.kind == WIRE_THROTTLED) {
+        client->pause_ms = message.as.throttled.pause_ms;
+        return;
+    }
+    arena.used = 0;
+    frame.data = memcpy(client->frame, frame.data, frame.count);
+    client->has_response = wire_decode(frame, &arena, &client->response, NULL) == PYR_OK;
+}
+
+static void on_native_close(void *ctx)
+{
+    ((struct native *)ctx)->is_closed = true;
+}
+
+static void await(const bool *has_response, const bool *is_closed)
+{
+    for (int step = 0; step < 4000 && !*has_response && !*is_closed; step++) {
+        cluster_sim_run(world.cluster, 10 * NS_PER_MS);
+    }
+}
+
+/* Send @request and return its error code, with which every response but a PONG starts. */
+static enum pyr_err call(struct native *client, struct wire_message request)
+{
+    request.version = WIRE_VERSION;
+    client->has_response = false;
+    cluster_sim_send_native(client->connection, &request);
+    await(&client->has_response, &client->is_closed);
+    assert_true(client->has_response);
+    return client->response.as.outcome.error;
+}
+
+static enum pyr_err send_login(struct native *client, const char *mechanism, struct bytes message)
+{
+    return call(client, (struct wire_message){.kind = WIRE_LOGIN,
+                                              .as.login = {bytes_of_text(mechanism), message}});
+}
+
+/* Connect the one native client to node @number, and log in as @user unless that is NULL. */
+static struct native *connect_as(int32_t number, const char *user)
+{
+    static struct native client;
+    const struct cluster_sim_client end = {&protocol_native, 1, on_native_frame, on_native_close,
+                                           &client};
+    if (client.connection && !client.is_closed && world.request_count > 0) {
+        cluster_sim_disconnect(client.connection);
+    }
+    client.connection = cluster_sim_connect(world.cluster, number, &end);
+    client.is_closed = false;
+    client.pause_ms = 0;
+    if (user) {
+        struct bytes token = bytes_of_text(user); /* In these tests, a user's token is its name. */
+        struct bytes plain = {(const uint8_t *)"\0admin\0" PASSWORD,
+                              sizeof "\0admin\0" PASSWORD - 1};
+        bool is_admin = strcmp(user, ACCESS_ADMIN) == 0;
+        CHECK_INT(send_login(&client, is_admin ? "PLAIN" : "TOKEN", is_admin ? plain : token),
+                  PYR_OK);
+    }
+    return &client;
+}
+
+/* Send @request as the superuser to each node, until the controller has answered. */
+static enum pyr_err administer(struct wire_message request)
+{
+    enum pyr_err err = PYR_ERR_NOT_LEADER;
+    for (int32_t number = 0; number < NODES && err == PYR_ERR_NOT_LEADER; number++) {
+        err = call(connect_as(number, ACCESS_ADMIN), request);
+        world.request_count++;
+    }
+    cluster_sim_run(world.cluster, 3 * NS_PER_S);
+    return err;
+}
+
+static void alter(struct wire_access entry, uint8_t request)
+{
+    CHECK_INT(administer((struct wire_message){.kind = WIRE_ACCESS_ALTER,
+                                               .as.access_alter = {{{request}}, 5000, &entry, 1}}),
+              PYR_OK);
+}
+
+static void set_token(const char *user, bool is_deletion)
+{
+    struct credential token;
+    CHECK(credential_from_token(bytes_of_text(user), &token));
+    struct wire_access entry = credential_entry(&token, bytes_of_text(user));
+    entry.name = bytes_of_text("test");
+    entry.is_deletion = is_deletion;
+    alter(entry, 0);
+}
+
+static struct wire_access allow(enum acl_operation operation,
+                                enum acl_resource type,
+                                const char *name)
+{
+    return (struct wire_access){.kind = ACCESS_ACL,
+                                .user = bytes_of_text("ann"),
+                                .type = (uint8_t)type,
+                                .name = bytes_of_text(name),
+                                .pattern = ACL_LITERAL,
+                                .operation = (uint8_t)operation,
+                                .permission = ACL_ALLOW,
+                                .host = bytes_of_text(ACCESS_ANY)};
+}
+
+static void on_audit(void *ctx,
+                     const char *event,
+                     const char *user,
+                     const char *address,
+                     const char *text)
+{
+    (void)ctx;
+    (void)user;
+    (void)address;
+    CHECK(!strstr(text, PASSWORD));
+    world.logins += strcmp(event, "login") == 0;
+    world.refusals += strcmp(event, "access_denied") == 0;
+}
+
+static void create_topic(const char *name)
+{
+    CHECK_INT(administer((struct wire_message){.kind = WIRE_TOPIC_CREATE,
+                                               .as.topic_create = {.name = bytes_of_text(name),
+                                                                   .partition_count = 1,
+                                                                   .timeout_ms = 5000}}),
+              PYR_OK);
+}
+
+/* Start a cluster with the topic ASK_TOPIC, and the user ann, who has no permissions. */
+static void world_open(void)
+{
+    memset(&world, 0, sizeof world);
+    world.prng = prng_of(1, 0);
+    world.access.is_enabled = world.access.has_tls = world.access.has_admin = true;
+    world.access.super_users = "root;" ACCESS_ADMIN;
+    world.access.audit = on_audit;
+    world.access.admin[0] = (struct credential){.type = CREDENTIAL_SHA_256};
+    CHECK(
+        credential_from_password(CREDENTIAL_SHA_256, bytes_of_text(PASSWORD), world.access.admin));
+    world.access.admin[1] = world.access.admin[0];
+    world.cluster = cluster_sim_create(&(struct cluster_sim_options){.nodes = NODES,
+                                                                     .seed = 1,
+                                                                     .link_ns = NS_PER_MS / 10,
+                                                                     .shards = {2, 1, 3},
+                                                                     .metadata_segment_bytes = 4096,
+                                                                     .access = &world.access});
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_start(world.cluster, number);
+    }
+    cluster_sim_run(world.cluster, 10 * NS_PER_S);
+    create_topic(ASK_TOPIC);
+    create_topic("__offsets");
+    set_token("ann", false);
+    const struct view_topic *topic = view_topic_by_name(
+        service_metadata(cluster_sim_broker(world.cluster, 0, 0)), bytes_of_text(ASK_TOPIC));
+    world.topic = topic->topic.id;
+    world.log = topic->partitions[0].log;
+}
+
+static struct wire_message fetch_of(struct log_id log)
+{
+    return (struct wire_message){.kind = WIRE_FETCH,
+                                 .shard = ASK_SHARD,
+                                 .as.fetch = {.log = log, .bytes_max = 4096}};
+}
+
+/* -- Every operation -- */
+
+static void on_done(struct op *op)
+{
+    *(bool *)op->ctx = true;
+}
+
+/* ACC-1 and ACC-2. A listing has a test of its own. */
+TEST(access, refuses_every_operation)
+{
+    world_open();
+    struct broker_shard *broker = cluster_sim_broker(world.cluster, 0, 1);
+    for (int round = 0; round < 2 * OP_LOGIN; round++) {
+        struct session session;
+        struct op *op = service_op_create(broker);
+        bool is_done = false;
+        bool has_user = round >= OP_LOGIN;
+        op->kind = (enum op_kind)(round % OP_LOGIN);
+        op->log = world.log;
+        op->done = on_done;
+        op->ctx = &is_done;
+        if (op->kind >= OP_TOPIC_CREATE && op->kind <= OP_TOPIC_RESTORE) {
+            ((struct topic_op *)op)->name = bytes_of_text(ASK_TOPIC);
+        }
+        session_init(&session, broker, "10.0.0.1:1");
+        if (has_user) {
+            session_set_certificate(&session, "CN=ann");
+        }
+        if (!has_user || !op_rules_of(op)->is_listing) {
+            int refusals = world.refusals;
+            service_submit(&session, op);
+            cluster_sim_step_shard(world.cluster, 0, 1);
+            CHECK(is_done);
+            CHECK_INT(status_error(op->status),
+                      has_user ? PYR_ERR_DENIED : PYR_ERR_UNAUTHENTICATED);
+            CHECK_INT(world.refusals, refusals + 1);
+        }
+        service_op_destroy(op);
+        session_deinit(&session);
+    }
+    ASSERT_STATIC(OP_LOGIN == OP_KIND_COUNT - 1, "the loop covers all other operations");
+    cluster_sim_destroy(world.cluster);
+}
+
+/* -- Every Kafka request -- */
+
+struct kafka_peer {
+    struct kafka_client client;
+    bool has_response;
+    bool is_closed;
+    int refusal_count;
+    int16_t error; /* The last error code in the response. */
+    int32_t throttle_ms;
+};
+
+static void on_kafka_response(void *ctx,
+                              const struct kafka_header *header,
+                              union kafka_response *response)
+{
+    struct kafka_peer *peer = ctx;
+    struct kafka_walk walk;
+    peer->has_response = true;
+    kafka_walk_start(&walk, kafka_api_of(header->key)->response, header->version, response);
+    while (kafka_walk_next(&walk)) {
+        const char *name = walk.field ? walk.field->name : "";
+        int64_t number = strstr(name, "error_code") ? kafka_number_get(walk.field, walk.value) : 0;
+        peer->error = (int16_t)(number != 0 ? number : peer->error);
+        peer->refusal_count += number >= KAFKA_TOPIC_AUTHORIZATION_FAILED &&
+                               number <= KAFKA_CLUSTER_AUTHORIZATION_FAILED;
+        if (strcmp(name, "throttle_time_ms") == 0) {
+            peer->throttle_ms = (int32_t)kafka_number_get(walk.field, walk.value);
+        }
+    }
+}
+
+static void on_kafka_close(void *ctx)
+{
+    ((struct kafka_peer *)ctx)->is_closed = true;
+}
+
+static void kafka_call(struct kafka_peer *peer,
+                       int16_t key,
+                       int16_t version,
+                       const union kafka_request *request)
+{
+    peer->has_response = false;
+    peer->refusal_count = 0;
+    peer->error = 0;
+    kafka_client_send(&peer->client, key, version, request);
+    await(&peer->has_response, &peer->is_closed);
+}
+
+/* Connect @peer to node @number, and log in as @user unless that is NULL. */
+static void kafka_connect_as(struct kafka_peer *peer, int32_t number, const char *user)
+{
+    char plain[64];
+    peer->client.on_response = on_kafka_response;
+    peer->client.on_close = on_kafka_close;
+    peer->client.ctx = peer;
+    peer->is_closed = false;
+    kafka_client_disconnect(&peer->client);
+    CHECK(kafka_client_connect(&peer->client, world.cluster, number, 1));
+    if (user) {
+        int count = snprintf(plain, sizeof plain, "%c%s%c" PASSWORD, 0, user, 0);
+        kafka_call(peer, KAFKA_API_SaslHandshake, 1,
+                   &(union kafka_request){.sasl_handshake = {bytes_of_text("PLAIN")}});
+        kafka_call(
+            peer, KAFKA_API_SaslAuthenticate, 2,
+            &(union kafka_request){.sasl_authenticate = {{(const uint8_t *)plain, (size_t)count}}});
+        CHECK_INT(peer->error, KAFKA_NONE);
+    }
+}
+
+static bool is_one_of(const char *name, const char *names)
+{
+    char word[64];
+    (void)snprintf(word, sizeof word, " %s ", name);
+    return strstr(names, word) != NULL;
+}
+
+/* Make a generated request name the test's topic and pass the checks before authorization. */
+static void adjust(void *ctx, const struct kafka_field *field, void *value)
+{
+    static const uint8_t batch[BATCH_HEADER_BYTES] = {[BATCH_MAGIC_POSITION] = BATCH_MAGIC};
+    bool is_creation = *(int16_t *)ctx == KAFKA_API_CreateTopics;
+    if (field->type <= KAFKA_TYPE_INT64) {
+        bool is_unset = is_one_of(field->name,
+                                  " producer_id producer_epoch num_partitions replication_factor ");
+        bool is_one = is_one_of(field->name, " acks endpoint_type count broker_ids ");
+        kafka_number_set(field, value,
+                         is_unset                                    ? -1
+                         : is_one                                    ? 1
+                         : is_one_of(field->name, " resource_type ") ? 2
+                                                                     : 0);
+    } else if (field->type == KAFKA_TYPE_UUID) {
+        *(struct kafka_uuid *)value = (struct kafka_uuid){0};
+    } else if (strcmp(field->name, "transactional_id") == 0) {
+        *(struct bytes *)value = (struct bytes){0};
+    } else if (field->type <= KAFKA_TYPE_BYTES) {
+        *(struct bytes *)value = strcmp(field->name, "records") == 0
+                                     ? (struct bytes){batch, sizeof batch}
+                                     : bytes_of_text(is_creation ? "other" : ASK_TOPIC);
+    }
+}
+
+/* Return whether @request names everything that it could. A null array may stand for a listing. */
+static bool has_no_null_array(const struct kafka_api *api,
+                              int16_t version,
+                              union kafka_request *request)
+{
+    struct kafka_walk walk;
+    bool is_full = true;
+    kafka_walk_start(&walk, api->request, version, request);
+    while (kafka_walk_next(&walk)) {
+        is_full &= !walk.field || !walk.field->is_array || kafka_array_get(walk.value).count > 0;
+    }
+    return is_full;
+}
+
+static void call_generated(struct kafka_peer *peer, const struct kafka_api *api, int16_t version)
+{
+    int16_t key = api->key;
+    const struct kafka_generator generator = {&world.prng, &peer->client.region, adjust, &key,
+                                              true};
+    union kafka_request request;
+    do {
+        kafka_generate(&generator, api->request, version, &request);
+    } while (!has_no_null_array(api, version, &request));
+    kafka_call(peer, key, version, &request);
+}
+
+static void set_password(const char *user)
+{
+    alter(credential_entry(&world.access.admin[0], bytes_of_text(user)), 0);
+}
+
+TEST(access, refuses_every_kafka_request)
+{
+    /* These are open to everyone, or to every user. ListGroups shows only what the user may see. */
+    static const char before_login[] = " ApiVersions SaslHandshake SaslAuthenticate ";
+    static const char after_login[] = " DescribeCluster ListGroups ConsumerGroupHeartbeat ";
+    struct kafka_peer peer = {0};
+    struct kafka_peer ann = {0};
+    world_open();
+    set_password("ann");
+    kafka_connect_as(&ann, 0, "ann");
+
+    for (int32_t key = 0; key < KAFKA_API_KEY_END; key++) {
+        const struct kafka_api *api = kafka_api_of(key);
+        if (!api || is_one_of(api->name, before_login)) {
+            continue;
+        }
+        for (int16_t version = api->version_first; version <= api->version_last; version++) {
+            kafka_connect_as(&peer, 0, NULL);
+            call_generated(&peer, api, version);
+            CHECK(peer.is_closed && !peer.has_response);
+            /* The oldest versions of these have no place for the error, or no usable batches. */
+            bool is_mute = (key == KAFKA_API_Produce && version < 3) ||
+                           (key == KAFKA_API_ElectLeaders && version < 1) ||
+                           (key == KAFKA_API_DescribeLogDirs && version < 3);
+            call_generated(&ann, api, version);
+            if ((ann.refusal_count > 0) == (is_mute || is_one_of(api->name, after_login))) {
+                fail_msg("%s v%d got error %d", api->name, version, ann.error);
+            }
+        }
+        kafka_connect_as(&peer, 0, ACCESS_ADMIN);
+        call_generated(&peer, api, api->version_last);
+        CHECK(peer.has_response && peer.refusal_count == 0);
+    }
+    cluster_sim_destroy(world.cluster);
+    kafka_client_deinit(&peer.client);
+    kafka_client_deinit(&ann.client);
+}
+
+/* -- Every native request -- */
+
+/* Point each field of @message that addresses a log, a topic or a group at a real one. */
+static void address_fields(struct wire_message *message)
+{
+#define WIRE_FIELD(body, since, type, name, help)                                        \
+    if (strcmp(#type, "LOG") == 0 && strcmp(#body, own_body) == 0) {                     \
+        memcpy((uint8_t *)&message->as + offsetof(struct wire_##body, name), &world.log, \
+               sizeof world.log);                                                        \
+    }
+    const char *own_body = wire_kind_row(message->kind)->body->name;
+    /* The table requests start with a query, whose first field is the log. */
+    own_body = strncmp(own_body, "table_", 6) == 0 && message->kind != WIRE_TABLE_WRITE
+                   ? "table_query"
+                   : own_body;
+#include "wire/messages.def"
+    if (message->kind == WIRE_TOPIC_ALTER) {
+        memcpy(message->as.topic_alter.topic.value, world.topic.value, TOPIC_ID_BYTES);
+    }
+}
+
+TEST(access, refuses_every_native_request)
+{
+    world_open();
+    for (uint32_t kind = WIRE_METADATA; kind < UINT8_MAX; kind += 2) {
+        struct wire_message request = {.kind = (enum wire_kind)kind};
+        if (!wire_kind_row(kind) || kind == WIRE_LOGIN) {
+            continue;
+        }
+        address_fields(&request);
+        CHECK_INT(call(connect_as(0, NULL), request), PYR_ERR_UNAUTHENTICATED);
+        bool is_listing =
+            kind == WIRE_METADATA || kind == WIRE_NODE_STATUS || kind == WIRE_GROUP_LIST;
+        if ((call(connect_as(0, "ann"), request) == PYR_ERR_DENIED) == is_listing) {
+            fail_msg("%s is not refused", wire_kind_name(kind));
+        }
+    }
+    cluster_sim_destroy(world.cluster);
+}
+
+/* -- Permissions -- */
+
+TEST(access, shows_only_what_a_user_may_describe)
+{
+    const struct wire_message list = {.kind = WIRE_METADATA};
+    const struct wire_message status = {.kind = WIRE_NODE_STATUS};
+    world_open();
+    for (uint32_t topic_count = 0; topic_count < 2; topic_count++) {
+        struct native *ann = connect_as(1, "ann");
+        CHECK_INT(call(ann, list), PYR_OK);
+        CHECK_INT(ann->response.as.metadata_response.topic_count, topic_count);
+        CHECK_INT(call(ann, status), PYR_OK);
+        struct bytes json = ann->response.as.node_status_response.json;
+        CHECK_INT(memmem(json.data, json.count, ASK_TOPIC, strlen(ASK_TOPIC)) != NULL, topic_count);
+        CHECK_INT(call(ann, fetch_of(world.log)), PYR_ERR_DENIED);
+        alter(allow(ACL_WRITE, ACL_TOPIC, ASK_TOPIC), 0);
+    }
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(access, keeps_the_metadata_log_and_its_secrets_to_superusers)
+{
+    struct wire_message list = {.kind = WIRE_ACCESS_LIST, .as.access_list.with_secrets = true};
+    world_open();
+    alter(allow(ACL_ALL, ACL_TOPIC, ACCESS_ANY), 0);
+    alter(allow(ACL_ALL, ACL_CLUSTER, ACCESS_CLUSTER_NAME), 0);
+    const struct metadata_view *view = service_metadata(cluster_sim_broker(world.cluster, 1, 0));
+    struct wire_message fetch = fetch_of(cluster_metadata_log_id(&view->cluster));
+    int32_t controller = view->controller.value - 1;
+
+    CHECK_INT(call(connect_as(1, ACCESS_ADMIN), fetch), PYR_OK);
+    CHECK_INT(call(connect_as(1, "ann"), fetch), PYR_ERR_NOT_LEADER);
+    struct native *ann = connect_as(controller, "ann");
+    CHECK_INT(call(ann, list), PYR_ERR_DENIED);
+    list.as.access_list.with_secrets = false;
+    CHECK_INT(call(ann, list), PYR_OK);
+    CHECK_INT(ann->response.as.access_response.row_count, 3);
+    CHECK_INT(ann->response.as.access_response.rows[0].stored_key.count, 0);
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(access, changes_survive_compaction_and_a_crash_and_retries_do_not_undo_them)
+{
+    struct wire_access entry = allow(ACL_READ, ACL_TOPIC, ASK_TOPIC);
+    world_open();
+    alter(entry, 1);
+    CHECK_INT(call(connect_as(2, "ann"), fetch_of(world.log)), PYR_OK);
+
+    cluster_sim_crash(world.cluster, 2);
+    cluster_sim_start(world.cluster, 2);
+    cluster_sim_run(world.cluster, 10 * NS_PER_S);
+    for (uint8_t request = 2; request <= 60; request++) {
+        entry.is_deletion = request % 2 == 0;
+        alter(entry, request);
+    }
+    entry.is_deletion = false;
+    alter(entry, 1);
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_crash(world.cluster, number);
+        cluster_sim_start(world.cluster, number);
+    }
+    cluster_sim_run(world.cluster, 10 * NS_PER_S);
+
+    for (int32_t number = 0; number < NODES; number++) {
+        CHECK_INT(call(connect_as(number, "ann"), fetch_of(world.log)), PYR_ERR_DENIED);
+    }
+    cluster_sim_destroy(world.cluster);
+}
+
+/* -- Logins -- */
+
+TEST(access, ends_the_login_of_a_deleted_credential)
+{
+    const union kafka_request request = {0};
+    struct kafka_peer ann = {0};
+    world_open();
+    set_password("ann");
+    kafka_connect_as(&ann, 2, "ann");
+    set_token("ann", true);
+    kafka_call(&ann, KAFKA_API_Metadata, 1, &request);
+    CHECK(ann.has_response);
+
+    struct wire_access password = credential_entry(&world.access.admin[0], bytes_of_text("ann"));
+    password.is_deletion = true;
+    alter(password, 0);
+
+    kafka_call(&ann, KAFKA_API_Metadata, 1, &request);
+    CHECK(ann.is_closed && !ann.has_response);
+    CHECK_INT(send_login(connect_as(2, NULL), "TOKEN", bytes_of_text("ann")),
+              PYR_ERR_UNAUTHENTICATED);
+    cluster_sim_destroy(world.cluster);
+    kafka_client_deinit(&ann.client);
+}
+
+static void ignore_frame(void *ctx, struct bytes frame)
+{
+    (void)ctx;
+    (void)frame;
+}
+
+TEST(access, delays_failed_logins_and_limits_guesses)
+{
+    const struct cluster_sim_client guesser = {.protocol = &protocol_native,
+                                               .shard = 1,
+                                               .on_frame = ignore_frame};
+    const struct wire_message guess = {.kind = WIRE_LOGIN,
+                                       .version = WIRE_VERSION,
+                                       .as.login = {bytes_of_text("TOKEN"), bytes_of_text("x")}};
+    world_open();
+    uint64_t start_ns = cluster_sim_now_ns(world.cluster);
+    struct native *client = connect_as(0, NULL);
+    CHECK_INT(call(client, guess), PYR_ERR_UNAUTHENTICATED);
+    CHECK(cluster_sim_now_ns(world.cluster) - start_ns >= 500 * NS_PER_MS);
+    cluster_sim_run(world.cluster, NS_PER_S);
+    CHECK(client->is_closed);
+
+    for (int count = 0; count < 16; count++) {
+        struct cluster_sim_connection *connection = cluster_sim_connect(world.cluster, 0, &guesser);
+        cluster_sim_send_native(connection, &guess);
+        cluster_sim_disconnect(connection);
+    }
+    cluster_sim_run(world.cluster, 10 * NS_PER_MS);
+    CHECK_INT(send_login(connect_as(0, NULL), "TOKEN", bytes_of_text("ann")), PYR_ERR_BUSY);
+    cluster_sim_run(world.cluster, NS_PER_S);
+    (void)connect_as(0, "ann");
+
+    world.access.has_tls = false;
+    CHECK_INT(send_login(connect_as(0, NULL), "TOKEN", bytes_of_text("ann")), PYR_ERR_UNSUPPORTED);
+    cluster_sim_destroy(world.cluster);
+}
+
+/* Random sequences of damaged login messages, pipelined, on both protocols. */
+TEST(access, survives_hostile_logins)
+{
+    /* ACC-3: a login message that follows a pending one must be refused. */
+    static const char *const mechanisms[] = {"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "TOKEN",
+                                             ""};
+    static const char *const texts[] = {"n,,n=ann,r=abc", "n,,n=admin,r=abc", "c=biws,r=abc,p=AAAA",
+                                        "|ann|wrong", ""};
+    struct kafka_peer peer = {0};
+    world_open();
+    int logins = world.logins;
+    for (int round = 0; round < 300; round++) {
+        struct native *client = connect_as(0, NULL);
+        kafka_connect_as(&peer, 0, NULL);
+        for (uint64_t count = 1 + prng_below(&world.prng, 4); count > 0; count--) {
+            struct bytes mechanism = bytes_of_text(mechanisms[prng_below(&world.prng, 5)]);
+            uint8_t data[32] = {0};
+            struct bytes text = bytes_of_text(texts[prng_below(&world.prng, 5)]);
+            for (size_t at = 0; at < text.count; at++) {
+                data[at] = prng_below(&world.prng, 40) == 0 ? (uint8_t)prng_next(&world.prng)
+                           : text.data[at] == '|'           ? 0
+                                                            : text.data[at];
+            }
+            text.data = data;
+            if (!client->is_closed) {
+                cluster_sim_send_native(client->connection,
+                                        &(struct wire_message){.kind = WIRE_LOGIN,
+                                                               .version = 1,
+                                                               .as.login = {mechanism, text}});
+            }
+            if (!peer.is_closed && peer.client.request_count % 3 == 0) {
+                kafka_client_send(&peer.client, KAFKA_API_SaslHandshake, 1,
+                                  &(union kafka_request){.sasl_handshake = {mechanism}});
+            } else if (!peer.is_closed) {
+                kafka_client_send(&peer.client, KAFKA_API_SaslAuthenticate, 1,
+                                  &(union kafka_request){.sasl_authenticate = {text}});
+            }
+            cluster_sim_run(world.cluster, prng_below(&world.prng, 3) * 50 * NS_PER_MS);
+        }
+    }
+    cluster_sim_run(world.cluster, NS_PER_S);
+    CHECK_INT(world.logins, logins);
+    (void)connect_as(0, "ann");
+    cluster_sim_destroy(world.cluster);
+    kafka_client_deinit(&peer.client);
+}
+
+/* -- Quotas -- */
+
+TEST(access, throttles_a_user_over_all_connections)
+{
+    const union kafka_request request = {0};
+    struct kafka_peer peer = {0};
+    world_open();
+    set_password("ann");
+    alter((struct wire_access){.kind = ACCESS_QUOTA,
+                               .user = bytes_of_text(ACCESS_ANY),
+                               .type = QUOTA_REQUESTS,
+                               .number = 2},
+          0);
+
+    struct native *ann = connect_as(0, "ann");
+    for (int count = 0; count < 10; count++) {
+        CHECK_INT(ann->pause_ms > 0, count > 2);
+        (void)call(ann, (struct wire_message){.kind = WIRE_PING});
+    }
+    CHECK(ann->pause_ms > 3800 && ann->pause_ms <= 4000);
+    kafka_connect_as(&peer, 0, "ann");
+    kafka_call(&peer, KAFKA_API_Metadata, 12, &request);
+    CHECK(peer.throttle_ms > 4000 && peer.throttle_ms <= 4500);
+    kafka_connect_as(&peer, 0, ACCESS_ADMIN);
+    for (int count = 0; count < 10; count++) {
+        kafka_call(&peer, KAFKA_API_Metadata, 12, &request);
+    }
+    CHECK_INT(peer.throttle_ms, 0);
+    cluster_sim_destroy(world.cluster);
+    kafka_client_deinit(&peer.client);
+}
