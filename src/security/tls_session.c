@@ -248,6 +248,8 @@ struct tls_session *tls_open(struct tls_context *context, const struct tls_sessi
     (void)SSL_set_msg_callback_arg(session->ssl, session);
     if (is_client || options->requires_cert) {
         SSL_set_verify(session->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, on_verify);
+    } else if (options->accepts_cert) {
+        SSL_set_verify(session->ssl, SSL_VERIFY_PEER, on_verify);
     }
     if (is_client) {
         SSL_set_connect_state(session->ssl);

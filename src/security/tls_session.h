@@ -36,6 +36,7 @@ struct tls_session_options {
     struct bytes host;
     int32_t node;       /* If not 0, the other end's certificate must name this node. */
     bool requires_cert; /* Reject a client that has no certificate. */
+    bool accepts_cert;  /* Ask the client for a certificate, and verify it if there is one. */
 
     /* Move ciphertext. Both store 0 in *@ret_bytes if they would block. If they are NULL, the
      * session uses the socket @fd, and reports the end of its input as ECONNRESET. */

@@ -461,6 +461,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         .transport = server->network.transport,
         .tls = server->tls,
         .requires_cert = server->options.config->node.tls_require_client_cert,
+        .accepts_cert = server->options.config->node.auth_enabled,
         .node = &server->node,
         .network_bytes = (uint64_t)server->options.config->node.network_bytes_max,
         .connections_max = connections_max(server),

@@ -59,6 +59,7 @@ static int accept_one(struct client_listener *listener, struct processor *proces
     }
     struct channel *channel = io_alloc(io, sizeof *channel, alignof(struct channel));
     const struct tls_session_options tls_options = {.requires_cert = options->requires_cert,
+                                                    .accepts_cert = options->accepts_cert,
                                                     .fd = fd};
     struct tls_session *tls = channel && options->tls ? tls_open(options->tls, &tls_options) : NULL;
     if (!channel || (options->tls && !tls)) {

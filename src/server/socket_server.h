@@ -40,6 +40,7 @@ struct socket_server_options {
     const struct broker_node *node;
     struct tls_context *tls; /* For all listeners; NULL: plaintext. */
     bool requires_cert;
+    bool accepts_cert;
     uint64_t network_bytes;
     uint32_t connections_max;
     uint32_t host_connections_max; /* For one IP address; 0 means no limit. */

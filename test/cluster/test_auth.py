@@ -1,8 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Logins, ACLs, quotas and the audit log on real nodes, with kcat and with an independent SCRAM client.
-
-This covers 'server/access_setup.c'.
-"""
+"""Logins, ACLs, quotas and the audit log on real nodes, with kcat and with an independent SCRAM client."""
 import base64
 import contextlib
 import hashlib

@@ -360,7 +360,8 @@ static void adjust(void *ctx, const struct kafka_field *field, void *value)
     }
 }
 
-/* Return whether @request names everything that it could. A null array may stand for a listing. */
+/* Return whether @request names everything that it could. A null array may stand for a listing,
+ * and null records or values are rejected as malformed. */
 static bool has_no_null_array(const struct kafka_api *api,
                               int16_t version,
                               union kafka_request *request)
@@ -370,6 +371,8 @@ static bool has_no_null_array(const struct kafka_api *api,
     kafka_walk_start(&walk, api->request, version, request);
     while (kafka_walk_next(&walk)) {
         is_full &= !walk.field || !walk.field->is_array || kafka_array_get(walk.value).count > 0;
+        is_full &= !walk.field || !is_one_of(walk.field->name, " records value ") ||
+                   ((const struct bytes *)walk.value)->data;
     }
     return is_full;
 }

@@ -57,14 +57,15 @@ static void challenge(struct scram *client, struct scram *server, const char *pa
 TEST(scram, accepts_only_a_fresh_proof_of_the_password)
 {
     for (enum credential_type type = CREDENTIAL_SHA_256; type <= CREDENTIAL_SHA_512; type++) {
-        struct scram client;
-        struct scram server;
+        static struct scram client;
+        static struct scram server;
+        static struct scram recorded;
         CHECK(credential_from_password(type, bytes_of_text("secret"), &server.credential));
         CHECK(credential_has_password(&server.credential, bytes_of_text("secret")));
         CHECK(!credential_has_password(&server.credential, bytes_of_text("secreT")));
 
         challenge(&client, &server, "secret");
-        const struct scram recorded = client;
+        recorded = client;
         CHECK(scram_server_finish(&server, bytes_of_text(client.reply)));
         CHECK(scram_client_finish(&client, bytes_of_text(server.reply)));
 
