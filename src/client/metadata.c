@@ -485,6 +485,7 @@ enum pyr_err client_topic_await_leaders(struct client *client,
     client_unlock(client);
     err = err == PYR_OK ? leaders_await(client, topic, deadline_ns, reterr) : err;
     client_topic_close(client, topic);
+    err = err == PYR_ERR_DENIED ? PYR_OK : err; /* A user may create a topic that it cannot see. */
     if (err == PYR_OK || err == PYR_ERR_TIMEOUT || err == PYR_ERR_NOT_FOUND) {
         return err;
     }

@@ -58,7 +58,9 @@ static bool parse_host(struct bytes text, struct in6_addr *ret_host)
     if (text.count > 2 && text.data[0] == '[') {
         text = (struct bytes){text.data + 1, text.count - 2};
     }
-    strbuf_put(&copy, text.count > 0 && memchr(text.data, ':', text.count) ? "" : "::ffff:");
+    bool is_v4 =
+        text.count > 0 && memchr(text.data, '.', text.count) && !memchr(text.data, ':', text.count);
+    strbuf_put(&copy, is_v4 ? "::ffff:" : "");
     strbuf_put_bytes(&copy, text);
     return !copy.is_truncated && inet_pton(AF_INET6, data, ret_host) == 1;
 }

@@ -139,6 +139,9 @@ static int change_show(struct change *change)
         }
     }
     client_call_release(change->reach.client, &call);
+    if (err == PYR_ERR_DENIED) { /* The user may create the topic, but not describe it. */
+        return change_end(change, PYR_OK, &error, "created");
+    }
     int status = err == PYR_OK ? 0 : args_fail(change->reach.command, &error);
     connect_close(&change->reach);
     return status;

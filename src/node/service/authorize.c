@@ -220,6 +220,10 @@ static enum status check_arguments(const struct op *op,
             return deny(session, ACL_CLUSTER, "to be a superuser to read credentials", reterr);
         }
         return list->only_caller ? STATUS_OK : session_check(session, action, reterr);
+    case OP_FETCH: /* No record has this offset: it is how a client asks for the end offset. */
+        action.operation = second.operation =
+            ((const struct fetch_op *)op)->offset == INT64_MAX ? ACL_DESCRIBE : ACL_READ;
+        break;
     case OP_PRODUCE: /* A batch from a backup can skip offsets. */
         second.operation = ((const struct produce_op *)op)->is_restored ? ACL_ALTER : ACL_WRITE;
         break;
