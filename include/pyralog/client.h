@@ -58,6 +58,14 @@ struct pyr_client_options {
      * three files once. */
     const char *tls_cert_file;
     const char *tls_key_file;
+    /* To log in, set either a user and a password, or a token, which needs TLS. Copied. */
+    const char *user;
+    const char *password;
+    const char *token;
+    const char *mechanism; /* For a password: "SCRAM-SHA-256" (the default) or "SCRAM-SHA-512". */
+    /* Path of a client profile: a JSON file with the addresses, the TLS files and the login. It
+     * supplies those of them that are NULL. See pyr_client(3). */
+    const char *profile;
 };
 
 struct pyr_client;
@@ -69,9 +77,10 @@ PYR_API void pyr_client_options_init(struct pyr_client_options *options);
  * Open a client. @addresses lists bootstrap nodes as "host:port,host:port"; the default port is
  * 9192.
  *
- * @options may be NULL. The caller must close the client with pyr_client_close. Does not block:
- * connection errors are reported by the first request. PYR_ERR_INVALID: @addresses is empty or
- * malformed, or a TLS file cannot be used.
+ * @options may be NULL, and so may @addresses if a profile lists the servers. The caller must close
+ * the client with pyr_client_close. Does not block: connection errors and failed logins
+ * (PYR_ERR_UNAUTHENTICATED) are reported by the first request. PYR_ERR_INVALID: @addresses is empty
+ * or malformed, the login is incomplete, or the profile or a TLS file cannot be used.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_client_open(const char *addresses,
                                                     const struct pyr_client_options *options,

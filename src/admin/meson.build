@@ -9,6 +9,7 @@ admin_lib = static_library('admin',
   'json.c',
   'rates.c',
   'snapshot.c',
+  'users.c',
   include_directories: includes, implicit_include_directories: false,
   dependencies: admin_deps, gnu_symbol_visibility: 'hidden')
 admin_dep = declare_dependency(link_with: admin_lib, include_directories: includes, dependencies: admin_deps)

@@ -10,7 +10,7 @@
 
 enum {
     WORD_BYTES = 32,
-    NAMES_MAX = 64,
+    NAMES_MAX = 96,
 };
 
 /* In help order. Commands with the same first word must be adjacent. */
@@ -57,6 +57,15 @@ static const struct args_command *const commands[] = {
     &backup_create_command,
     &backup_verify_command,
     &backup_restore_command,
+    &user_create_command,
+    &user_passwd_command,
+    &user_delete_command,
+    &user_list_command,
+    &user_quota_command,
+    &user_token_command,
+    &acl_add_command,
+    &acl_remove_command,
+    &acl_list_command,
     &config_check_command,
     &config_print_command,
     &config_schema_command,
@@ -77,6 +86,8 @@ static const struct {
     {"kv", "read and write tables by key"},
     {"cluster", "inspect and administer a cluster"},
     {"backup", "back up topics to a directory, and restore them"},
+    {"user", "manage users, passwords, tokens and quotas"},
+    {"acl", "manage what users may do"},
     {"config", "validate and print a node's configuration"},
     {"log", "inspect and repair a data directory offline"},
 };

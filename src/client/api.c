@@ -6,15 +6,23 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "client/profile.h"
 #include "io/fork_guard.h"
 #include "io/io.h"
-#include "security/tls_context.h"
 
 void pyr_client_options_init(struct pyr_client_options *options)
 {
     *options = (struct pyr_client_options){.timeout_ms = CLIENT_TIMEOUT_MS_DEFAULT,
                                            .connections = 1,
                                            .memory_bytes_max = CLIENT_MEMORY_BYTES_DEFAULT};
+}
+
+void api_options_set_login(struct pyr_client_options *options, struct client_login login)
+{
+    options->user = login.user;
+    options->password = login.password;
+    options->mechanism = login.mechanism;
+    options->token = login.token;
 }
 
 /* Free @client, which may be partly initialized. */
@@ -43,16 +51,18 @@ static enum pyr_err api_client_init(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
-    const struct client_options inner = {.io = client->io,
-                                         .addresses = addresses,
-                                         .name = options->name,
-                                         .tls = tls,
-                                         .connections = options->connections,
-                                         .timeout_ms = options->timeout_ms,
-                                         .memory_bytes_max = options->memory_bytes_max,
-                                         /* Avoid the nng backend: its threads outlive the client,
+    const struct client_options inner = {
+        .io = client->io,
+        .addresses = addresses,
+        .name = options->name,
+        .tls = tls,
+        .login = {options->user, options->password, options->mechanism, options->token},
+        .connections = options->connections,
+        .timeout_ms = options->timeout_ms,
+        .memory_bytes_max = options->memory_bytes_max,
+        /* Avoid the nng backend: its threads outlive the client,
                                           * and it aborts a forked child that opens a client. */
-                                         .backend = TRANSPORT_BACKEND_SOCKET};
+        .backend = TRANSPORT_BACKEND_SOCKET};
     return client_open(&inner, &client->client, reterr);
 }
 
@@ -89,15 +99,23 @@ enum pyr_err pyr_client_open(const char *addresses,
                              struct pyr_client **ret_client,
                              struct pyr_error *reterr)
 {
-    struct tls_options files = {.node = 0};
+    struct pyr_client_options given;
+    pyr_client_options_init(&given);
+    given = options ? *options : given;
+    struct client_profile profile = {
+        .path = given.profile,
+        .addresses = addresses,
+        .tls = {given.tls_ca_file, given.tls_cert_file, given.tls_key_file},
+        .login = {given.user, given.password, given.mechanism, given.token}};
+    struct profile_storage storage;
     struct tls_context *tls = NULL;
-    if (options) {
-        files.files =
-            (struct tls_files){options->tls_ca_file, options->tls_cert_file, options->tls_key_file};
-    }
-    enum pyr_err err = tls_context_open(&files, &tls, reterr);
-    err = err ? err : api_client_open(addresses, options, tls, ret_client, reterr);
+
+    enum pyr_err err = client_profile_load(&profile, &storage, reterr);
+    api_options_set_login(&given, profile.login);
+    err = err ? err : tls_context_open(&(struct tls_options){.files = profile.tls}, &tls, reterr);
+    err = err ? err : api_client_open(profile.addresses, &given, tls, ret_client, reterr);
     tls_context_release(tls);
+    secret_erase(storage.secret, sizeof storage.secret);
     return err;
 }
 

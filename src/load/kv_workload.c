@@ -366,10 +366,6 @@ static enum pyr_err open_table(struct kv_workload *workload, struct pyr_error *r
 static enum pyr_err connect_table(struct kv_workload *workload, struct pyr_error *reterr)
 {
     const struct load_options *options = workload->options;
-    struct pyr_client_options client;
-    connect_init_client_options(&options->tls, &client);
-    client.name = "pyralog-load";
-    client.timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS);
     struct pyr_topic_options topic;
     pyr_topic_options_init(&topic);
     topic.partitions = options->partitions > 0 ? (uint32_t)options->partitions : 1;
@@ -379,7 +375,8 @@ static enum pyr_err connect_table(struct kv_workload *workload, struct pyr_error
     struct pyr_kv_options table;
     pyr_kv_options_init(&table);
     table.level = (enum pyr_level)options->level;
-    enum pyr_err err = pyr_client_open(options->cluster, &client, &workload->client, reterr);
+    enum pyr_err err =
+        connect_open_client(&options->reach, "pyralog-load", &workload->client, reterr);
     err = err ? err : pyr_topic_create(workload->client, options->topic, &topic, reterr);
     if (err == PYR_ERR_EXISTS && (options->sync_text || options->partitions > 0)) {
         return err_set(

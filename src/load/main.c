@@ -13,6 +13,7 @@ int main(int argc, char **argv)
 {
     const struct args_command *command = load_command();
     struct load_options options = {.dir = NULL};
+    struct profile_storage storage;
     struct args_found found;
     struct pyr_error error;
     ASSERT(argc > 0);
@@ -24,7 +25,8 @@ int main(int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    if (load_options_validate(&options, &found, &error) != PYR_OK) {
+    if (load_options_resolve(&options, &storage, &error) != PYR_OK ||
+        load_options_validate(&options, &found, &error) != PYR_OK) {
         return args_fail(command, &error);
     }
     options.words = (const char *const *)argv;

@@ -110,7 +110,7 @@ static const struct args_option load_table[] = {
      "read level: leader (committed records), quorum (confirmed by a read quorum), or local (any "
      "replica; may lag)",
      ARGS_CHOICE, FIELD(level), NAMES(level_names)},
-    TLS_ROWS(offsetof(struct load_options, tls)),
+    PROFILE_ROWS(offsetof(struct load_options, reach.profile)),
     {"timeout", "TIME", "30s", "fail if an append takes longer than this", ARGS_DURATION,
      FIELD(timeout_ns), .range = {NS_PER_MS, TIMEOUT_MAX_NS}},
     {"table", "MIX", "none",
@@ -477,6 +477,22 @@ static void apply_defaults(struct load_options *options)
     if (options->partitions == 0 && !options->cluster) {
         options->partitions = 1;
     }
+}
+
+/* --profile can replace --cluster. PYRALOG_PROFILE alone does not put load on a cluster. */
+enum pyr_err load_options_resolve(struct load_options *options,
+                                  struct profile_storage *storage,
+                                  struct pyr_error *reterr)
+{
+    struct client_profile *profile = &options->reach.profile;
+    if (!options->cluster && (!profile->path || profile->path == getenv(PROFILE_VARIABLE))) {
+        return PYR_OK;
+    }
+    profile->addresses = options->cluster;
+    options->reach.timeout_ns = options->timeout_ns;
+    enum pyr_err err = connect_resolve(&options->reach, storage, reterr);
+    options->cluster = profile->addresses;
+    return err;
 }
 
 enum pyr_err load_options_validate(struct load_options *options,

@@ -7,9 +7,8 @@
 
 #include "pyralog.h"
 
-#include "cli/common/args.h"
+#include "cli/common/connect.h"
 #include "load/sizes.h"
-#include "security/tls_context.h"
 
 enum load_mode {
     LOAD_MODE_APPEND,
@@ -35,8 +34,8 @@ enum load_report_kind {
  * says otherwise. */
 struct load_options {
     const char *dir;
-    const char *cluster; /* Node addresses; NULL for an embedded store. */
-    struct tls_files tls;
+    const char *cluster;          /* Node addresses; NULL for an embedded store. */
+    struct connect_options reach; /* With `cluster`: its address, TLS files and login. */
     const char *ack_file;
     const char *verify_against;
     const char *topic;
@@ -98,6 +97,11 @@ struct load_options {
 
 /** Return the command-line definition of pyralog-load. */
 const struct args_command *load_command(void);
+
+/** If the target is a cluster, resolve options->reach (connect_resolve) and options->cluster. */
+MUST_CHECK enum pyr_err load_options_resolve(struct load_options *options,
+                                             struct profile_storage *storage,
+                                             struct pyr_error *reterr);
 
 /** Validate @options and fill in the derived fields. The operands in @found must outlive
  * @options. */

@@ -566,9 +566,8 @@ static enum pyr_err cluster_connect(struct cluster_target *cluster, struct pyr_e
 {
     const struct load_options *options = cluster->options;
     uint32_t threads = load_writer_count(options) + load_reader_count(options);
-    const struct connect_options reach = {.addresses = options->cluster,
-                                          .tls = options->tls,
-                                          .timeout_ns = options->timeout_ns};
+    struct connect_options reach = options->reach;
+    reach.timeout_ns = options->timeout_ns;
     enum pyr_err err =
         connect_try(&reach, threads < CONNECTIONS_PER_NODE_MAX ? threads : CONNECTIONS_PER_NODE_MAX,
                     &cluster->reach, reterr);

@@ -2,9 +2,10 @@
 /*
  * The loadable extension, libpyralog_sql.so. It adds one SQL function:
  *
- *     SELECT pyralog_connect('127.0.0.1:9192' [, 'leader' | 'local' | 'quorum']);
+ *     SELECT pyralog_connect('127.0.0.1:9192' [, 'leader' | 'local' | 'quorum' [, 'PROFILE']]);
  *
  * The function registers the cluster's tables and topics. Calling it again picks up new ones.
+ * With a client profile, the address may be '', which selects the profile's servers.
  */
 #include "base/parse.h"
 #include "sql/vtab.h"
@@ -15,23 +16,27 @@ enum { SQLITE_VERSION_MIN = 3038000 }; /* The first with sqlite3_vtab_rhs_value.
 
 struct extension {
     struct sql_catalog catalog;
-    char *addresses; /* The cluster's addresses, or NULL until pyralog_connect succeeds. */
+    char *addresses; /* The addresses or the profile; NULL until pyralog_connect succeeds. */
 };
 
 static enum pyr_err extension_connect(struct extension *extension,
                                       const char *addresses,
                                       const char *level,
+                                      const char *profile,
                                       struct pyr_error *reterr)
 {
     static const char *const levels[] = {"leader", "local", "quorum"};
     struct sql_catalog *catalog = &extension->catalog;
+    struct pyr_client_options options;
     size_t index = 0;
 
     if (!addresses || !level || parse_choice(level, levels, 3, &index, NULL) != PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "usage: pyralog_connect('HOST:PORT' [, 'leader' | 'local' | 'quorum'])");
+                       "usage: pyralog_connect('HOST:PORT' [, 'leader' | 'local' | 'quorum' "
+                       "[, 'PROFILE']])");
     }
-    if (extension->addresses && strcmp(extension->addresses, addresses) != 0) {
+    const char *target = addresses[0] || !profile ? addresses : profile;
+    if (extension->addresses && strcmp(extension->addresses, target) != 0) {
         return err_set(
             reterr, PYR_ERR_INVALID,
             "already connected to %s; open another SQLite connection to use another cluster",
@@ -44,9 +49,12 @@ static enum pyr_err extension_connect(struct extension *extension,
     /* An earlier attempt may have failed after it opened a client. */
     pyr_client_close(catalog->client);
     catalog->client = NULL;
-    enum pyr_err err = pyr_client_open(addresses, NULL, &catalog->client, reterr);
+    pyr_client_options_init(&options);
+    options.profile = profile;
+    enum pyr_err err =
+        pyr_client_open(addresses[0] ? addresses : NULL, &options, &catalog->client, reterr);
     err = err ? err : sql_catalog_refresh(catalog, reterr);
-    extension->addresses = err == PYR_OK ? sqlite3_mprintf("%s", addresses) : NULL;
+    extension->addresses = err == PYR_OK ? sqlite3_mprintf("%s", target) : NULL;
     return err;
 }
 
@@ -54,10 +62,12 @@ static void call_connect(sqlite3_context *context, int count, sqlite3_value **va
 {
     struct pyr_error error;
     const char *addresses =
-        count == 1 || count == 2 ? (const char *)sqlite3_value_text(values[0]) : NULL;
-    const char *level = count == 2 ? (const char *)sqlite3_value_text(values[1]) : "leader";
+        count >= 1 && count <= 3 ? (const char *)sqlite3_value_text(values[0]) : NULL;
+    const char *level = count >= 2 ? (const char *)sqlite3_value_text(values[1]) : "leader";
+    const char *profile = count == 3 ? (const char *)sqlite3_value_text(values[2]) : NULL;
 
-    if (extension_connect(sqlite3_user_data(context), addresses, level, &error) == PYR_OK) {
+    if (extension_connect(sqlite3_user_data(context), addresses, level, profile, &error) ==
+        PYR_OK) {
         sqlite3_result_text(context, "connected", -1, SQLITE_STATIC);
     } else {
         sqlite3_result_error(context, error.message, -1);

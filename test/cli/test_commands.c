@@ -10,6 +10,9 @@
  * cluster/test_backup.py covers cli/backup/backup.c, cli/backup/create.c, cli/backup/directory.c
  * and cli/backup/restore.c.
  *
+ * cluster/test_users_cli.py covers admin/users.c, cli/access/acl.c, cli/access/user.c,
+ * client/admin/access.c, client/login.c and client/profile.c.
+ *
  * Covers cli/common/connect.c, admin/snapshot.c, cli/cluster/status.c, cli/data/topic.c,
  * cli/data/topic_trim.c, cli/data/topic_list.c, cli/common/topic_print.c, cli/data/produce.c,
  * cli/data/produce_input.c, cli/data/produce_receipt.c, cli/common/interrupt.c, cli/data/consume.c,

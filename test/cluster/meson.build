@@ -14,6 +14,8 @@ foreach name : ['auth', 'backup', 'compaction', 'config_effects', 'connect', 'da
   test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
     env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 endforeach
+test('users_cli', python, args: [python_runner, 'users_cli', meson.project_build_root()], depends: [programs, sql_extension],
+  env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 test('doctor', python, args: [python_runner, 'doctor', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'doctor', timeout: 300)
 if dep_sqlite.found()

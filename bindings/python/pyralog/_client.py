@@ -112,12 +112,14 @@ def _gap_error(batch: Any) -> GapError:
 class Client(Resource):
     """A connection to the cluster at "host:port,host:port". Thread-safe. The first request reports connection errors.
 
-    `options` are the fields of struct pyr_client_options.
+    `options` are the fields of struct pyr_client_options, such as `profile`, `user`, `password` and `token`.
+    `addresses` defaults to the servers of the profile or, without a profile, to 127.0.0.1:9192.
     """
 
-    def __init__(self, addresses: str = "127.0.0.1:9192", **options: Option) -> None:
+    def __init__(self, addresses: str | None = None, **options: Option) -> None:
         keep: list[object] = []
-        super().__init__("client", None, lib.pyr_client_open, encode_name(addresses),
+        default = ffi.NULL if "profile" in options else b"127.0.0.1:9192"
+        super().__init__("client", None, lib.pyr_client_open, default if addresses is None else encode_name(addresses),
                          make_options("pyr_client_options", options, keep), keep=keep)
 
     def create_topic(self, name: str, *, exist_ok: bool = False, **options: Option) -> None:

@@ -11,6 +11,15 @@ import pytest
 SECONDS_MAX = 120
 
 
+def test_profile(address, name, tmp_path):
+    profile = tmp_path / "client.json"
+    profile.write_text(f'{{"servers": "{address}"}}')
+    with pyralog.Client(profile=profile) as client:
+        client.create_topic(name)
+    with pytest.raises(pyralog.InvalidError, match="a user and a password"):
+        pyralog.Client(profile=profile, user="alice")
+
+
 def test_produce_and_consume(client, name):
     client.create_topic(name, partitions=2)
     with client.producer(name, linger_ms=60_000) as producer:

@@ -59,7 +59,7 @@ static int find_nodes(const struct args_command *command,
     struct pyr_error error;
     ASSERT_STATIC(ARGS_LIST_MAX <= DOCTOR_NODES_MAX, "every --http address needs a node");
     for (; doctor->count < options->addresses.count; doctor->count++) {
-        if (tls_context_open(&(struct tls_options){.files = options->reach.tls},
+        if (tls_context_open(&(struct tls_options){.files = options->reach.profile.tls},
                              &doctor->nodes[doctor->count].tls, &error) != PYR_OK) {
             return args_fail(command, &error);
         }
@@ -158,6 +158,11 @@ static int doctor_run(const struct args_command *command, int argc, char **argv)
     int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status >= 0) {
         return status;
+    }
+    struct profile_storage storage;
+    struct pyr_error error;
+    if (options.files.count == 0 && connect_resolve(&options.reach, &storage, &error) != PYR_OK) {
+        return args_fail(command, &error);
     }
     options.is_bundle |= options.output != NULL;
     struct doctor *doctor = calloc(1, sizeof *doctor);

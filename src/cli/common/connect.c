@@ -8,7 +8,36 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "cli/common/terminal.h"
+#include "client/api.h"
 #include "io/io.h"
+
+const char connect_default_address[] = CONNECT_ADDRESS;
+
+enum pyr_err connect_resolve(struct connect_options *options,
+                             struct profile_storage *storage,
+                             struct pyr_error *reterr)
+{
+    struct client_profile *profile = &options->profile;
+    if (options->is_resolved) {
+        return PYR_OK;
+    }
+    profile->addresses = profile->addresses == connect_default_address ? NULL : profile->addresses;
+    enum pyr_err err = client_profile_load(profile, storage, reterr);
+    profile->addresses = profile->addresses ? profile->addresses : connect_default_address;
+    if (err == PYR_OK && profile->login.user && !profile->login.password) {
+        profile->login.password = storage->secret;
+        if (!terminal_read_password("Password", profile->login.user, storage->secret,
+                                    sizeof storage->secret)) {
+            err =
+                err_set(reterr, PYR_ERR_INVALID,
+                        "no password for user '%s'; use --password-file, or enter it on a terminal",
+                        profile->login.user);
+        }
+    }
+    options->is_resolved = err == PYR_OK;
+    return err;
+}
 
 bool connect_is_not_formed(const struct pyr_error *error)
 {
@@ -56,6 +85,12 @@ static enum pyr_err probe_cluster(struct cli_session *reach,
     }
 }
 
+/* Return whether @err comes from a node that was reached, but did not accept the client. */
+static bool is_refusal(enum pyr_err err)
+{
+    return err == PYR_ERR_UNAUTHENTICATED || err == PYR_ERR_DENIED || err == PYR_ERR_UNSUPPORTED;
+}
+
 enum pyr_err connect_try(const struct connect_options *options,
                          uint32_t connections,
                          struct cli_session *ret_session,
@@ -69,18 +104,28 @@ enum pyr_err connect_try(const struct connect_options *options,
     if (err != PYR_OK) {
         return err;
     }
+    struct profile_storage storage;
+    struct connect_options resolved = *options;
+    const struct client_profile *profile = &resolved.profile;
+    err = connect_resolve(&resolved, &storage, reterr);
     struct client_options client_options = {.io = reach.io,
-                                            .addresses = options->addresses,
+                                            .addresses = profile->addresses,
                                             .name = "pyralog",
                                             .connections = connections,
-                                            .timeout_ms = reach.timeout_ms};
-    err =
-        tls_context_open(&(struct tls_options){.files = options->tls}, &client_options.tls, reterr);
+                                            .timeout_ms = reach.timeout_ms,
+                                            .login = profile->login};
+    err = err ? err
+              : tls_context_open(&(struct tls_options){.files = profile->tls}, &client_options.tls,
+                                 reterr);
     err = err ? err : client_open(&client_options, &reach.client, reterr);
     tls_context_release(client_options.tls);
+    secret_erase(storage.secret, sizeof storage.secret);
     if (err == PYR_OK) {
         err = probe_cluster(&reach, !options->fails_if_not_formed, reterr);
-        if (err != PYR_OK && err != PYR_ERR_BUSY) {
+        if (err == PYR_ERR_UNAUTHENTICATED && !profile->login.user && !profile->login.token) {
+            (void)err_set(reterr, err,
+                          "the cluster requires a login; use --profile, --user or --token-file");
+        } else if (err != PYR_OK && err != PYR_ERR_BUSY && !is_refusal(err)) {
             err_wrap(reterr, "no node can be reached");
         }
     }
@@ -92,31 +137,45 @@ enum pyr_err connect_try(const struct connect_options *options,
     return PYR_OK;
 }
 
-void connect_init_client_options(const struct tls_files *tls,
-                                 struct pyr_client_options *ret_options)
+enum pyr_err connect_open_client(const struct connect_options *options,
+                                 const char *name,
+                                 struct pyr_client **ret_client,
+                                 struct pyr_error *reterr)
 {
-    pyr_client_options_init(ret_options);
-    ret_options->tls_ca_file = tls->ca;
-    ret_options->tls_cert_file = tls->cert;
-    ret_options->tls_key_file = tls->key;
+    struct pyr_client_options client;
+    ASSERT(options->is_resolved);
+
+    pyr_client_options_init(&client);
+    client.name = name;
+    client.timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS);
+    client.tls_ca_file = options->profile.tls.ca;
+    client.tls_cert_file = options->profile.tls.cert;
+    client.tls_key_file = options->profile.tls.key;
+    api_options_set_login(&client, options->profile.login);
+    return pyr_client_open(options->profile.addresses, &client, ret_client, reterr);
 }
 
 int connect_fail(const struct args_command *command,
                  const struct connect_options *options,
                  struct pyr_error *error)
 {
-    /* Do not blame the server address if a node responded, or if a TLS option may be at fault. */
-    if (error->code == PYR_ERR_BUSY || options->tls.ca || options->tls.cert || options->tls.key) {
+    const struct client_profile *given = &options->profile;
+    bool has_files = given->path || given->tls.ca || given->tls.cert || given->tls.key;
+    bool has_login = given->login.user || given->password_file || given->token_file;
+
+    /* Do not blame the server address if a node responded, or if another option may be at fault. */
+    if (error->code == PYR_ERR_BUSY || is_refusal(error->code) || has_files ||
+        (has_login && error->code == PYR_ERR_INVALID)) {
         return args_fail(command, error);
     }
-    if (error->code != PYR_ERR_INVALID && strcmp(options->addresses, CONNECT_ADDRESS) == 0) {
+    if (error->code != PYR_ERR_INVALID && strcmp(given->addresses, CONNECT_ADDRESS) == 0) {
         /* Add a hint, because this is often the first error that a new user sees. */
         size_t used = strlen(error->message);
         (void)snprintf(error->message + used, sizeof error->message - used,
                        "; start a cluster with pyralog dev, or name one with --server");
     } else { /* Name the option or environment variable that supplied the addresses. */
         err_wrap(error,
-                 options->addresses == getenv(CONNECT_VARIABLE) ? CONNECT_VARIABLE : "--server");
+                 given->addresses == getenv(CONNECT_VARIABLE) ? CONNECT_VARIABLE : "--server");
     }
     return args_fail(command, error);
 }
@@ -129,6 +188,19 @@ int connect_open(const struct args_command *command,
     enum pyr_err err = connect_try(options, 1, ret_session, &error);
     ret_session->command = command;
     return err == PYR_OK ? -1 : connect_fail(command, options, &error);
+}
+
+int connect_check(const struct args_command *command,
+                  struct connect_options *options,
+                  struct profile_storage *storage)
+{
+    struct cli_session session = {.command = command};
+    struct pyr_error error;
+    int status = connect_resolve(options, storage, &error) == PYR_OK
+                     ? connect_open(command, options, &session)
+                     : args_fail(command, &error);
+    connect_close(&session);
+    return status;
 }
 
 void connect_close(struct cli_session *cli_session)

@@ -15,7 +15,7 @@
 #include "cli/common/args.h"
 #include "client/client.h"
 #include "client/consumer/fetcher.h"
-#include "security/tls_context.h"
+#include "client/profile.h"
 
 /* How long to retry a refused address. */
 #define CONNECT_PROBE_MS 1000
@@ -26,9 +26,13 @@
 /* Default address, as used by pyralog dev and the files in configs/. */
 #define CONNECT_ADDRESS "127.0.0.1:9192"
 
+/* CONNECT_ADDRESS. The pointer tells the default of --server, which a profile replaces, from an
+ * explicit value. */
+extern const char connect_default_address[];
+
 struct connect_options {
-    const char *addresses;
-    struct tls_files tls;
+    struct client_profile profile;
+    bool is_resolved; /* connect_resolve has completed `profile`. */
     int64_t timeout_ns;
     bool is_json;
     bool lists_internal;
@@ -36,19 +40,29 @@ struct connect_options {
     bool fails_if_not_formed;
 };
 
-/* Option table rows for a struct tls_files located at @offset in the command's options. The
+/* Option table rows for a struct client_profile located at @offset in the command's options. The
  * variables are not named PYRALOG_TLS_*, because those configure a node. */
-#define TLS_ROW(offset, option, member, environment, text)                               \
-    {                                                                                    \
-        .name = (option), .value = "FILE", .variable = (environment), .kind = ARGS_TEXT, \
-        .field = (offset) + offsetof(struct tls_files, member), .help = (text)           \
+#define PROFILE_ROW(offset, option, placeholder, member, environment, text)                     \
+    {                                                                                           \
+        .name = (option), .value = (placeholder), .variable = (environment), .kind = ARGS_TEXT, \
+        .field = (offset) + offsetof(struct client_profile, member), .help = (text)             \
     }
-#define TLS_ROWS(offset)                                                                        \
-    TLS_ROW(offset, "tls-ca", ca, "PYRALOG_CLIENT_CA",                                          \
-            "use TLS, and trust these CA certificates"),                                        \
-        TLS_ROW(offset, "tls-cert", cert, "PYRALOG_CLIENT_CERT", "client certificate for TLS"), \
-        TLS_ROW(offset, "tls-key", key, "PYRALOG_CLIENT_KEY",                                   \
-                "private key of the client certificate")
+#define PROFILE_ROWS(offset)                                                          \
+    PROFILE_ROW(offset, "profile", "FILE", path, PROFILE_VARIABLE,                    \
+                "read the servers, TLS files and login from this client profile"),    \
+        PROFILE_ROW(offset, "tls-ca", "FILE", tls.ca, "PYRALOG_CLIENT_CA",            \
+                    "use TLS, and trust these CA certificates"),                      \
+        PROFILE_ROW(offset, "tls-cert", "FILE", tls.cert, "PYRALOG_CLIENT_CERT",      \
+                    "client certificate for TLS"),                                    \
+        PROFILE_ROW(offset, "tls-key", "FILE", tls.key, "PYRALOG_CLIENT_KEY",         \
+                    "private key of the client certificate"),                         \
+        PROFILE_ROW(offset, "user", "NAME", login.user, NULL, "log in as this user"), \
+        PROFILE_ROW(offset, "password-file", "FILE", password_file, NULL,             \
+                    "read the password of --user here, instead of prompting"),        \
+        PROFILE_ROW(offset, "mechanism", "NAME", login.mechanism, NULL,               \
+                    "SCRAM-SHA-256 (the default) or SCRAM-SHA-512"),                  \
+        PROFILE_ROW(offset, "token-file", "FILE", token_file, NULL,                   \
+                    "log in with the token in this file")
 
 /* Option table rows for a struct connect_options located at @offset in the command's options. */
 #define CONNECT_ROWS(offset, json_help)                                                    \
@@ -56,12 +70,12 @@ struct connect_options {
      .aliases = {"bootstrap-server", "brokers"},                                           \
      .short_name = 'b',                                                                    \
      .value = "ADDRESS",                                                                   \
-     .default_value = CONNECT_ADDRESS,                                                     \
+     .default_value = connect_default_address,                                             \
      .variable = CONNECT_VARIABLE,                                                         \
      .kind = ARGS_TEXT,                                                                    \
-     .field = (offset) + offsetof(struct connect_options, addresses),                      \
+     .field = (offset) + offsetof(struct connect_options, profile.addresses),              \
      .help = "comma-separated host:port of one or more nodes"},                            \
-        TLS_ROWS((offset) + offsetof(struct connect_options, tls)),                        \
+        PROFILE_ROWS((offset) + offsetof(struct connect_options, profile)),                \
         {.name = "timeout",                                                                \
          .value = "TIME",                                                                  \
          .default_value = "30s",                                                           \
@@ -93,11 +107,19 @@ struct cli_session {
         end; /* Whether to ask the leader or any replica for a partition's end offset. */
 };
 
+/** Complete options->profile from its files, and prompt for a missing password. @options then
+ * points into @storage. Unless it has been done, connect_try does this to a copy, so only a command
+ * that connects twice or reads the profile has to call it. Every error is PYR_ERR_INVALID. */
+MUST_CHECK enum pyr_err connect_resolve(struct connect_options *options,
+                                        struct profile_storage *storage,
+                                        struct pyr_error *reterr);
+
 /**
  * Connect to the cluster in @options with @connections per node. The caller must call
  * connect_close.
  *
- * Returns PYR_ERR_INVALID for a malformed address, or the reason why no node could be reached.
+ * Returns PYR_ERR_INVALID for a malformed address, PYR_ERR_UNAUTHENTICATED, or the reason why no
+ * node could be reached.
  */
 MUST_CHECK enum pyr_err connect_try(const struct connect_options *options,
                                     uint32_t connections,
@@ -110,9 +132,17 @@ MUST_CHECK int connect_open(const struct args_command *command,
                             const struct connect_options *options,
                             struct cli_session *ret_session);
 
-/** Set every field of @ret_options to its default, except for the TLS options, which name @tls. */
-void connect_init_client_options(const struct tls_files *tls,
-                                 struct pyr_client_options *ret_options);
+/** Connect like connect_open, and disconnect. This resolves @options, and reports a wrong address
+ * or login early, for a command that goes on with connect_open_client. */
+MUST_CHECK int connect_check(const struct args_command *command,
+                             struct connect_options *options,
+                             struct profile_storage *storage);
+
+/** Open a client of the public API, called @name, with the resolved @options. */
+MUST_CHECK enum pyr_err connect_open_client(const struct connect_options *options,
+                                            const char *name,
+                                            struct pyr_client **ret_client,
+                                            struct pyr_error *reterr);
 
 /** Print @error, which connect_try returned, and return the exit status. */
 int connect_fail(const struct args_command *command,

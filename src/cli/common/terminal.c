@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/common/terminal.h"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -64,6 +65,34 @@ int terminal_key(int signal_fd, int timeout_ms)
         return TERMINAL_END;
     }
     return read(STDIN_FILENO, &key, 1) == 1 ? key : TERMINAL_END;
+}
+
+bool terminal_read_password(const char *prompt,
+                            const char *user,
+                            char *ret_password,
+                            size_t capacity)
+{
+    struct termios before;
+    ssize_t count = 0;
+    int tty = isatty(STDERR_FILENO) ? open("/dev/tty", O_RDWR | O_CLOEXEC) : -1;
+    if (tty >= 0 && tcgetattr(tty, &before) == 0) {
+        /* Ctrl-C ends the line instead of the process, which would leave echo turned off. */
+        struct termios silent = before;
+        silent.c_lflag = (silent.c_lflag | ICANON) & ~(tcflag_t)(ECHO | ISIG);
+        silent.c_cc[VEOL] = before.c_cc[VINTR];
+        if (tcsetattr(tty, TCSAFLUSH, &silent) == 0) {
+            (void)fprintf(stderr, "%s for %s: ", prompt, user);
+            count = read(tty, ret_password, capacity - 1);
+            (void)tcsetattr(tty, TCSAFLUSH, &before);
+            (void)fputc('\n', stderr);
+        }
+    }
+    if (tty >= 0) {
+        (void)close(tty);
+    }
+    bool is_line = count > 1 && ret_password[count - 1] == '\n';
+    ret_password[is_line ? count - 1 : 0] = '\0';
+    return is_line;
 }
 
 bool terminal_can_redraw(FILE *out)

@@ -42,6 +42,14 @@ struct terminal_extent terminal_extent(void);
  * is closed. */
 int terminal_key(int signal_fd, int timeout_ms);
 
+/** Print "@prompt for @user: " and read a line without echo into the @capacity bytes at
+ * @ret_password. It is read from the controlling terminal, so stdin may be a pipe. Return false if
+ * stderr is not a terminal, or if the line is empty, too long or ended by Ctrl-C. */
+bool terminal_read_password(const char *prompt,
+                            const char *user,
+                            char *ret_password,
+                            size_t capacity);
+
 /** Return whether @out is a terminal that can redraw a line. */
 bool terminal_can_redraw(FILE *out);
 

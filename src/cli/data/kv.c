@@ -525,16 +525,11 @@ static enum pyr_err import_files(struct kv_cli *cli, struct pyr_error *reterr)
 
 static enum pyr_err run_on_table(struct kv_cli *cli, kv_action *action, struct pyr_error *reterr)
 {
-    struct pyr_client_options client_options;
     struct pyr_kv_options options;
-    connect_init_client_options(&cli->options.reach.tls, &client_options);
-    client_options.name = "pyralog";
-    client_options.timeout_ms = (uint32_t)(cli->options.reach.timeout_ns / NS_PER_MS);
     pyr_kv_options_init(&options);
     options.level = (enum pyr_level)cli->options.level;
 
-    enum pyr_err err =
-        pyr_client_open(cli->options.reach.addresses, &client_options, &cli->client, reterr);
+    enum pyr_err err = connect_open_client(&cli->options.reach, "pyralog", &cli->client, reterr);
     err = err ? err : pyr_kv_connect(cli->client, cli->name, &options, &cli->kv, reterr);
     err = err ? err : pyr_kv_reader_open(cli->kv, &cli->reader, reterr);
     err = err ? err : action(cli, reterr);
@@ -547,15 +542,14 @@ static enum pyr_err run_on_table(struct kv_cli *cli, kv_action *action, struct p
 static int kv_run(const struct args_command *command, int argc, char **argv, kv_action *action)
 {
     struct kv_cli cli = {.options = {.if_version = -1, .min_version = -1}};
+    struct profile_storage storage;
     struct args_found found;
-    struct cli_session probe;
     struct pyr_error error;
 
     int status = args_parse_or_help(command, argc, argv, &cli.options, &found);
-    if (status >= 0 || (status = connect_open(command, &cli.options.reach, &probe)) >= 0) {
+    if (status >= 0 || (status = connect_check(command, &cli.options.reach, &storage)) >= 0) {
         return status;
     }
-    connect_close(&probe); /* It was opened only to report a wrong address early. */
     cli.name = found.operands[0];
     cli.operands = found.operands + 1;
     cli.operand_count = found.operand_count - 1;

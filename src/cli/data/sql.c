@@ -361,21 +361,16 @@ static enum pyr_err run_shell(struct shell *shell, const char *operand, struct p
 static int sql_run(const struct args_command *command, int argc, char **argv)
 {
     struct shell shell = {.sql = NULL};
+    struct profile_storage storage;
     struct args_found found;
-    struct cli_session session;
-    struct pyr_client_options options;
     struct pyr_error error;
     int status = args_parse_or_help(command, argc, argv, &shell.options, &found);
 
-    if (status >= 0 || (status = connect_open(command, &shell.options.reach, &session)) >= 0) {
+    if (status >= 0 || (status = connect_check(command, &shell.options.reach, &storage)) >= 0) {
         return status;
     }
-    connect_init_client_options(&shell.options.reach.tls, &options);
-    options.name = "pyralog sql";
-    options.timeout_ms = session.timeout_ms;
-    connect_close(&session);
     enum pyr_err err =
-        pyr_client_open(shell.options.reach.addresses, &options, &shell.client, &error);
+        connect_open_client(&shell.options.reach, "pyralog sql", &shell.client, &error);
     err = err ? err : run_shell(&shell, found.operand_count > 0 ? found.operands[0] : NULL, &error);
     pyr_client_close(shell.client);
     return err == PYR_OK ? 0 : args_fail(command, &error);

@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Manages the users of a cluster, and describes them and their ACLs as JSON. A user is a set of
+ * access entries (security/access.h). Quotas and ACLs are changed with client_access_alter.
+ */
+#ifndef ADMIN_USERS_H
+#define ADMIN_USERS_H
+
+#include <stdio.h>
+
+#include "client/admin/access.h"
+#include "security/credential.h"
+
+/** Read all entries, without their secrets. @ret_table points into @ret_call, which the caller must
+ * release, even after an error. */
+MUST_CHECK enum pyr_err users_read(struct client *client,
+                                   struct client_call *ret_call,
+                                   struct access_table *ret_table,
+                                   struct pyr_error *reterr);
+
+/** Return whether @table has a credential of @type for @user. @name is "" except for a token. */
+bool users_have_credential(struct access_table table,
+                           const char *user,
+                           enum credential_type type,
+                           const char *name);
+
+/** Store @password for SCRAM-SHA-256 and SCRAM-SHA-512, whether or not @user has one already. */
+MUST_CHECK enum pyr_err users_set_password(struct client *client,
+                                           const char *user,
+                                           const char *password,
+                                           struct pyr_error *reterr);
+
+/** Generate a token for @user, and store its hash. PYR_ERR_EXISTS: @name is taken. */
+MUST_CHECK enum pyr_err users_create_token(struct client *client,
+                                           const char *user,
+                                           const char *name,
+                                           char ret_token[SECRET_BYTES_MAX],
+                                           struct pyr_error *reterr);
+
+/** Delete the token of @user called @token_name or, if that is NULL, all credentials, quotas and
+ * ACLs of @user. PYR_ERR_NOT_FOUND: there is nothing to delete. */
+MUST_CHECK enum pyr_err users_delete(struct client *client,
+                                     const char *user,
+                                     const char *token_name,
+                                     struct pyr_error *reterr);
+
+/** Print {"users":[{"name":"alice","mechanisms":["SCRAM-SHA-256"],"tokens":["ci"],"quotas":
+ * {"produce_bytes":1024,"fetch_bytes":1024,"requests":10},"acl_count":2}]} and a newline. Quotas
+ * that are not set are omitted. */
+void users_put_json(FILE *out, struct access_table table);
+
+/** Print the ACLs in @table as {"acls":[{"user":"alice","permission":"allow","operation":"read",
+ * "resource":"topic","name":"orders","pattern":"literal","host":"*"}]} and a newline. The other
+ * permission is "deny", and the other pattern is "prefix". */
+void acls_put_json(FILE *out, struct access_table table);
+
+#endif /* ADMIN_USERS_H */

@@ -1,0 +1,307 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog acl add`, `remove` and `list`.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/users.h"
+#include "base/assert.h"
+#include "cli/commands.h"
+#include "cli/common/connect.h"
+
+#define BIT(operation) (1U << (operation))
+#define TEXT(bytes)    (int)(bytes).count, (const char *)(bytes).data
+
+enum { TOPICS, GROUPS, CLUSTER, TYPE_COUNT }; /* The order of enum acl_resource. */
+
+struct acl_options {
+    struct connect_options reach;
+    struct args_found users;
+    struct args_list names[TYPE_COUNT]; /* For each type of resource. */
+    struct args_list operation_names;
+    uint32_t operations[TYPE_COUNT]; /* For each type of resource, a set of BIT()s. */
+    const char *host;
+    bool is_cluster;
+    bool is_prefix;
+    bool is_deny;
+    bool is_producer;
+    bool is_consumer;
+};
+
+/* The ACLs that a command adds, removes or lists. */
+struct selection {
+    struct wire_access *acls;
+    uint32_t count; /* At most WIRE_ACCESS_ENTRIES_MAX. */
+};
+
+static enum pyr_err parse_operations(const struct args_list *list,
+                                     uint32_t *ret_set,
+                                     struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    for (size_t index = 0; index < list->count; index++) {
+        for (const char *at = list->texts[index]; *at && err == PYR_OK; at += *at == ',') {
+            char name[32];
+            size_t choice = 0;
+            (void)snprintf(name, sizeof name, "%.*s", (int)strcspn(at, ","), at);
+            at += strcspn(at, ",");
+            err = parse_choice(name, acl_operation_names + ACL_ALL, ACL_OPERATION_END - ACL_ALL,
+                               &choice, reterr);
+            *ret_set |= BIT(ACL_ALL + choice);
+        }
+    }
+    if (err != PYR_OK) {
+        err_wrap(reterr, "--operation");
+    }
+    return err;
+}
+
+/* Fill in options->operations for `acl add` or `acl remove`. */
+static enum pyr_err choose_operations(struct acl_options *options,
+                                      bool is_add,
+                                      struct pyr_error *reterr)
+{
+    uint32_t *sets = options->operations;
+    uint32_t named = 0;
+    if (parse_operations(&options->operation_names, &named, reterr) != PYR_OK) {
+        return PYR_ERR_INVALID;
+    }
+    bool has_role = options->is_producer || options->is_consumer;
+    sets[TOPICS] = sets[GROUPS] = sets[CLUSTER] =
+        named || has_role || is_add ? named : ~(BIT(ACL_ALL) - 1);
+    sets[TOPICS] |= options->is_producer ? BIT(ACL_WRITE) | BIT(ACL_DESCRIBE) | BIT(ACL_CREATE) : 0;
+    sets[TOPICS] |= options->is_consumer ? BIT(ACL_READ) | BIT(ACL_DESCRIBE) : 0;
+    sets[GROUPS] |= options->is_consumer ? BIT(ACL_READ) : 0;
+    size_t resources = 0;
+    for (size_t type = 0; type < TYPE_COUNT; type++) {
+        resources += options->names[type].count;
+        if (options->names[type].count > 0 && sets[type] == 0) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "no operation given for the %s; use --operation",
+                           acl_resource_names[ACL_TOPIC + type]);
+        }
+    }
+    if (resources == 0 || (has_role && options->names[TOPICS].count == 0)) {
+        return err_set(reterr, PYR_ERR_INVALID, "%s",
+                       has_role ? "--producer and --consumer need --topic or --table"
+                                : "no resource given; use --topic, --table, --group or --cluster");
+    }
+    return PYR_OK;
+}
+
+static bool is_stored(struct access_table table, const struct wire_access *acl)
+{
+    table = access_of_user(table, acl->user);
+    bool is_found = false;
+    for (uint32_t index = 0; index < table.count && !is_found; index++) {
+        const struct wire_access *at = &table.entries[index];
+        is_found = at->kind == ACCESS_ACL && at->type == acl->type && at->pattern == acl->pattern &&
+                   at->operation == acl->operation && at->permission == acl->permission &&
+                   bytes_equal(at->name, acl->name) && bytes_equal(at->host, acl->host);
+    }
+    return is_found;
+}
+
+/* Select @acl with every combination of @options' resources and operations. A deletion is selected
+ * only if @table has the ACL. Return false if @selection is full. */
+static bool select_changes(const struct acl_options *options,
+                           struct access_table table,
+                           struct wire_access acl,
+                           struct selection *selection)
+{
+    for (size_t type = 0; type < TYPE_COUNT; type++) {
+        acl.type = (uint8_t)(ACL_TOPIC + type);
+        acl.pattern = options->is_prefix && acl.type != ACL_CLUSTER ? ACL_PREFIXED : ACL_LITERAL;
+        for (size_t index = 0; index < options->names[type].count * ACL_OPERATION_END; index++) {
+            acl.name = bytes_of_text(options->names[type].texts[index / ACL_OPERATION_END]);
+            acl.operation = (uint8_t)(index % ACL_OPERATION_END);
+            if (!(options->operations[type] & BIT(acl.operation)) ||
+                (acl.is_deletion && !is_stored(table, &acl))) {
+                continue;
+            }
+            if (selection->count == WIRE_ACCESS_ENTRIES_MAX) {
+                return false;
+            }
+            selection->acls[selection->count++] = acl;
+        }
+    }
+    return true;
+}
+
+static enum pyr_err change_acls(struct client *client,
+                                const struct acl_options *options,
+                                struct access_table table,
+                                bool is_add,
+                                struct selection *selection,
+                                struct pyr_error *reterr)
+{
+    for (size_t index = 0; index < options->users.operand_count; index++) {
+        const struct wire_access acl = {.is_deletion = !is_add,
+                                        .user = bytes_of_text(options->users.operands[index]),
+                                        .kind = ACCESS_ACL,
+                                        .permission = options->is_deny ? ACL_DENY : ACL_ALLOW,
+                                        .host = bytes_of_text(options->host)};
+        if (!select_changes(options, table, acl, selection)) {
+            return err_set(reterr, PYR_ERR_INVALID, "a cluster can have at most %d ACLs",
+                           WIRE_ACCESS_ENTRIES_MAX);
+        }
+    }
+    return selection->count > 0
+               ? client_access_alter(client, selection->acls, selection->count, reterr)
+               : err_set(reterr, PYR_ERR_NOT_FOUND,
+                         "no ACL matches; --prefix, --deny and --host must match too (see pyralog "
+                         "acl list)");
+}
+
+/* Return whether @acl applies to one of the users and to one of the resources in @options. */
+static bool is_listed(const struct acl_options *options, const struct wire_access *acl)
+{
+    bool has_user =
+        options->users.operand_count == 0 || bytes_equal(acl->user, bytes_of_text(ACCESS_ANY));
+    bool has_resource = false;
+    size_t resources = 0;
+    for (size_t index = 0; index < options->users.operand_count; index++) {
+        has_user |= bytes_equal(acl->user, bytes_of_text(options->users.operands[index]));
+    }
+    for (size_t type = 0; type < TYPE_COUNT; type++) {
+        for (size_t index = 0; index < options->names[type].count; index++, resources++) {
+            has_resource |= acl->type == ACL_TOPIC + type &&
+                            acl_covers(acl, bytes_of_text(options->names[type].texts[index]));
+        }
+    }
+    return acl->kind == ACCESS_ACL && has_user && (has_resource || resources == 0);
+}
+
+static void print_acls(struct selection selection, const char *verb)
+{
+    if (!verb) {
+        (void)printf("%-20s %-10s %-16s %-8s %-7s %-24s %s\n", "USER", "PERMISSION", "OPERATION",
+                     "RESOURCE", "PATTERN", "NAME", "HOST");
+    }
+    for (const struct wire_access *acl = selection.acls; acl < selection.acls + selection.count;
+         acl++) {
+        char data[4 * WIRE_USER_BYTES_MAX];
+        struct strbuf text = strbuf_of(data, sizeof data);
+        if (verb) {
+            access_format(acl, &text);
+            (void)printf("%s: %s\n", verb, data);
+        } else {
+            (void)printf("%-20.*s %-10s %-16s %-8s %-7s %-24.*s %.*s\n", TEXT(acl->user),
+                         acl->permission == ACL_ALLOW ? "allow" : "deny",
+                         acl_operation_names[acl->operation], acl_resource_names[acl->type],
+                         acl->pattern == ACL_LITERAL ? "literal" : "prefix", TEXT(acl->name),
+                         TEXT(acl->host));
+        }
+    }
+}
+
+static int acl_run(const struct args_command *command, int argc, char **argv)
+{
+    struct acl_options options = {.names[CLUSTER].texts = {ACCESS_CLUSTER_NAME}};
+    struct cli_session session;
+    struct client_call call;
+    struct access_table table;
+    struct pyr_error error;
+    bool is_add = command == &acl_add_command;
+    bool is_list = command == &acl_list_command;
+    int status = args_parse_or_help(command, argc, argv, &options, &options.users);
+    options.names[CLUSTER].count = options.is_cluster;
+    if (status < 0 && !is_list && choose_operations(&options, is_add, &error) != PYR_OK) {
+        return args_fail(command, &error);
+    }
+    if (status >= 0 || (status = connect_open(command, &options.reach, &session)) >= 0) {
+        return status;
+    }
+    struct selection selection = {.acls = calloc(WIRE_ACCESS_ENTRIES_MAX, sizeof *selection.acls)};
+    ASSERT(selection.acls);
+    enum pyr_err err = users_read(session.client, &call, &table, &error);
+    for (uint32_t index = 0; is_list && index < table.count; index++) {
+        selection.acls[selection.count] = table.entries[index];
+        selection.count += is_listed(&options, &table.entries[index]);
+    }
+    err = err || is_list ? err
+                         : change_acls(session.client, &options, table, is_add, &selection, &error);
+    if (err == PYR_OK && options.reach.is_json) {
+        acls_put_json(stdout, (struct access_table){selection.acls, selection.count});
+    } else if (err == PYR_OK) {
+        print_acls(selection, is_list ? NULL : is_add ? "added" : "removed");
+    }
+    free(selection.acls);
+    client_call_release(session.client, &call);
+    connect_close(&session);
+    return err == PYR_OK ? 0 : args_fail(command, &error);
+}
+
+/* -- Tables -- */
+
+#define FIELD(name) offsetof(struct acl_options, name)
+#define LINES(...)        \
+    (const char *const[]) \
+    {                     \
+        __VA_ARGS__, NULL \
+    }
+#define ACL_COMMAND(skipped, users_min)                                                    \
+    .options = acl_table + (skipped),                                                      \
+    .option_count = (sizeof acl_table / sizeof *acl_table) - (skipped), .operand = "USER", \
+    .operands_min = (users_min), .operands_max = ARGS_OPERANDS_MAX, .run = acl_run
+
+enum { CHANGE_OPTION_COUNT = 6 }; /* `acl list` does not have the first rows of the table. */
+
+static const struct args_option acl_table[] = {
+    {"operation", "NAMES", NULL,
+     "comma-separated operations: all, read, write, create, delete, alter, describe, "
+     "describe-configs, alter-configs, cluster-action or idempotent-write",
+     ARGS_LIST, .field = FIELD(operation_names)},
+    {"producer", NULL, NULL, "write, describe and create the topics", ARGS_FLAG,
+     .field = FIELD(is_producer)},
+    {"consumer", NULL, NULL, "read and describe the topics, and read the groups", ARGS_FLAG,
+     .field = FIELD(is_consumer)},
+    {"deny", NULL, NULL, "the ACLs deny the operations, instead of allowing them", ARGS_FLAG,
+     .field = FIELD(is_deny)},
+    {"host", "IP", ACCESS_ANY, "the client address to which the ACLs apply", ARGS_TEXT,
+     .field = FIELD(host)},
+    {"prefix", NULL, NULL, "the names of topics and groups are prefixes", ARGS_FLAG,
+     .field = FIELD(is_prefix)},
+    {"topic", "NAME", NULL, "a topic or a table, or * for all; may be repeated", ARGS_LIST,
+     FIELD(names[TOPICS]), .aliases = {"table"}},
+    {"group", "NAME", NULL, "a consumer group, or * for all; may be repeated", ARGS_LIST,
+     .field = FIELD(names[GROUPS])},
+    {"cluster", NULL, NULL, "the cluster itself", ARGS_FLAG, .field = FIELD(is_cluster)},
+    CONNECT_ROWS(FIELD(reach), "print JSON"),
+};
+
+const struct args_command acl_add_command = {
+    .words = "pyralog acl add",
+    .summary = "allow or deny operations to users",
+    .usage = LINES("pyralog acl add [options] USER..."),
+    .about =
+        LINES("Adds an ACL for each combination of the users, resources and operations. The user",
+              "* stands for all users. An operation needs an ACL that allows it, and none that",
+              "denies it."),
+    .examples = LINES("pyralog acl add alice --producer --topic=orders",
+                      "pyralog acl add bob --consumer --topic=orders --group=billing",
+                      "pyralog acl add bob --operation=read,write --prefix --table=billing."),
+    ACL_COMMAND(0, 1),
+};
+
+const struct args_command acl_remove_command = {
+    .words = "pyralog acl remove",
+    .summary = "remove ACLs",
+    .usage = LINES("pyralog acl remove [options] USER..."),
+    .about = LINES("Removes the ACLs that pyralog acl add adds with the same options. Without",
+                   "--operation, --producer and --consumer, it does so for every operation."),
+    .examples = LINES("pyralog acl remove alice --topic=orders"),
+    ACL_COMMAND(0, 1),
+};
+
+const struct args_command acl_list_command = {
+    .words = "pyralog acl list",
+    .summary = "list ACLs",
+    .usage = LINES("pyralog acl list [options] [USER...]"),
+    .about =
+        LINES("Lists all ACLs, or those that apply to the given users and resources, including",
+              "the ACLs that apply through * or a prefix."),
+    .examples = LINES("pyralog acl list alice", "pyralog acl list --topic=orders"),
+    ACL_COMMAND(CHANGE_OPTION_COUNT, 0),
+};

@@ -1,0 +1,293 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog user create`, `passwd`, `delete`, `list`, `quota` and `token`, built on admin/users.h.
+ */
+#include <string.h>
+
+#include "admin/format.h"
+#include "admin/users.h"
+#include "cli/commands.h"
+#include "cli/common/connect.h"
+#include "cli/common/json.h"
+#include "cli/common/terminal.h"
+
+/* The options and the state of a running user command. */
+struct context {
+    struct connect_options reach;
+    const char *new_password_file;
+    int64_t quotas[QUOTA_TYPE_COUNT]; /* -1 if the option was not given. */
+    struct args_found found;
+    struct client *client;
+    struct access_table table; /* All entries, before the command's change. */
+};
+
+/* Print that @user has been changed: as {"@key":"@user"}, or after @text. */
+static void print_done(const struct context *context,
+                       const char *key,
+                       const char *text,
+                       const char *user)
+{
+    if (context->reach.is_json) {
+        json_open_object(stdout, key, user);
+        (void)printf("}\n");
+    } else {
+        (void)printf("%s user '%s'\n", text, user);
+    }
+}
+
+static enum pyr_err prompt_twice(const char *user,
+                                 char ret_password[SECRET_BYTES_MAX],
+                                 struct pyr_error *reterr)
+{
+    char again[SECRET_BYTES_MAX] = "";
+    if (!terminal_read_password("New password", user, ret_password, SECRET_BYTES_MAX)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "no new password; use --new-password-file, or enter it on a terminal");
+    }
+    bool is_same = terminal_read_password("Repeat the new password", user, again, sizeof again) &&
+                   strcmp(again, ret_password) == 0;
+    secret_erase(again, sizeof again);
+    return is_same ? PYR_OK : err_set(reterr, PYR_ERR_INVALID, "the passwords do not match");
+}
+
+static enum pyr_err set_password(struct context *context, bool is_new, struct pyr_error *reterr)
+{
+    const char *user = context->found.operands[0];
+    char password[SECRET_BYTES_MAX];
+    if (is_new && (users_have_credential(context->table, user, CREDENTIAL_SHA_256, "") ||
+                   users_have_credential(context->table, user, CREDENTIAL_SHA_512, ""))) {
+        return err_set(reterr, PYR_ERR_EXISTS,
+                       "user '%s' already has a password; change it with pyralog user passwd",
+                       user);
+    }
+    if (!is_new && access_of_user(context->table, bytes_of_text(user)).count == 0) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "user '%s' not found; see pyralog user list",
+                       user);
+    }
+    enum pyr_err err = context->new_password_file
+                           ? secret_read_file(context->new_password_file, password, reterr)
+                           : prompt_twice(user, password, reterr);
+    err = err ? err : users_set_password(context->client, user, password, reterr);
+    secret_erase(password, sizeof password);
+    if (err == PYR_OK) {
+        print_done(context, is_new ? "created" : "changed",
+                   is_new ? "created" : "changed the password of", user);
+    }
+    return err;
+}
+
+static enum pyr_err set_quotas(struct context *context, struct pyr_error *reterr)
+{
+    struct wire_access entries[QUOTA_TYPE_COUNT];
+    uint32_t count = 0;
+    for (uint32_t type = 0; type < QUOTA_TYPE_COUNT; type++) {
+        if (context->quotas[type] >= 0) {
+            entries[count++] =
+                (struct wire_access){.is_deletion = context->quotas[type] == 0,
+                                     .user = bytes_of_text(context->found.operands[0]),
+                                     .kind = ACCESS_QUOTA,
+                                     .type = (uint8_t)type,
+                                     .number = (uint64_t)context->quotas[type]};
+        }
+    }
+    enum pyr_err err =
+        count > 0 ? client_access_alter(context->client, entries, count, reterr)
+                  : err_set(reterr, PYR_ERR_INVALID,
+                            "no quota given; use --produce-bytes, --fetch-bytes or --requests");
+    if (err == PYR_OK) {
+        print_done(context, "changed", "changed the quotas of", context->found.operands[0]);
+    }
+    return err;
+}
+
+/* Delete @user, or only its token called @token_name if that is not NULL. */
+static enum pyr_err delete_user(struct context *context,
+                                const char *user,
+                                const char *token_name,
+                                struct pyr_error *reterr)
+{
+    enum pyr_err err = users_delete(context->client, user, token_name, reterr);
+    if (err == PYR_OK) {
+        print_done(context, token_name ? "changed" : "deleted",
+                   token_name ? "deleted the token of" : "deleted", user);
+    }
+    return err;
+}
+
+static enum pyr_err change_token(struct context *context, struct pyr_error *reterr)
+{
+    const char *const *operands = context->found.operands;
+    char token[SECRET_BYTES_MAX];
+    if (strcmp(operands[0], "delete") == 0) {
+        return delete_user(context, operands[1], operands[2], reterr);
+    }
+    enum pyr_err err =
+        strcmp(operands[0], "create") == 0
+            ? users_create_token(context->client, operands[1], operands[2], token, reterr)
+            : err_set(reterr, PYR_ERR_INVALID, "unknown action '%s'; expected create or delete",
+                      operands[0]);
+    if (err == PYR_OK) {
+        (void)printf(context->reach.is_json ? "{\"token\":\"%s\"}\n" : "%s\n", token);
+    }
+    secret_erase(token, sizeof token);
+    return err;
+}
+
+static void print_user(struct access_table user)
+{
+    struct formatted quotas[QUOTA_TYPE_COUNT] = {{"-"}, {"-"}, {"-"}};
+    char data[1024];
+    struct strbuf logins = strbuf_of(data, sizeof data);
+    unsigned acl_count = 0;
+    for (const struct wire_access *at = user.entries; at < user.entries + user.count; at++) {
+        acl_count += at->kind == ACCESS_ACL;
+        if (at->kind == ACCESS_QUOTA) {
+            quotas[at->type] =
+                at->type == QUOTA_REQUESTS ? format_count(at->number) : format_bytes(at->number);
+        } else if (at->kind == ACCESS_CREDENTIAL) {
+            strbuf_format(&logins, "%s%s", logins.count > 0 ? ", " : "",
+                          at->type == CREDENTIAL_TOKEN ? "token " : credential_names[at->type]);
+            strbuf_put_bytes(&logins, at->name);
+        }
+    }
+    (void)printf("%-20.*s %4u %10s %10s %10s  %s\n", (int)user.entries->user.count,
+                 (const char *)user.entries->user.data, acl_count, quotas[0].text, quotas[1].text,
+                 quotas[2].text, logins.count > 0 ? data : "-");
+}
+
+static void print_users(struct access_table table, bool is_json)
+{
+    if (is_json) {
+        users_put_json(stdout, table);
+        return;
+    }
+    (void)printf("%-20s %4s %10s %10s %10s  %s\n", "USER", "ACLS", "PRODUCE/S", "FETCH/S",
+                 "REQUESTS/S", "CREDENTIALS");
+    for (uint32_t index = 0; index < table.count; index++) {
+        struct access_table user = access_of_user(table, table.entries[index].user);
+        if (user.entries == &table.entries[index]) {
+            print_user(user);
+        }
+    }
+}
+
+static int user_run(const struct args_command *command, int argc, char **argv)
+{
+    struct context context = {.quotas = {-1, -1, -1}};
+    struct cli_session session;
+    struct client_call call;
+    struct pyr_error error;
+    int status = args_parse_or_help(command, argc, argv, &context, &context.found);
+    if (status >= 0 || (status = connect_open(command, &context.reach, &session)) >= 0) {
+        return status;
+    }
+    context.client = session.client;
+    enum pyr_err err = users_read(context.client, &call, &context.table, &error);
+    if (err == PYR_OK && command == &user_list_command) {
+        print_users(context.table, context.reach.is_json);
+    } else if (err == PYR_OK) {
+        err = command == &user_quota_command   ? set_quotas(&context, &error)
+              : command == &user_token_command ? change_token(&context, &error)
+              : command == &user_delete_command
+                  ? delete_user(&context, context.found.operands[0], NULL, &error)
+                  : set_password(&context, command == &user_create_command, &error);
+    }
+    client_call_release(context.client, &call);
+    connect_close(&session);
+    return err == PYR_OK ? 0 : args_fail(command, &error);
+}
+
+/* -- Tables -- */
+
+#define FIELD(name) offsetof(struct context, name)
+#define LINES(...)        \
+    (const char *const[]) \
+    {                     \
+        __VA_ARGS__, NULL \
+    }
+#define USER_COMMAND(table, placeholder, count)                                                    \
+    .options = (table), .option_count = sizeof(table) / sizeof *(table), .operand = (placeholder), \
+    .operands_min = (count), .operands_max = (count), .run = user_run
+
+static const struct args_option user_table[] = {CONNECT_ROWS(FIELD(reach), "print JSON")};
+
+static const struct args_option password_table[] = {
+    {"new-password-file", "FILE", NULL,
+     "read the new password from this file, instead of prompting", ARGS_TEXT,
+     .field = FIELD(new_password_file)},
+    CONNECT_ROWS(FIELD(reach), "print JSON"),
+};
+
+static const struct args_option quota_table[] = {
+    {"produce-bytes", "SIZE", NULL, "bytes that the user may write per second", ARGS_BYTES,
+     FIELD(quotas[QUOTA_PRODUCE_BYTES]), .range = {0, INT64_MAX}},
+    {"fetch-bytes", "SIZE", NULL, "bytes that the user may read per second", ARGS_BYTES,
+     FIELD(quotas[QUOTA_FETCH_BYTES]), .range = {0, INT64_MAX}},
+    {"requests", "N", NULL, "requests that the user may send per second", ARGS_NUMBER,
+     FIELD(quotas[QUOTA_REQUESTS]), .range = {0, INT64_MAX}},
+    CONNECT_ROWS(FIELD(reach), "print JSON"),
+};
+
+const struct args_command user_create_command = {
+    .words = "pyralog user create",
+    .summary = "create a user with a password",
+    .usage = LINES("pyralog user create [--new-password-file=FILE] USER"),
+    .about = LINES("Stores a password for SCRAM-SHA-256 and SCRAM-SHA-512. To give the user",
+                   "permissions, run pyralog acl add."),
+    .examples = LINES("pyralog user create alice"),
+    USER_COMMAND(password_table, "USER", 1),
+};
+
+const struct args_command user_passwd_command = {
+    .words = "pyralog user passwd",
+    .summary = "change a user's password",
+    .usage = LINES("pyralog user passwd [--new-password-file=FILE] USER"),
+    .about =
+        LINES("Replaces a user's password, and ends the sessions that used the old one. A node",
+              "with auth.admin_password_file takes the password of admin from that file instead."),
+    .examples = LINES("pyralog user passwd --new-password-file=alice.password alice"),
+    USER_COMMAND(password_table, "USER", 1),
+};
+
+const struct args_command user_delete_command = {
+    .words = "pyralog user delete",
+    .summary = "delete a user",
+    .usage = LINES("pyralog user delete USER"),
+    .about =
+        LINES("Deletes a user's password, tokens, quotas and ACLs. This does not revoke a client",
+              "certificate, which keeps what the ACLs of the user * allow."),
+    .examples = LINES("pyralog user delete alice"),
+    USER_COMMAND(user_table, "USER", 1),
+};
+
+const struct args_command user_list_command = {
+    .words = "pyralog user list",
+    .summary = "list users with their credentials and quotas",
+    .usage = LINES("pyralog user list"),
+    .about =
+        LINES("Lists every user that has a password, a token, a quota or an ACL in the cluster."),
+    .examples = LINES("pyralog user list"),
+    USER_COMMAND(user_table, "argument", 0),
+};
+
+const struct args_command user_quota_command = {
+    .words = "pyralog user quota",
+    .summary = "set or remove a user's quotas",
+    .usage = LINES("pyralog user quota [options] USER"),
+    .about = LINES("Limits a user's rate on each node. The value 0 removes a quota. The quotas of",
+                   "the user * are the defaults for users who have none."),
+    .examples = LINES("pyralog user quota --produce-bytes=10MiB alice",
+                      "pyralog user quota --requests=0 '*'"),
+    USER_COMMAND(quota_table, "USER", 1),
+};
+
+const struct args_command user_token_command = {
+    .words = "pyralog user token",
+    .summary = "create or delete a user's token",
+    .usage = LINES("pyralog user token create USER NAME", "pyralog user token delete USER NAME"),
+    .about = LINES("A token logs in as its user, over TLS. It is printed only once, because the",
+                   "cluster stores only its hash. NAME tells the tokens of a user apart."),
+    .examples = LINES("(umask 077; pyralog user token create alice ci > ci.token)",
+                      "pyralog user token delete alice ci"),
+    USER_COMMAND(user_table, "ACTION USER NAME", 3),
+};

@@ -1,0 +1,197 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A profile has only objects and strings, so it is parsed here. That spares the applications that
+ * link libpyralog a dependency on a JSON library.
+ */
+#include "client/profile.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { FILE_BYTES_MAX = 4096 };
+
+/* The keys from KEY_PASSWORD_FILE on are paths, and those from KEY_CA on belong to "tls". */
+enum key {
+    KEY_SERVERS,
+    KEY_USER,
+    KEY_MECHANISM,
+    KEY_PASSWORD_FILE,
+    KEY_TOKEN_FILE,
+    KEY_CA,
+    KEY_CERT,
+    KEY_KEY,
+    KEY_COUNT
+};
+
+static const char *const keys[KEY_COUNT] = {"servers",    "user",    "mechanism", "password_file",
+                                            "token_file", "ca_file", "cert_file", "key_file"};
+
+struct parser {
+    char *at; /* In the file's text, whose strings are decoded in place. */
+    const char *values[KEY_COUNT];
+};
+
+/* Skip white space. Then skip @wanted, if it comes next, and return whether it did. */
+static bool take(struct parser *parser, char wanted)
+{
+    parser->at += strspn(parser->at, " \t\r\n");
+    bool is_next = *parser->at == wanted;
+    parser->at += is_next && wanted != '\0';
+    return is_next;
+}
+
+/* Return NULL unless a string follows that is not empty and has no escapes but \", \\ and \/. */
+static const char *take_string(struct parser *parser)
+{
+    char *string = take(parser, '"') ? parser->at : NULL;
+    char *end = string;
+    while (string && *parser->at != '"') {
+        bool is_escape = *parser->at == '\\';
+        parser->at += is_escape;
+        if ((uint8_t)*parser->at < ' ' || (is_escape && !strchr("\"\\/", *parser->at))) {
+            return NULL;
+        }
+        *end++ = *parser->at++;
+    }
+    if (end == string) {
+        return NULL;
+    }
+    *end = '\0';
+    parser->at++;
+    return string;
+}
+
+static enum pyr_err parse_value(struct parser *parser,
+                                const char *name,
+                                bool is_in_tls,
+                                struct pyr_error *reterr)
+{
+    for (size_t key = is_in_tls ? KEY_CA : 0; key < (is_in_tls ? KEY_COUNT : KEY_CA); key++) {
+        if (strcmp(name, keys[key]) == 0) {
+            parser->values[key] = parser->values[key] ? NULL : take_string(parser);
+            return parser->values[key] ? PYR_OK
+                                       : err_set(reterr, PYR_ERR_INVALID,
+                                                 "'%s' must appear once, as a non-empty string "
+                                                 "with no escapes other than \\\" and \\\\",
+                                                 name);
+        }
+    }
+    return err_set(reterr, PYR_ERR_INVALID, "unknown key '%s'; expected %s", name,
+                   is_in_tls ? "ca_file, cert_file or key_file"
+                             : "servers, tls, user, password_file, token_file or mechanism");
+}
+
+static enum pyr_err parse_profile(struct parser *parser, struct pyr_error *reterr)
+{
+    const char *start = parser->at;
+    int depth = take(parser, '{') ? 1 : -1;
+    for (bool is_first = true; depth > 0;) {
+        if (take(parser, '}')) {
+            depth--;
+            is_first = false;
+            continue;
+        }
+        const char *name = is_first || take(parser, ',') ? take_string(parser) : NULL;
+        if (!name || !take(parser, ':')) {
+            break;
+        }
+        is_first = depth == 1 && strcmp(name, "tls") == 0;
+        if (is_first) {
+            depth = take(parser, '{') ? 2 : -1;
+        } else if (parse_value(parser, name, depth == 2, reterr) != PYR_OK) {
+            return PYR_ERR_INVALID;
+        }
+    }
+    return depth == 0 && take(parser, '\0')
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_INVALID,
+                         "syntax error at byte %td: expected a JSON object of strings, in which "
+                         "only 'tls' is an object",
+                         parser->at - start);
+}
+
+static enum pyr_err read_text(const char *path,
+                              char ret_text[FILE_BYTES_MAX],
+                              struct pyr_error *reterr)
+{
+    FILE *file = fopen(path, "re");
+    size_t count = file ? fread(ret_text, 1, FILE_BYTES_MAX, file) : 0;
+    int error = !file || ferror(file) ? errno : 0;
+    if (file) {
+        (void)fclose(file);
+    }
+    ret_text[count % FILE_BYTES_MAX] = '\0';
+    if (error != 0 || strlen(ret_text) != count) {
+        return err_set(reterr, PYR_ERR_INVALID, "%s",
+                       error ? strerror(error)
+                             : "the file is too large (the limit is 4 KiB), or is not text");
+    }
+    return PYR_OK;
+}
+
+/* Set the fields of @profile that are NULL to @values. */
+static enum pyr_err merge(struct client_profile *profile,
+                          struct profile_storage *storage,
+                          const char **values,
+                          struct pyr_error *reterr)
+{
+    struct client_login *login = &profile->login;
+    const char **fields[KEY_COUNT] = {
+        &profile->addresses,  &login->user,     &login->mechanism,  &profile->password_file,
+        &profile->token_file, &profile->tls.ca, &profile->tls.cert, &profile->tls.key};
+    bool has_token = login->token || profile->token_file;
+    bool is_same_user =
+        !login->user || (values[KEY_USER] && strcmp(login->user, values[KEY_USER]) == 0);
+
+    /* An explicit login replaces that of the file, whose secret belongs to the file's user. */
+    if (has_token || login->password || profile->password_file || !is_same_user) {
+        values[KEY_PASSWORD_FILE] = values[KEY_TOKEN_FILE] = NULL;
+    }
+    values[KEY_USER] = has_token ? NULL : values[KEY_USER];
+
+    const char *slash = strrchr(profile->path, '/');
+    size_t used = 0;
+    for (size_t key = 0; key < KEY_COUNT; key++) {
+        if (values[key] && !*fields[key]) {
+            bool is_relative = slash && key >= KEY_PASSWORD_FILE && values[key][0] != '/';
+            *fields[key] = storage->strings + used;
+            used +=
+                1 + (size_t)snprintf(storage->strings + used, sizeof storage->strings - used,
+                                     "%.*s%s", is_relative ? (int)(slash + 1 - profile->path) : 0,
+                                     profile->path, values[key]);
+        }
+        if (used >= sizeof storage->strings) {
+            return err_set(reterr, PYR_ERR_INVALID, "its addresses and paths exceed %zu bytes",
+                           sizeof storage->strings);
+        }
+    }
+    return PYR_OK;
+}
+
+enum pyr_err client_profile_load(struct client_profile *profile,
+                                 struct profile_storage *storage,
+                                 struct pyr_error *reterr)
+{
+    if (profile->path) {
+        char text[FILE_BYTES_MAX];
+        struct parser parser = {.at = text};
+        enum pyr_err err = read_text(profile->path, text, reterr);
+        err = err ? err : parse_profile(&parser, reterr);
+        err = err ? err : merge(profile, storage, parser.values, reterr);
+        if (err != PYR_OK) {
+            err_wrap(reterr, "cannot use the profile '%s'", profile->path);
+            return err;
+        }
+    }
+    if (profile->token_file && (profile->password_file || profile->login.user)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "to log in, give either a user and a password, or a token");
+    }
+    const char *secret_file = profile->token_file ? profile->token_file : profile->password_file;
+    if (!secret_file) {
+        return PYR_OK;
+    }
+    *(profile->token_file ? &profile->login.token : &profile->login.password) = storage->secret;
+    return secret_read_file(secret_file, storage->secret, reterr);
+}
