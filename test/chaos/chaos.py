@@ -80,10 +80,12 @@ class Round:
         if self.options.small_disks and self.seed % self.options.small_disks == 0:
             settings["storage.wal.file_bytes"] = MIB
             small = {self.rng.randrange(1, nodes + 1): faults.SMALL_DISK_BYTES}
-        self.cluster = harness.Cluster(nodes, settings, small, keep=self.directory / "cluster")
+        self.cluster = harness.Cluster(nodes, settings, small, keep=self.directory / "cluster", is_secure=self.options.secure)
         self.disks = disk_faults.Disks(self.cluster)
         self.notes = clients.history.Recorder(self.directory / "faults.jsonl", "faults")
         self.cluster.start()
+        if self.options.secure:
+            self.cluster.security.add_users(self.cluster, "kafka", "tables")
         clients.create_topic(self.cluster, self.topic, self.partitions)
         for number in range(self.partitions):
             self.load(self.topic, number, clients.Producer)
@@ -337,6 +339,7 @@ def options_of(arguments):
     parser.add_argument("--small-disks", type=int, metavar="N",
                         help="in every N-th round, give one node a disk that fills up or stalls (needs root)")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=JSON", help="set a configuration key on all nodes")
+    parser.add_argument("--secure", action="store_true", help="turn on TLS, authentication and ACLs")
     parser.add_argument("--resume", type=Path, help="save results in this file and resume from it")
     parser.add_argument("--directory", type=Path, default=harness.ROOT / "build" / "chaos")
     parser.add_argument("--verbose", action="store_true")

@@ -92,6 +92,7 @@ class Load:
 
     def __init__(self, cluster, directory, seed):
         self.bootstrap, self.directory, self.seed = cluster.kafka_bootstrap, directory, seed
+        self.settings = SETTINGS | (cluster.security.kafka_settings if cluster.security else {})
         self.events, self.lock, self.problem = [], threading.Lock(), None
         self.stop_producing, self.stop_consuming = threading.Event(), threading.Event()
         # For each partition: the number of records sent and received, and when the last acknowledged one was sent.
@@ -119,7 +120,7 @@ class Load:
             file.writelines(f"{line}\n" for line in client.log())
 
     def produce(self, name, rng):
-        producer = rdkafka.Producer(self.bootstrap, SETTINGS | PRODUCER_SETTINGS)
+        producer = rdkafka.Producer(self.bootstrap, self.settings | PRODUCER_SETTINGS)
         try:
             while not self.stop_consuming.is_set() and (producer.pending_count or not self.stop_producing.is_set()):
                 for partition in rng.choices(range(PARTITION_COUNT), k=rng.randrange(1, 8)):
@@ -150,7 +151,7 @@ class Load:
             for _, partition in assigned:
                 self.record("assigned", partition, name)
 
-        with rdkafka.Consumer(self.bootstrap, SETTINGS | MEMBER_SETTINGS, on_rebalance) as consumer:
+        with rdkafka.Consumer(self.bootstrap, self.settings | MEMBER_SETTINGS, on_rebalance) as consumer:
             consumer.subscribe(TOPIC)
             while time.monotonic() < end and not self.stop_consuming.is_set():
                 # An error here is only a report, because librdkafka retries by itself.
@@ -187,7 +188,7 @@ class Load:
         self.wait_for("the Kafka producer writes to every partition again", has_recovered)
 
     def scan(self):
-        with rdkafka.Consumer(self.bootstrap, SETTINGS | {"enable.partition.eof": True}) as consumer:
+        with rdkafka.Consumer(self.bootstrap, self.settings | {"enable.partition.eof": True}) as consumer:
             consumer.assign({(TOPIC, partition): 0 for partition in range(PARTITION_COUNT)})
             ended = set()
 

@@ -355,11 +355,16 @@ int main(int argc, char **argv)
     struct pyr_error error = {0};
     static atomic_bool is_stopping = false;
     static atomic_bool have_workers_ended = false;
-    require(argc == 4, "usage", "table_client ADDRESSES TABLE SEED");
+    require(argc == 4 || argc == 7, "usage", "table_client ADDRESSES TABLE SEED [CA USER PASSWORD]");
     uint64_t seed = strtoull(argv[3], NULL, 10);
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
     pyr_client_options_init(&client_options);
     client_options.timeout_ms = TIMEOUT_MS;
+    if (argc == 7) {
+        client_options.tls_ca_file = argv[4];
+        client_options.user = argv[5];
+        client_options.password = argv[6];
+    }
     require(pyr_client_open(argv[1], &client_options, &client, &error) == PYR_OK,
             "cannot open a client", error.message);
     for (int level = 0; level <= PYR_LEVEL_QUORUM;) {

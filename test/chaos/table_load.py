@@ -47,8 +47,9 @@ class Load:
         clients.create_topic(cluster, TOPIC, PARTITION_COUNT, SETTINGS)
         self.logs = [clients.find_partition(cluster, TOPIC, number)["log"] for number in range(PARTITION_COUNT)]
         addresses = ",".join(str(node.client) for node in cluster.nodes.values())
+        login = [cluster.security.native.ca, "tables", harness.PASSWORD] if cluster.security else []
         with open(self.history, "w") as output, open(self.errors, "w") as errors:
-            self.process = subprocess.Popen([program("chaos/table_client"), addresses, TOPIC, str(seed)],
+            self.process = subprocess.Popen([program("chaos/table_client"), addresses, TOPIC, str(seed), *login],
                                             stdin=subprocess.PIPE, stdout=output, stderr=errors)
 
     def tail(self):

@@ -12,6 +12,7 @@ so a killed test leaves none behind. PYRALOG_BUILD selects the build directory.
 A TCP port is reserved by binding the UDP port with the same number. Concurrent tests then avoid it even while its
 node is down.
 """
+import base64
 import contextlib
 import json
 import os
@@ -26,6 +27,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
+import certificates
 import proxy
 import wire
 
@@ -36,6 +38,7 @@ READY_SECONDS_MAX = 120
 STOP_SECONDS_MAX = 60
 POLL_S = 0.02
 LOG_TAIL_LINES = 30
+PASSWORD = "a password for tests"
 
 
 def has_sqlite():
@@ -123,11 +126,38 @@ class Disk:
         subprocess.run(["umount", "--lazy", self.place], check=False)
 
 
+class Security:
+    """TLS and authentication for a cluster. Commands run as admin. Other clients are ordinary users, whose ACLs allow everything."""
+
+    def __init__(self, directory):
+        self.authority, self.password_file = certificates.Authority(directory), directory / "password"
+        self.password_file.touch(0o600)
+        self.password_file.write_text(PASSWORD)
+        self.native = self.authority.issue("native")
+        self.context = self.native.context()
+        self.kafka_settings = {"security.protocol": "SASL_SSL", "ssl.ca.location": self.native.ca, "sasl.mechanism": "SCRAM-SHA-512",
+                               "sasl.username": "kafka", "sasl.password": PASSWORD}
+
+    def settings(self, node):
+        return self.authority.issue(f"node{node.number}", node=node.number).settings() | {
+            "auth.enabled": True, "auth.admin_password_file": str(self.password_file)}
+
+    def options(self, user="admin"):
+        """Return the options with which pyralog and pyralog-load log in as @user."""
+        return [f"--tls-ca={self.native.ca}", f"--user={user}", f"--password-file={self.password_file}"]
+
+    def add_users(self, cluster, *users):
+        commands = [f"user create {user} --new-password-file={self.password_file}" for user in users]
+        for command in [*commands, f"acl add CN=native,O=test {' '.join(users)} --operation=all --topic=* --group=* --cluster"]:
+            if (done := cluster.type(*command.split())).returncode != 0:
+                raise ClusterError(f"{command}: {done.stderr}")
+
+
 class Node:
     """One node's ports, files and process."""
 
-    def __init__(self, number, directory):
-        self.number, self.directory = number, directory
+    def __init__(self, number, directory, security=None):
+        self.number, self.directory, self.security = number, directory, security
         self.data, self.log, self.config = directory / "data", directory / "log", directory / "node.json"
         self.peer, self.client, self.http, self.kafka = Port(), Port(), Port(), Port()
         self.kafka_address = str(self.kafka)
@@ -142,7 +172,7 @@ class Node:
                      "cluster_nodes": [{"id": number, "address": str(address)} for number, address in peers.items()]},
             "network": {"peer_address": str(self.peer), "client_address": str(self.client),
                         "http_address": str(self.http), "kafka_address": self.kafka_address}}
-        for key, value in settings.items():
+        for key, value in (settings | (self.security.settings(self) if self.security else {})).items():
             *sections, last = key.split(".")
             place = config
             for section in sections:
@@ -174,18 +204,26 @@ class Node:
             status = self.process.returncode if self.process else "none"
             raise ClusterError(f"node {self.number} exited with status {status}\n{self.log_tail()}")
 
+    def get(self, path, timeout_s):
+        """Send an HTTP request, and return the response."""
+        if not self.security:
+            return urllib.request.urlopen(f"http://{self.http}{path}", timeout=timeout_s)
+        login = {"Authorization": "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()}
+        return urllib.request.urlopen(urllib.request.Request(f"https://{self.http}{path}", headers=login), timeout=timeout_s,
+                                      context=self.security.context)
+
     def is_ready(self):
         """Return whether /ready succeeds. Raises ClusterError if the process has exited."""
         self.must_run()
         try:
-            with urllib.request.urlopen(f"http://{self.http}/ready", timeout=5) as response:
+            with self.get("/ready", 5) as response:
                 return response.status == 200
         except (OSError, urllib.error.URLError, ValueError):
             return False
 
     def status(self):
         """Return the node's parsed /status response."""
-        with urllib.request.urlopen(f"http://{self.http}/status", timeout=READY_SECONDS_MAX) as response:
+        with self.get("/status", READY_SECONDS_MAX) as response:
             return json.load(response)
 
     def signal(self, number):
@@ -216,7 +254,7 @@ class Node:
 class Cluster:
     """A cluster of @count nodes, not yet launched. @settings are configuration keys for all nodes."""
 
-    def __init__(self, count, settings=None, disks=None, with_proxy=True, keep=None):
+    def __init__(self, count, settings=None, disks=None, with_proxy=True, keep=None, is_secure=False):
         self.closing = contextlib.ExitStack()
         if keep:
             self.directory = Path(keep)
@@ -226,6 +264,7 @@ class Cluster:
         self.nodes, self.disks, self.network = {}, {}, None
         self.checked = {}  # Cache of batch checksums, see segments.py.
         try:
+            self.security = Security(self.directory) if is_secure else None
             self.build(count, settings or {}, disks or {}, with_proxy)
         except BaseException:
             self.close()
@@ -235,7 +274,7 @@ class Cluster:
         for number in range(1, count + 1):
             directory = self.directory / f"node{number}"
             directory.mkdir()
-            self.nodes[number] = Node(number, directory)
+            self.nodes[number] = Node(number, directory, self.security)
             if number in disks:
                 self.disks[number] = Disk(directory / "disk", disks[number])
                 self.nodes[number].data = directory / "disk" / "data"
@@ -310,7 +349,8 @@ class Cluster:
 
     def command(self, *words):
         """Return the argument list for a pyralog command against this cluster."""
-        return [program(), *words, "--server=" + ",".join(str(node.client) for node in self.nodes.values())]
+        login = self.security.options() if self.security else []
+        return [program(), *words, *login, "--server=" + ",".join(str(node.client) for node in self.nodes.values())]
 
     def type(self, *words, lines=""):
         """Run a pyralog command with @lines as its input, and return the CompletedProcess."""
@@ -318,7 +358,7 @@ class Cluster:
 
     def connect(self, number, timeout_s=10):
         """Return a client connected to node @number."""
-        return wire.Client(str(self.nodes[number].client), timeout_s)
+        return wire.Client(str(self.nodes[number].client), timeout_s, context=self.security and self.security.context)
 
     def log_tail(self):
         """Return the last lines of every node's log."""
