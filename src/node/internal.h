@@ -69,7 +69,7 @@ struct mail_queue {
     struct op_mail *last;
 };
 
-/* Number of buckets for counting logins by the client's address. */
+/* Number of hash buckets for the waiting logins, which are keyed by the client's address. */
 #define LOGIN_HOSTS 64
 
 /* A shard's state for routing operations between shards; see service/routing.c. */
@@ -85,7 +85,7 @@ struct service {
     bool needs_step;             /* Work has arrived since the last step began. */
     struct op *spare_ops;
     uint32_t spare_count;
-    uint8_t logins_waiting[LOGIN_HOSTS]; /* See service/login.c. */
+    struct login_op *logins_waiting[LOGIN_HOSTS]; /* See service/login.c. */
 };
 
 /* The memory that a shard's fetch results hold; see service/fetch_result.h. */

@@ -401,6 +401,21 @@ static const struct protocol_host host = {
     .charge = host_charge,
 };
 
+/* Return whether the client may send a frame of @bytes. Before its login, it may send only a few
+ * small ones, and is rejected otherwise. */
+static bool check_login(struct channel *channel, size_t bytes)
+{
+    if (is_logged_in(channel) ||
+        (bytes <= CHANNEL_LOGIN_FRAME_BYTES && ++channel->login_frames <= CHANNEL_LOGIN_FRAMES)) {
+        return true;
+    }
+    struct pyr_error error;
+    (void)err_set(&error, PYR_ERR_UNAUTHENTICATED, "%s", status_text(STATUS_UNAUTHENTICATED));
+    session_refuse(channel->service);
+    channel_reject(channel, &error);
+    return false;
+}
+
 /* Handle the first bytes of a frame, which give its length, once all of them have arrived. Discard
  * them if they are a keepalive; otherwise validate the length. */
 static void parse_prefix(struct channel *channel)
@@ -410,6 +425,7 @@ static void parse_prefix(struct channel *channel)
     size_t bytes = 0;
     if (bytes_equal((struct bytes){channel->prefix, channel->prefix_count}, protocol->keepalive)) {
         channel->prefix_count = 0;
+        (void)check_login(channel, 0);
         return;
     }
     enum pyr_err err = protocol->frame_bytes(channel->prefix, &bytes, &error);
@@ -423,13 +439,10 @@ static void parse_prefix(struct channel *channel)
         (get_le32(channel->prefix) & 0xffffff) == TLS_HELLO_PREFIX) {
         err = err_set(&error, PYR_ERR_CORRUPT, "the client speaks TLS, but this listener does not");
     }
-    if (err == PYR_OK && !is_logged_in(channel) &&
-        (bytes > CHANNEL_LOGIN_FRAME_BYTES || ++channel->login_frames > CHANNEL_LOGIN_FRAMES)) {
-        session_refuse(channel->service);
-        err = err_set(&error, PYR_ERR_UNAUTHENTICATED, "%s", status_text(STATUS_UNAUTHENTICATED));
-    }
     if (err != PYR_OK) {
         channel_reject(channel, &error);
+    }
+    if (err != PYR_OK || !check_login(channel, bytes)) {
         return;
     }
     ASSERT(bytes >= channel->prefix_count);

@@ -355,7 +355,8 @@ int main(int argc, char **argv)
     struct pyr_error error = {0};
     static atomic_bool is_stopping = false;
     static atomic_bool have_workers_ended = false;
-    require(argc == 4 || argc == 7, "usage", "table_client ADDRESSES TABLE SEED [CA USER PASSWORD]");
+    require(argc == 4 || argc == 7, "usage",
+            "table_client ADDRESSES TABLE SEED [CA USER PASSWORD]");
     uint64_t seed = strtoull(argv[3], NULL, 10);
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
     pyr_client_options_init(&client_options);

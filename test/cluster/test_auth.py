@@ -135,7 +135,7 @@ class WithTls(Case):
         self.audited(event="access_denied", user="ann", text="'read' on topic 'orders'")
 
         self.add(allow("ann", READ, TOPIC, "orders"))
-        self.audited(event="change", user="admin", text="set: allow ann to read topic 'orders'")
+        self.audited(event="access_change", user="admin", text="set: allow ann to read topic 'orders'")
         self.audited(event="change", user="admin", text="topic_create 'orders'")
         self.assertEqual(self.succeeds(*self.kcat("ann", "PLAIN", "-C", "-e", "-t", "orders")).split(), [*HASHES, "PLAIN"])
 
@@ -208,7 +208,7 @@ class WithoutTls(Case):
     def test_limits(self):
         """auth: before a login, a client may send only a few small requests"""
         for port, data in ((self.node.client, struct.pack("<I", 5000)), (self.node.client, wire.encode("PING", {}) * 17),
-                           (self.node.kafka, struct.pack(">i", 5000))):
+                           (self.node.client, bytes(4 * 17)), (self.node.kafka, struct.pack(">i", 5000))):
             with self.logs(self.node, "client_dropped .*requires a login"), connect(port) as connection:
                 connection.sendall(data)
                 connection.shutdown(socket.SHUT_WR)

@@ -66,7 +66,9 @@ struct login_op {
     struct io_job job;
     struct io_timer delay;
     struct bytes password;
+    struct login_op *next_waiting;
     bool is_verified;
+    bool is_refusal_final;
 };
 
 /* OP_ACCESS_LIST. Changes are made by OP_ACCESS_ALTER, which is a struct topic_op. */

@@ -62,9 +62,10 @@ enum status session_check(const struct session *session,
     if (session_may(session, session->broker, action)) {
         return STATUS_OK;
     }
-    const char *not_ready = service_metadata(session->broker)->not_ready;
-    if (not_ready) { /* The node may not have loaded the ACL that allows it. */
-        (void)err_set(reterr, PYR_ERR_BUSY, "%s", not_ready);
+    if (!service_metadata(session->broker)->is_current) { /* Clients do not retry a denial. */
+        (void)err_set(reterr, PYR_ERR_BUSY,
+                      "this node has no ACL that allows the request, but it has not caught up "
+                      "with the controller");
         return STATUS_BUSY;
     }
     char data[PYR_ERROR_MESSAGE_MAX];
@@ -165,7 +166,8 @@ static bool reads_table(const struct wire_table_write *write)
 {
     bool reads = write->seen_key_count > 0 || write->seen_range_count > 0;
     for (uint32_t index = 0; index < write->change_count; index++) {
-        reads = reads || write->changes[index].kind == WIRE_CHANGE_ADD;
+        const struct wire_table_change *change = &write->changes[index];
+        reads = reads || change->kind == WIRE_CHANGE_ADD || change->condition != 0;
     }
     return reads;
 }
@@ -180,16 +182,24 @@ static enum status check_alter(const struct topic_op *alter,
     if (action.name.count == 0) {
         return STATUS_OK; /* No topic has an empty name, so this only asks for current metadata. */
     }
-    if (alter->is_direct) { /* A native request carries all settings, changed or not. */
-        enum status status = session_check(op->session, action, reterr);
-        if (status != STATUS_OK || alter->partition_count == 0 ||
-            (topic && alter->partition_count == topic->topic.partition_count)) {
-            return status;
-        }
+    /* A native request carries all settings, changed or not. */
+    const struct cluster_topic *old = alter->is_direct && topic ? &topic->topic : NULL;
+    bool adds_partitions =
+        alter->partition_count != 0 && (!old || alter->partition_count != old->partition_count);
+    bool moves_replicas = alter->rules.voter_count != 0 &&
+                          (!old || alter->rules.voter_count != old->rules.voter_count);
+    enum status status = STATUS_OK;
+
+    if (alter->is_direct || !(adds_partitions || moves_replicas)) {
+        status = session_check(op->session, action, reterr);
     }
-    action.operation = alter->partition_count != 0 ? ACL_ALTER : action.operation;
-    bool is_reassignment = !alter->is_direct && alter->rules.voter_count > 0;
-    return session_check(op->session, is_reassignment ? ON_CLUSTER(ACL_ALTER) : action, reterr);
+    action.operation = ACL_ALTER;
+    if (status == STATUS_OK && adds_partitions) {
+        status = session_check(op->session, action, reterr);
+    }
+    return status == STATUS_OK && moves_replicas
+               ? session_check(op->session, ON_CLUSTER(ACL_ALTER), reterr)
+               : status;
 }
 
 /* Check @op, whose rules ask for @action. */
@@ -355,6 +365,7 @@ void op_audit(const struct op *op)
             access_format(&admin->access.entries[index], &text);
         }
         strbuf_put(&text, is_unsure ? " (the outcome is unknown)" : "");
-        session_audit(op->session, "change", data);
+        /* Each event has its own rate limit, so ordinary users cannot crowd out these changes. */
+        session_audit(op->session, op->kind == OP_ACCESS_ALTER ? "access_change" : "change", data);
     }
 }

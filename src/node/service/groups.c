@@ -300,9 +300,11 @@ static void handle_offsets_fetch(struct groups *groups, struct group_op *op)
     struct group_offset *rows = region_alloc(&op->op.results, count, sizeof *rows);
     row = (struct group_offset){.partition = -1};
     for (uint32_t index = 0; rows && index < count; index++) {
-        if (op->offset_count == 0) {
-            (void)next_visible_offset(groups, op, &row);
-        } else {
+        if (op->offset_count == 0 && !next_visible_offset(groups, op, &row)) {
+            count = index; /* An ACL has changed since they were counted. */
+            break;
+        }
+        if (op->offset_count > 0) {
             row = (struct group_offset){.topic = op->offsets[index].topic,
                                         .partition = op->offsets[index].partition};
             row.offset = offsets_find(groups->offsets, op->group, &row) ? row.offset : -1;
@@ -372,7 +374,7 @@ static void groups_list(struct groups *groups, struct group_op *op)
         row->type = region_copy(results, row->type);
     }
     op->groups = rows;
-    op->has_more = count == WIRE_GROUPS_MAX;
+    op->has_more = op->group_count == WIRE_GROUPS_MAX;
     op_complete(groups->hosted->broker, &op->op, STATUS_OK);
 }
 

@@ -6,9 +6,11 @@
  * address has LOGINS_WAITING_MAX logins in those two states, its further logins are refused without
  * being checked. That limits both the rate of guesses and the work that they cause.
  */
+
 #include <stdalign.h>
 
 #include "base/checksum.h"
+#include "base/endian.h"
 #include "base/time_units.h"
 #include "node/internal.h"
 #include "security/scram.h"
@@ -112,19 +114,51 @@ bool session_is_logged_in(const struct session *session)
 
 /* -- Outcomes -- */
 
-static uint8_t *waiting_count(const struct session *session)
+/* Return the list of slow and failed logins that includes those from the host of @session. */
+static struct login_op **waiting_list(const struct session *session)
 {
     uint32_t hash = checksum_crc32c(0, session_host(session));
     return &session->broker->service.logins_waiting[hash % LOGIN_HOSTS];
 }
 
+static uint32_t waiting_count(const struct session *session)
+{
+    uint32_t count = 0;
+    for (struct login_op *other = *waiting_list(session); other; other = other->next_waiting) {
+        count += bytes_equal(session_host(other->op.session), session_host(session));
+    }
+    return count;
+}
+
+static void begin_wait(struct login_op *login)
+{
+    struct login_op **first = waiting_list(login->op.session);
+    login->next_waiting = *first;
+    *first = login;
+}
+
+static void end_wait(struct login_op *login)
+{
+    struct login_op **link = waiting_list(login->op.session);
+    while (*link != login) {
+        link = &(*link)->next_waiting;
+    }
+    *link = login->next_waiting;
+    login->op.origin->service.needs_step = true;
+}
+
 static void on_delay_end(struct io_timer *timer)
 {
-    struct op *op = timer->ctx;
-    --*waiting_count(op->session);
-    op->origin->service.needs_step = true;
-    op_fail_as(op->origin, op, STATUS_UNAUTHENTICATED,
-               "authentication failed: wrong user name, password or token");
+    struct login_op *login = timer->ctx;
+    struct op *op = &login->op;
+    end_wait(login);
+    if (login->is_refusal_final) {
+        op_fail_as(op->origin, op, STATUS_UNAUTHENTICATED,
+                   "authentication failed: wrong user name, password or token");
+    } else {
+        op_fail_as(op->origin, op, STATUS_BUSY,
+                   "the user name, password or token is wrong, or newer than this node's metadata");
+    }
 }
 
 /* The client learns only that the login has failed. The audit log gets the @reason. */
@@ -140,7 +174,9 @@ static void fail(struct login_op *login, const char *reason)
     }
     session_audit(session, "login_failed", text);
     session->login = LOGIN_FAILED;
-    ++*waiting_count(session);
+    login->is_refusal_final =
+        service_metadata(session->broker)->is_current; /* See session_check. */
+    begin_wait(login);
     login->delay = (struct io_timer){.fire = on_delay_end, .ctx = login};
     io_timer_start(session->broker->loop, &login->delay,
                    io_now_mono_ns(session->broker->io) + FAILURE_DELAY_NS);
@@ -164,6 +200,18 @@ static void finish(struct login_op *login, bool is_verified, const char *method)
 
 /* -- Mechanisms -- */
 
+/* Return a number that all nodes know and clients do not. An unknown user's salt is derived from
+ * it, so that it is the same on every node, like that of a real user. */
+static uint64_t shared_secret(const struct metadata_view *view)
+{
+    for (uint32_t index = 0; index < view->access.count; index++) {
+        if (view->access.entries[index].server_key.count >= sizeof(uint64_t)) {
+            return get_le64(view->access.entries[index].server_key.data);
+        }
+    }
+    return 0; /* No user has a password. */
+}
+
 /* Find the password credential of the user in @session's exchange. It must have @type, unless that
  * is 0. If there is none, use one that matches no password. Return false if this node cannot tell
  * yet. */
@@ -180,7 +228,7 @@ static bool find_password(struct session *session, enum credential_type type)
         return true;
     }
     exchange->credential =
-        credential_for_unknown(type ? type : CREDENTIAL_SHA_256, node->boot_id, user);
+        credential_for_unknown(type ? type : CREDENTIAL_SHA_256, shared_secret(view), user);
     for (uint32_t index = 0; index < own.count && !session->is_revocable; index++) {
         const struct wire_access *entry = &own.entries[index];
         session->is_revocable = entry->kind == ACCESS_CREDENTIAL &&
@@ -228,8 +276,7 @@ static void verify_run(struct io_job *job)
 static void verify_done(struct io_job *job)
 {
     struct login_op *login = job->ctx;
-    --*waiting_count(login->op.session);
-    login->op.origin->service.needs_step = true;
+    end_wait(login);
     finish(login, login->is_verified, "PLAIN");
 }
 
@@ -257,7 +304,7 @@ static void begin_plain(struct login_op *login)
         refuse_not_ready(login);
         return;
     }
-    ++*waiting_count(session);
+    begin_wait(login);
     login->password = parts[2];
     login->job =
         (struct io_job){.run = verify_run, .done = verify_done, .ctx = login, .is_bulk = true};
@@ -323,7 +370,7 @@ void login_start(struct broker_shard *broker, struct op *op)
     if (!is_alone || session->login >= LOGIN_DONE) { /* ACC-3 */
         op_fail_as(broker, op, STATUS_INVALID_REQUEST,
                    "a connection can log in only once, and while it has no other request pending");
-    } else if (*waiting_count(session) >= LOGINS_WAITING_MAX) {
+    } else if (waiting_count(session) >= LOGINS_WAITING_MAX) {
         refuse(login, STATUS_BUSY, "too many slow or failed logins from this address; retry later");
     } else if (session->login == LOGIN_CHALLENGED) {
         finish(login, scram_server_finish(session->exchange, login->message),

@@ -213,13 +213,17 @@ static void list_requested(struct kafka_call *call,
         const struct kafka_topic_partitions *topic = &wanted->topics[at];
         struct kafka_offset_fetch_response_partition *partitions =
             KAFKA_ROWS(call, &topics[at], partitions, topic->partition_indexes_count);
-        bool is_hidden = result->error_code == KAFKA_NONE &&
-                         kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, topic->name) != KAFKA_NONE;
+        int16_t error = result->error_code;
+        if (error == KAFKA_NONE) {
+            error = kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, topic->name);
+        }
+        if (error == KAFKA_NOT_LEADER_OR_FOLLOWER) { /* This node's ACLs may be out of date. */
+            error = result->error_code = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+        }
         topics[at].name = topic->name;
         for (uint32_t index = 0; index < topic->partition_indexes_count; index++) {
             partitions[index].partition_index = topic->partition_indexes[index];
-            partitions[index].error_code =
-                (int16_t)(is_hidden ? KAFKA_TOPIC_AUTHORIZATION_FAILED : result->error_code);
+            partitions[index].error_code = error;
             fill_offset(call, &partitions[index], rows ? rows++ : NULL);
         }
     }

@@ -67,19 +67,25 @@ static struct acl_action describe(struct bytes topic)
     return (struct acl_action){ACL_DESCRIBE, ACL_TOPIC, topic};
 }
 
-/* Return the topic called @name. If it is missing, or hidden from the client, describe that in
- * @row. Every consumer needs to find its group's coordinator, which leads a part of `__offsets`. */
+/* Every consumer needs to find its group's coordinator, which leads a part of `__offsets`. */
+static bool is_visible(const struct op *op, struct broker_shard *broker, struct bytes name)
+{
+    return bytes_equal(name, bytes_of_text(OFFSETS_TOPIC)) ||
+           session_may(op->session, broker, describe(name));
+}
+
+/* Return the topic called @name. If it is missing or hidden, describe that in @row. */
 static const struct view_topic *find_topic(const struct op *op,
                                            struct broker_shard *broker,
                                            struct bytes name,
                                            struct wire_topic *row)
 {
-    bool is_visible = bytes_equal(name, bytes_of_text(OFFSETS_TOPIC)) ||
-                      session_may(op->session, broker, describe(name));
+    const struct metadata_view *view = service_metadata(broker);
+    bool is_hidden = !is_visible(op, broker, name);
 
-    *row =
-        (struct wire_topic){.error = is_visible ? PYR_ERR_NOT_FOUND : PYR_ERR_DENIED, .name = name};
-    return is_visible ? view_topic_by_name(service_metadata(broker), name) : NULL;
+    *row = (struct wire_topic){.name = name};
+    row->error = is_hidden && view->is_current ? PYR_ERR_DENIED : PYR_ERR_NOT_FOUND;
+    return is_hidden ? NULL : view_topic_by_name(view, name);
 }
 
 /* An empty list in @args stands for all topics. */
@@ -123,8 +129,10 @@ static void response_fill(struct region *rows,
     }
 }
 
-/* Return how many partitions the topics named in @args have, and whether one of them is missing. */
-static uint64_t partitions_count(const struct metadata_view *view,
+/* Return how many partitions the topics named in @args have, and whether one of them is missing.
+ * With @op, a topic that is hidden from its client counts as missing. */
+static uint64_t partitions_count(struct broker_shard *broker,
+                                 const struct op *op,
                                  const struct wire_metadata *args,
                                  bool *ret_has_missing)
 {
@@ -132,7 +140,10 @@ static uint64_t partitions_count(const struct metadata_view *view,
 
     *ret_has_missing = false;
     for (uint32_t index = 0; index < args->topic_count; index++) {
-        const struct view_topic *topic = view_topic_by_name(view, args->topics[index].name);
+        struct bytes name = args->topics[index].name;
+        const struct view_topic *topic = !op || is_visible(op, broker, name)
+                                             ? view_topic_by_name(service_metadata(broker), name)
+                                             : NULL;
         count += topic ? (uint64_t)topic->topic.partition_count : 0;
         *ret_has_missing |= !topic;
     }
@@ -158,7 +169,7 @@ static void read_metadata(struct metadata_op *op, struct broker_shard *broker)
         refuse(op, STATUS_BUSY, view->not_ready);
         return;
     }
-    if (partitions_count(view, args, &has_missing) > CLUSTER_PARTITIONS_MAX) {
+    if (partitions_count(broker, &op->op, args, &has_missing) > CLUSTER_PARTITIONS_MAX) {
         refuse(op, STATUS_TOO_LARGE,
                "the response would list more partitions than a cluster can have: name each topic "
                "only once");
@@ -187,7 +198,7 @@ void native_metadata_in(struct native_metadata *metadata,
     struct wire_topic_name *names = region_alloc(&op->results, args->topic_count, sizeof *names);
     bool has_missing = false;
 
-    (void)partitions_count(service_metadata(broker), args, &has_missing);
+    (void)partitions_count(broker, NULL, args, &has_missing);
     op->kind = OP_METADATA;
     /* Only a controller that holds its leader lease can be sure that a topic does not exist, and
      * only shard 0 can check that lease. */

@@ -541,6 +541,40 @@ TEST(access, changes_survive_compaction_and_a_crash_and_retries_do_not_undo_them
     cluster_sim_destroy(world.cluster);
 }
 
+TEST(access, a_node_that_may_be_behind_does_not_refuse_for_good)
+{
+    world_open();
+    cluster_sim_cut(world.cluster, 2, 0, true);
+    cluster_sim_cut(world.cluster, 2, 1, true);
+    cluster_sim_run(world.cluster, 10 * NS_PER_S);
+    alter(allow(ACL_READ, ACL_TOPIC, ASK_TOPIC), 0);
+    set_token("bob", false);
+
+    CHECK_INT(call(connect_as(2, "ann"), fetch_of(world.log)), PYR_ERR_BUSY);
+    CHECK_INT(send_login(connect_as(2, NULL), "TOKEN", bytes_of_text("bob")), PYR_ERR_BUSY);
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(access, some_arguments_need_a_further_permission)
+{
+    const struct wire_table_change put = {.key = bytes_of_text("k"), .condition = 2};
+    world_open();
+    alter(allow(ACL_WRITE, ACL_TOPIC, ASK_TOPIC), 0);
+    alter(allow(ACL_ALTER_CONFIGS, ACL_TOPIC, ASK_TOPIC), 0);
+    struct wire_message write = {.kind = WIRE_TABLE_WRITE, .shard = ASK_SHARD};
+    write.as.table_write =
+        (struct wire_table_write){.log = world.log, .changes = &put, .change_count = 1};
+    struct wire_message change = {.kind = WIRE_TOPIC_ALTER};
+    memcpy(change.as.topic_alter.topic.value, world.topic.value, TOPIC_ID_BYTES);
+
+    CHECK_INT(call(connect_as(0, "ann"), write), PYR_ERR_DENIED);
+    for (uint32_t replicas = NODES - 1; replicas <= NODES; replicas++) {
+        change.as.topic_alter.settings.replication_factor = replicas;
+        CHECK_INT(call(connect_as(0, "ann"), change) == PYR_ERR_DENIED, replicas != NODES);
+    }
+    cluster_sim_destroy(world.cluster);
+}
+
 /* -- Logins -- */
 
 TEST(access, ends_the_login_of_a_deleted_credential)

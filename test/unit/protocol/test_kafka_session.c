@@ -81,6 +81,11 @@ bool session_is_logged_in(const struct session *session)
     return session != NULL;
 }
 
+enum pyr_err status_error(enum status status)
+{
+    return status == STATUS_OK ? PYR_OK : PYR_ERR_INVALID;
+}
+
 void session_refuse(const struct session *session)
 {
     CHECK(!session);
@@ -677,16 +682,14 @@ TEST(kafka_api_versions, offers_the_refusal_of_kip_848_only_to_librdkafka)
     end();
 }
 
-TEST(kafka_security, refuses_acls_and_sasl)
+TEST(kafka_security, refuses_sasl_without_authentication)
 {
     begin(NULL);
 
-    ask(KAFKA_API_DescribeAcls);
     ask(KAFKA_API_SaslHandshake);
 
-    CHECK_INT(take_response(0, 0).describe_acls.error_code, KAFKA_SECURITY_DISABLED);
-    CHECK_INT(take_response(1, 1).sasl_handshake.error_code, KAFKA_ILLEGAL_SASL_STATE);
-    CHECK(strstr(world.reason, "set security.protocol=PLAINTEXT"));
+    CHECK_INT(take_response(0, 0).sasl_handshake.error_code, KAFKA_ILLEGAL_SASL_STATE);
+    CHECK(strstr(world.reason, "set security.protocol to PLAINTEXT"));
     end();
 }
 
