@@ -138,29 +138,34 @@ static void put_credentials(FILE *out, struct access_table user, bool wants_toke
     (void)fputc(']', out);
 }
 
+static void put_user(FILE *out, struct access_table user)
+{
+    static const char *const keys[QUOTA_TYPE_COUNT] = {"produce_bytes", "fetch_bytes", "requests"};
+    const char *comma = "";
+    uint32_t acl_count = 0;
+    json_string_to(out, user.entries->user);
+    put_credentials(out, user, false);
+    put_credentials(out, user, true);
+    (void)fputs(",\"quotas\":{", out);
+    for (const struct wire_access *at = user.entries; at < user.entries + user.count; at++) {
+        acl_count += at->kind == ACCESS_ACL;
+        if (at->kind == ACCESS_QUOTA) {
+            (void)fprintf(out, "%s\"%s\":%" PRIu64, comma, keys[at->type], at->number);
+            comma = ",";
+        }
+    }
+    (void)fprintf(out, "},\"acl_count\":%" PRIu32 "}", acl_count);
+}
+
 void users_put_json(FILE *out, struct access_table table)
 {
-    static const char *const quota_keys[QUOTA_TYPE_COUNT] = {"produce_bytes", "fetch_bytes",
-                                                             "requests"};
     (void)fputs("{\"users\":[", out);
-    for (uint32_t index = 0; index < table.count;) {
+    for (uint32_t index = 0; index < table.count; index++) {
         struct access_table user = access_of_user(table, table.entries[index].user);
-        const char *comma = "";
-        uint32_t acl_count = 0;
-        (void)fputs(index > 0 ? ",{\"name\":" : "{\"name\":", out);
-        json_string_to(out, table.entries[index].user);
-        put_credentials(out, user, false);
-        put_credentials(out, user, true);
-        (void)fputs(",\"quotas\":{", out);
-        for (const struct wire_access *at = user.entries; at < user.entries + user.count; at++) {
-            acl_count += at->kind == ACCESS_ACL;
-            if (at->kind == ACCESS_QUOTA) {
-                (void)fprintf(out, "%s\"%s\":%" PRIu64, comma, quota_keys[at->type], at->number);
-                comma = ",";
-            }
+        if (user.entries == &table.entries[index]) {
+            (void)fputs(index > 0 ? ",{\"name\":" : "{\"name\":", out);
+            put_user(out, user);
         }
-        (void)fprintf(out, "},\"acl_count\":%" PRIu32 "}", acl_count);
-        index += user.count > 0 ? user.count : 1;
     }
     (void)fputs("]}\n", out);
 }

@@ -68,8 +68,7 @@ static enum pyr_err choose_operations(struct acl_options *options,
         return PYR_ERR_INVALID;
     }
     bool has_role = options->is_producer || options->is_consumer;
-    sets[TOPICS] = sets[GROUPS] = sets[CLUSTER] =
-        named || has_role || is_add ? named : ~(BIT(ACL_ALL) - 1);
+    sets[TOPICS] = sets[GROUPS] = sets[CLUSTER] = named || has_role || is_add ? named : UINT32_MAX;
     sets[TOPICS] |= options->is_producer ? BIT(ACL_WRITE) | BIT(ACL_DESCRIBE) | BIT(ACL_CREATE) : 0;
     sets[TOPICS] |= options->is_consumer ? BIT(ACL_READ) | BIT(ACL_DESCRIBE) : 0;
     sets[GROUPS] |= options->is_consumer ? BIT(ACL_READ) : 0;
@@ -103,30 +102,41 @@ static bool is_stored(struct access_table table, const struct wire_access *acl)
     return is_found;
 }
 
-/* Select @acl with every combination of @options' resources and operations. A deletion is selected
- * only if @table has the ACL. Return false if @selection is full. */
+/* Select @acl with each of the @operations. A deletion is selected only if @table has the ACL.
+ * Return false if @selection is full. */
+static bool select_operations(struct wire_access acl,
+                              uint32_t operations,
+                              struct access_table table,
+                              struct selection *selection)
+{
+    for (acl.operation = ACL_ALL; acl.operation < ACL_OPERATION_END; acl.operation++) {
+        if (!(operations & BIT(acl.operation)) || (acl.is_deletion && !is_stored(table, &acl))) {
+            continue;
+        }
+        if (selection->count == WIRE_ACCESS_ENTRIES_MAX) {
+            return false;
+        }
+        selection->acls[selection->count++] = acl;
+    }
+    return true;
+}
+
+/* Call select_operations for each resource in @options. */
 static bool select_changes(const struct acl_options *options,
                            struct access_table table,
                            struct wire_access acl,
                            struct selection *selection)
 {
+    bool has_space = true;
     for (size_t type = 0; type < TYPE_COUNT; type++) {
         acl.type = (uint8_t)(ACL_TOPIC + type);
-        acl.pattern = options->is_prefix && acl.type != ACL_CLUSTER ? ACL_PREFIXED : ACL_LITERAL;
-        for (size_t index = 0; index < options->names[type].count * ACL_OPERATION_END; index++) {
-            acl.name = bytes_of_text(options->names[type].texts[index / ACL_OPERATION_END]);
-            acl.operation = (uint8_t)(index % ACL_OPERATION_END);
-            if (!(options->operations[type] & BIT(acl.operation)) ||
-                (acl.is_deletion && !is_stored(table, &acl))) {
-                continue;
-            }
-            if (selection->count == WIRE_ACCESS_ENTRIES_MAX) {
-                return false;
-            }
-            selection->acls[selection->count++] = acl;
+        acl.pattern = options->is_prefix && type != CLUSTER ? ACL_PREFIXED : ACL_LITERAL;
+        for (size_t index = 0; index < options->names[type].count && has_space; index++) {
+            acl.name = bytes_of_text(options->names[type].texts[index]);
+            has_space = select_operations(acl, options->operations[type], table, selection);
         }
     }
-    return true;
+    return has_space;
 }
 
 static enum pyr_err change_acls(struct client *client,
