@@ -9,8 +9,8 @@
 
 #include "admin/format.h"
 #include "base/time_units.h"
+#include "security/credential.h"
 #include "security/tls_context.h"
-#include "transport/http_client.h"
 
 enum { MEASURES_MAX = 5, TEXT_BYTES = 512, PAGE_BYTES_MAX = 32 << 20, PAGE_TIMEOUT_MS = 10000 };
 
@@ -91,6 +91,7 @@ enum pyr_err doctor_add_cluster(struct doctor *doctor,
         struct doctor_node *node = &doctor->nodes[doctor->count++];
         node->id = seen->row->node.value;
         node->tls = tls_context_retain(client_tls(client));
+        http_auth_format(client_login_of(client), node->authorization);
         memcpy(node->address, seen->http_address, sizeof node->address);
         if (!seen->is_up) {
             (void)err_set(&node->error, PYR_ERR_IO, "%s", seen->trouble);
@@ -108,11 +109,12 @@ enum pyr_err doctor_fetch(const struct doctor_node *node,
     char url[ADDRESS_BYTES_MAX + TEXT_BYTES];
     (void)snprintf(url, sizeof url, "%s://%s%s", http_scheme(node->tls), node->address, path);
     struct http_call call = {.tls = node->tls,
+                             .authorization = node->authorization,
                              .url = url,
                              .timeout_ms = PAGE_TIMEOUT_MS,
                              .out = out,
                              .out_bytes_max = PAGE_BYTES_MAX};
-    enum pyr_err err = http_call(&call, reterr);
+    enum pyr_err err = http_auth_call(&call, reterr);
     if (err == PYR_OK && call.status != 200) {
         return err_set(reterr, PYR_ERR_FAILED, "%s responded with status %u", url, call.status);
     }
@@ -206,6 +208,7 @@ void doctor_release(struct doctor *doctor)
         free(doctor->nodes[index].before);
         free(doctor->nodes[index].after);
         tls_context_release(doctor->nodes[index].tls);
+        secret_erase(doctor->nodes[index].authorization, HTTP_AUTHORIZATION_BYTES);
     }
 }
 

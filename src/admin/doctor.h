@@ -14,6 +14,7 @@
 #include <cjson/cJSON.h>
 #include <stdio.h>
 
+#include "admin/http_auth.h"
 #include "admin/snapshot.h"
 
 enum { DOCTOR_NODES_MAX = CONFIG_NODES_MAX, DOCTOR_SECONDS_MAX = 60 };
@@ -25,6 +26,7 @@ struct doctor_node {
     char *before;
     char *after;
     struct tls_context *tls; /* NULL: plaintext. The node holds a reference. */
+    char authorization[HTTP_AUTHORIZATION_BYTES];
 };
 
 /* Starts zeroed. The caller must call doctor_release. */
@@ -55,7 +57,7 @@ cJSON *doctor_report(const struct doctor *doctor, int64_t seconds);
 /** Free the readings of @doctor. */
 void doctor_release(struct doctor *doctor);
 
-/** Append the page @path of @node to @out. A status other than 200 is PYR_ERR_FAILED. */
+/** Append the page @path of @node to @out. A status other than 200 is an error. */
 MUST_CHECK enum pyr_err doctor_fetch(const struct doctor_node *node,
                                      const char *path,
                                      FILE *out,

@@ -1,6 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // Calls the HTTP API of the node that served the console.
 
+/** The result of GET /session. `user` is null if the node needs no login. */
+export const session = { user: null };
+
+/** Return whether the user may perform `operation` on the cluster. */
+export const may = (operation) => !session.user || session.cluster_operations.includes(operation);
+
 /** Return a successful response, or throw the API's error. Empty parameters are left out. */
 async function request(route, parameters, options) {
   const given = Object.entries(parameters).filter(([, value]) => value != null && value !== "");
@@ -10,7 +16,9 @@ async function request(route, parameters, options) {
   });
   if (response.ok) return response;
   const body = await response.json().catch(() => ({}));
-  throw new Error(body.error?.message ?? `HTTP status ${response.status}`);
+  const { status } = response;
+  if (status === 401) dispatchEvent(new Event("unauthenticated"));
+  throw Object.assign(new Error(body.error?.message ?? `HTTP status ${status}`), { status });
 }
 
 /** Return the response's JSON, or its text if it has another type. */
@@ -19,14 +27,14 @@ export async function get(route, parameters = {}, signal = null) {
   return response.headers.get("Content-Type").includes("json") ? response.json() : response.text();
 }
 
-export async function send(method, route, body = {}) {
-  const headers = { "Content-Type": "application/json" };
+export async function send(method, route, body = {}, otherHeaders = {}) {
+  const headers = { "Content-Type": "application/json", ...otherHeaders };
   return (await request(route, {}, { method, headers, body: JSON.stringify(body) })).json();
 }
 
-/** Get a page of one node. Return null if the node does not respond promptly. */
-export const tryNode = (node, route, parameters) =>
-  get(`nodes/${node}/${route}`, parameters, AbortSignal.timeout(5000)).catch(() => null);
+/** Get a page of one node. Return null if the user may not, or the node is slow to respond. */
+export const tryNode = async (node, route, parameters) => (!may("describe") ? null
+  : get(`nodes/${node}/${route}`, parameters, AbortSignal.timeout(5000)).catch(() => null));
 
 /**
  * Yield the data of server-sent events, in lists, until the connection ends. EventSource would

@@ -1,33 +1,37 @@
 // SPDX-License-Identifier: Apache-2.0
 // Navigation, theme, search and keyboard shortcuts. The URL's fragment selects the page, as in
 // "#/topics/orders/records?partition=2".
-import { get } from "./api.js";
-import { dialog, empty, facts, fill, h, icon, link } from "./dom.js";
+import { get, may, send, session } from "./api.js";
+import { dialog, empty, facts, fill, h, icon, link, toast } from "./dom.js";
 import { input } from "./form.js";
 import { groups } from "./groups.js";
 import { health } from "./health.js";
+import { showLogin } from "./login.js";
 import { nodes } from "./nodes.js";
 import { overview } from "./overview.js";
-import { go, Page } from "./page.js";
+import { go, needsDescribe, Page } from "./page.js";
 import { profiler } from "./profiler.js";
 import { slow } from "./slow.js";
 import { tables } from "./tables.js";
 import { topics } from "./topics.js";
+import { users } from "./users.js";
 
 // `open` receives the Page and the remaining path segments. "g" and then `key` goes to the page.
+// A restricted page needs the permission to describe the cluster.
 const SECTIONS = [
   { name: "overview", title: "Overview", key: "o", open: overview },
   { name: "nodes", title: "Nodes", key: "n", open: nodes },
   { name: "topics", title: "Topics", key: "t", open: topics },
   { name: "tables", title: "Tables", key: "b", open: tables },
   { name: "groups", title: "Consumer groups", key: "g", open: groups },
-  { name: "health", title: "Health", key: "h", open: health },
-  { name: "profiler", title: "Profiler", key: "p", open: profiler },
-  { name: "slow", title: "Slow log", key: "s", open: slow },
+  { name: "health", title: "Health", key: "h", open: health, isRestricted: true },
+  { name: "profiler", title: "Profiler", key: "p", open: profiler, isRestricted: true },
+  { name: "slow", title: "Slow log", key: "s", open: slow, isRestricted: true },
 ];
 const SEARCH_RESULTS_MAX = 10;
 const find = (selector) => document.querySelector(selector);
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
+const isAllowed = (section) => !section.isRestricted || may("describe");
 let visit = new AbortController();
 
 function route() {
@@ -37,14 +41,15 @@ function route() {
   const [segments, query] = location.hash.slice(2).split("?");
   const [name, ...rest] = segments.split("/");
   const section = SECTIONS.find((other) => other.name === (name || "overview"));
-  fill(find("aside nav"), SECTIONS.map((other) =>
+  fill(find("aside nav"), SECTIONS.filter(isAllowed).map((other) =>
     Object.assign(link([icon(other.name), other.title], other.name),
       { ariaCurrent: other === section ? "page" : null })));
 
   const page = new Page(find("main"), new URLSearchParams(query), visit.signal);
   page.show({ title: section?.title ?? "Page not found" },
     !section && empty("There is no such page", "Choose one from the menu."));
-  page.attempt(() => section?.open(page, ...rest.map(decodeURIComponent)), "open");
+  if (section && !isAllowed(section)) page.main.append(needsDescribe("this page"));
+  else page.attempt(() => section?.open(page, ...rest.map(decodeURIComponent)), "open");
   page.main.focus({ preventScroll: true });
   scrollTo(0, 0);
 }
@@ -60,7 +65,7 @@ function setTheme(theme) {
 }
 
 async function search() {
-  const targets = SECTIONS.map(({ title, name }) => [title, "Page", name]);
+  const targets = SECTIONS.filter(isAllowed).map(({ title, name }) => [title, "Page", name]);
   const results = h("");
   const box = input("search", { placeholder: "Name of a topic, group or page", ariaLabel: "Name" });
   box.oninput = () => fill(results, targets
@@ -108,7 +113,7 @@ document.addEventListener("keydown", (event) => {
     : { k: search };
   const action = section && isPlain ? () => go(section.name) : shortcuts[event.key];
   previousKey = section || isTyping ? "" : event.key;
-  if (find("dialog[open]")) return;
+  if (find("dialog[open], .login")) return;
   if (event.key === "Escape" && isTyping) find("main").focus({ preventScroll: true });
   if (!action || (isTyping && isPlain)) return;
   event.preventDefault();
@@ -119,5 +124,22 @@ fill(find("#search"), icon("search"), "Go to", h("kbd", "Ctrl K")).onclick = sea
 fill(find("#shortcuts"), icon("keyboard"), "Shortcuts").onclick = showShortcuts;
 prefersDark.onchange = () => setTheme(localStorage.getItem("theme"));
 prefersDark.onchange();
-addEventListener("hashchange", route);
-route();
+addEventListener("unauthenticated", () => {
+  visit.abort();
+  prefersDark.onchange = onhashchange = null;
+  showLogin();
+}, { once: true });
+
+Object.assign(session, await get("session").catch(() => null));
+if (session.user) {
+  SECTIONS.push({ name: "users", title: "Users", key: "u", open: users, isRestricted: true });
+  Object.assign(fill(find("#user"), icon("logout"), h("span", `Log out ${session.user}`)), {
+    hidden: false,
+    onclick: () => send("DELETE", "session")
+      .then(() => location.reload(), (error) => toast(error.message)),
+  });
+}
+if (!visit.signal.aborted) {
+  onhashchange = route;
+  route();
+}

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The list of nodes, and each node's charts, shards, peers and configuration.
-import { tryNode } from "./api.js";
+import { may, tryNode } from "./api.js";
 import { badge, h, link, meter, patch, path, stat, tabs } from "./dom.js";
 import { bytes, integer, milliseconds, nanoseconds, percent, sum } from "./format.js";
 import { HistoryCharts } from "./history.js";
-import { go } from "./page.js";
+import { go, needsDescribe } from "./page.js";
 import { column, numeric, Table } from "./table.js";
 
 const VIEWS = { charts: "Charts", internals: "Shards and peers", configuration: "Configuration" };
@@ -50,6 +50,7 @@ function list(page) {
 }
 
 function showNode(page, id, view) {
+  if (!may("describe")) return page.show({ title: `Node ${id}` }, needsDescribe("this node"));
   const stats = h(".stats.with-notes");
   const content = h(".stack");
   const get = (route, parameters) => page.get(`${path("nodes", id)}/${route}`, parameters);

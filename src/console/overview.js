@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The first page: the cluster's state, and its last 15 minutes.
+import { may } from "./api.js";
 import { badge, h, link, patch, stat } from "./dom.js";
 import { bytes, count, integer, max, nanoseconds, perSecond, plural } from "./format.js";
 import { HistoryCharts } from "./history.js";
+import { needsDescribe } from "./page.js";
 import { healthOf } from "./topics.js";
 
 export function overview(page) {
@@ -10,7 +12,8 @@ export function overview(page) {
   const stats = h(".stats.with-notes");
   const charts = new HistoryCharts(page.signal);
   let cluster = null;
-  page.show({ title: "Overview", actions: state }, stats, charts.element);
+  page.show({ title: "Overview", actions: state }, stats,
+    may("describe") ? charts.element : needsDescribe("the charts"));
 
   function showStats() {
     const down = cluster.nodes.filter((node) => !node.is_up).length;

@@ -2,9 +2,12 @@
 // One visit to a page. When the user leaves, `signal` aborts, which ends the page's requests and
 // polling.
 import { get } from "./api.js";
-import { fill, h, link, path } from "./dom.js";
+import { fill, h, link, notice, path } from "./dom.js";
 
 export const go = (...segments) => (location.hash = `#/${path(...segments)}`);
+
+export const needsDescribe = (what) => notice("Permission needed",
+  `To see ${what}, ask an administrator for an ACL that allows you to describe the cluster.`);
 
 export class Page {
   #problems = new Map();

@@ -9,7 +9,7 @@
 
 #define TEXT_IN(array) strbuf_of(array, sizeof(array))
 
-static void put_base64(struct strbuf *text, const uint8_t *data, size_t count)
+void scram_put_base64(struct strbuf *text, const uint8_t *data, size_t count)
 {
     for (size_t at = 0; at < count; at += 3) {
         unsigned char digits[5];
@@ -91,7 +91,7 @@ static bool put_server_signature(struct scram *scram)
     struct strbuf reply = TEXT_IN(scram->reply);
     bool is_signed = sign(scram, scram->credential.server_key, NULL, signature);
     strbuf_put(&reply, "v=");
-    put_base64(&reply, signature, credential_key_bytes(scram->credential.type));
+    scram_put_base64(&reply, signature, credential_key_bytes(scram->credential.type));
     return is_signed;
 }
 
@@ -130,7 +130,7 @@ bool scram_server_begin(struct scram *scram, struct bytes message)
         return false;
     }
     struct strbuf header = TEXT_IN(scram->header);
-    put_base64(&header, message.data, message.count - bare.count);
+    scram_put_base64(&header, message.data, message.count - bare.count);
     return !header.is_truncated && unescape_user(scram, name) && record(scram, bare) &&
            append(scram->nonce, sizeof scram->nonce, nonce);
 }
@@ -141,7 +141,7 @@ bool scram_server_challenge(struct scram *scram)
     struct strbuf reply = TEXT_IN(scram->reply);
     bool has_nonce = secret_generate("", &nonce);
     strbuf_format(&reply, "r=%s,s=", scram->nonce);
-    put_base64(&reply, scram->credential.salt, scram->credential.salt_bytes);
+    scram_put_base64(&reply, scram->credential.salt, scram->credential.salt_bytes);
     strbuf_format(&reply, ",i=%u", scram->credential.iterations);
     return has_nonce && record(scram, bytes_of_text(scram->reply));
 }
@@ -216,7 +216,7 @@ bool scram_client_prove(struct scram *scram, const char *password, struct bytes 
                      sign(scram, credential->stored_key, key, proof);
     secret_erase(key, sizeof key);
     strbuf_put(&reply, ",p=");
-    put_base64(&reply, proof, credential_key_bytes(credential->type));
+    scram_put_base64(&reply, proof, credential_key_bytes(credential->type));
     return is_proven && !reply.is_truncated;
 }
 

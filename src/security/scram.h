@@ -42,6 +42,9 @@ MUST_CHECK bool scram_server_challenge(struct scram *scram);
 /** Verify the client's final @message. If this succeeds, the client knows the password. */
 MUST_CHECK bool scram_server_finish(struct scram *scram, struct bytes message);
 
+/** Append the @count bytes at @data to @text in base64. */
+void scram_put_base64(struct strbuf *text, const uint8_t *data, size_t count);
+
 /** Produce the first message of @user. */
 MUST_CHECK bool scram_client_begin(struct scram *scram, const char *user);
 

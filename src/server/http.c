@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <microhttpd.h>
 #include <netdb.h>
+#include <netinet/in.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -13,11 +14,13 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/strbuf.h"
+#include "protocol/http/login.h"
 
 enum { BACKLOG = 1024, TIMEOUT_S = 10, PORT_BYTES = 16, BODY_BYTES_MAX = 4 * MIB };
 
 /* Concurrent requests of each kind. The remaining connections are left for probes. */
-static const uint32_t requests_max[] = {[HTTP_ROUTE_NORMAL] = 48, [HTTP_ROUTE_LONG] = 16};
+static const uint32_t requests_max[] =
+    {[HTTP_ROUTE_NORMAL] = 48, [HTTP_ROUTE_LONG] = 16, [HTTP_ROUTE_SCRAPE] = 8};
 
 #define DEFAULT_POLICY "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
 
@@ -80,7 +83,8 @@ static void connections_touch(struct http *http, struct MHD_Connection *connecti
 {
     (void)connections_remove(http, connection);
     http->connections[http->connection_count++] = connection;
-    size_t busy = (size_t)http->requests[HTTP_ROUTE_NORMAL] + http->requests[HTTP_ROUTE_LONG];
+    size_t busy = (size_t)http->requests[HTTP_ROUTE_NORMAL] + http->requests[HTTP_ROUTE_LONG] +
+                  http->requests[HTTP_ROUTE_SCRAPE];
     if (http->connection_count + busy < HTTP_CONNECTIONS_MAX) {
         return;
     }
@@ -113,16 +117,17 @@ static bool exchange_admit(struct exchange *exchange, struct MHD_Connection *con
 {
     struct http *http = exchange->http;
     enum http_route_kind kind = exchange->route->kind;
+    bool can_wait = kind < HTTP_ROUTE_SCRAPE || exchange->request.login;
     (void)pthread_mutex_lock(&http->lock);
     bool is_open = connections_remove(http, connection);
-    if (is_open && kind != HTTP_ROUTE_PROBE && http->requests[kind] < requests_max[kind]) {
+    if (is_open && can_wait && http->requests[kind] < requests_max[kind]) {
         http->requests[kind]++;
         exchange->is_admitted = true;
     } else if (is_open) {
         connections_touch(http, connection);
     }
     (void)pthread_mutex_unlock(&http->lock);
-    return exchange->is_admitted || kind == HTTP_ROUTE_PROBE;
+    return exchange->is_admitted || !can_wait;
 }
 
 /* Undo exchange_admit, if that is still necessary. */
@@ -219,6 +224,7 @@ static void on_completed(void *ctx,
     if (exchange->request.release) {
         exchange->request.release(exchange->request.state);
     }
+    http_login_end(exchange->http->options.logins, &exchange->request);
     exchange_dismiss(exchange, connection);
     (void)fclose(exchange->request.out);
     body_clear(&exchange->upload);
@@ -232,7 +238,17 @@ static const char *header_of(struct MHD_Connection *connection, const char *name
     return MHD_lookup_connection_value(connection, MHD_HEADER_KIND, name);
 }
 
-/* Find the route and check the headers, before the request body is read. */
+static void store_remote_address(struct http_request *request, struct MHD_Connection *connection)
+{
+    const struct sockaddr *from =
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
+    struct socket_address remote = {
+        .bytes = from->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof *from};
+    memcpy(&remote.storage, from, remote.bytes);
+    socket_address_text(&remote, request->address, sizeof request->address);
+}
+
+/* Find the route, check the headers and log in, before the request body is read. */
 static enum pyr_err exchange_start(struct exchange *exchange,
                                    struct MHD_Connection *connection,
                                    struct pyr_error *reterr)
@@ -259,9 +275,20 @@ static enum pyr_err exchange_start(struct exchange *exchange,
                                           .origin = header_of(connection, "Origin"),
                                           .fetch_site = header_of(connection, "Sec-Fetch-Site"),
                                           .content_type = header_of(connection, "Content-Type")};
-    return exchange->route->kind == HTTP_ROUTE_PROBE
-               ? PYR_OK
-               : route_check_access(request, &headers, options->hosts, reterr);
+    enum http_route_kind kind = exchange->route->kind;
+    store_remote_address(request, connection);
+    enum pyr_err err = kind == HTTP_ROUTE_PROBE || kind == HTTP_ROUTE_SCRAPE
+                           ? PYR_OK
+                           : route_check_access(request, &headers, options->hosts, reterr);
+    if (err == PYR_OK && options->logins && kind != HTTP_ROUTE_PROBE && kind != HTTP_ROUTE_STATIC) {
+        request->authorization = header_of(connection, "Authorization");
+        request->cookies = header_of(connection, "Cookie");
+        (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
+        err = http_login_begin(options->logins, request, reterr);
+        (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT,
+                                        (unsigned)TIMEOUT_S);
+    }
+    return err;
 }
 
 static enum pyr_err exchange_handle(struct exchange *exchange,
@@ -277,8 +304,11 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
     request->content_type = exchange->route->content_type;
     /* The handler's time must not count as inactivity of the client. */
     (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
-    enum pyr_err err =
-        exchange->table->prepare ? exchange->table->prepare(request, reterr) : PYR_OK;
+    const struct http_table *table = exchange->table;
+    enum pyr_err err = request->login ? http_login_check(exchange->http->options.logins, request,
+                                                         !table->is_for_any_user, reterr)
+                                      : PYR_OK;
+    err = err == PYR_OK && table->prepare ? table->prepare(request, reterr) : err;
     err = err == PYR_OK ? exchange->route->handle(request, reterr) : err;
     (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, (unsigned)TIMEOUT_S);
     (void)fflush(request->out);
@@ -334,10 +364,18 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
         if (request->status < MHD_HTTP_BAD_REQUEST) {
             request->status = route_status_of(exchange->error.code);
         }
+        if (exchange->http->options.logins) {
+            http_login_audit(exchange->http->options.logins, request, &exchange->error);
+        }
     }
+    /* A browser would answer Basic with a dialog of its own, and then offer no way to log out. */
+    const char *challenge = header_of(connection, "Sec-Fetch-Site") ? "Bearer realm=\"pyralog\""
+                                                                    : "Basic realm=\"pyralog\"";
     const char *const headers[][2] = {
         {"Content-Type", request->content_type ? request->content_type : HTTP_TEXT},
         {"Content-Security-Policy", request->policy ? request->policy : DEFAULT_POLICY},
+        {"WWW-Authenticate", request->status == MHD_HTTP_UNAUTHORIZED ? challenge : ""},
+        {"Set-Cookie", request->set_cookie},
         {"Cache-Control", "no-store"},
         {"X-Content-Type-Options", "nosniff"}};
     struct MHD_Response *response =
@@ -345,7 +383,9 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
                                           HTTP_PAGE_BYTES_MIN, on_read, exchange, NULL);
     enum MHD_Result result = response ? MHD_YES : MHD_NO;
     for (size_t index = 0; index < sizeof headers / sizeof *headers && result == MHD_YES; index++) {
-        result = MHD_add_response_header(response, headers[index][0], headers[index][1]);
+        result = headers[index][1][0]
+                     ? MHD_add_response_header(response, headers[index][0], headers[index][1])
+                     : MHD_YES;
     }
     result = result == MHD_YES ? MHD_queue_response(connection, request->status, response) : MHD_NO;
     MHD_destroy_response(response);
@@ -481,11 +521,11 @@ static enum pyr_err http_listen(const char *address, int *ret_file, struct pyr_e
     return PYR_OK;
 }
 
-static void on_relayed(void *ctx, int fd)
+static void on_relayed(void *ctx, int fd, const struct socket_address *remote)
 {
     const struct http *http = ctx;
-    const struct sockaddr address = {.sa_family = AF_UNIX};
-    (void)MHD_add_connection(http->daemon, fd, &address, sizeof address); /* Always takes @fd. */
+    const struct sockaddr *address = (const struct sockaddr *)&remote->storage;
+    (void)MHD_add_connection(http->daemon, fd, address, remote->bytes); /* Always takes @fd. */
 }
 
 enum pyr_err http_open(const struct http_options *options,

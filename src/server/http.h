@@ -29,6 +29,7 @@ struct http_options {
     struct tls_context *tls; /* NULL: plaintext. The next two fields are used only with TLS. */
     bool requires_cert;
     struct logger *logger;
+    struct http_logins *logins; /* NULL: no request needs a login. */
 
     struct http_table tables[HTTP_TABLES_MAX];
 };

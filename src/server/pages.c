@@ -195,10 +195,10 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
 }
 
 const struct http_route pages_routes[] = {
-    {"GET", "/", HTTP_TEXT, console_serve, HTTP_ROUTE_NORMAL},
-    {"GET", "/console/{file}", HTTP_TEXT, console_serve, HTTP_ROUTE_NORMAL},
+    {"GET", "/", HTTP_TEXT, console_serve, HTTP_ROUTE_STATIC},
+    {"GET", "/console/{file}", HTTP_TEXT, console_serve, HTTP_ROUTE_STATIC},
     {"GET", "/status", HTTP_JSON, get_statistics, HTTP_ROUTE_NORMAL},
-    {"GET", "/metrics", "text/plain; version=0.0.4", get_statistics, HTTP_ROUTE_PROBE},
+    {"GET", "/metrics", "text/plain; version=0.0.4", get_statistics, HTTP_ROUTE_SCRAPE},
     {"GET", "/history", HTTP_JSON, get_history, HTTP_ROUTE_NORMAL},
     {"GET", "/health", HTTP_TEXT, get_health, HTTP_ROUTE_PROBE},
     {"GET", "/ready", HTTP_TEXT, get_ready, HTTP_ROUTE_PROBE},

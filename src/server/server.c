@@ -17,7 +17,9 @@
 #include "partition/reshard.h"
 #include "profile/resources.h"
 #include "protocol/http/api.h"
+#include "protocol/http/login.h"
 #include "protocol/http/tables.h"
+#include "protocol/http/users.h"
 #include "server/access_setup.h"
 #include "server/channel_limits.h"
 #include "server/dispatch.h"
@@ -75,6 +77,7 @@ struct server {
     uint32_t worker_count;
     struct http *http;
     struct http_api api;
+    struct http_logins *logins; /* NULL without authentication. */
     struct pages pages;
     uint64_t start_ns;
     _Atomic bool is_stopping;
@@ -586,6 +589,18 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
     return PYR_OK;
 }
 
+static enum pyr_err start_api(struct server *server, struct pyr_error *reterr)
+{
+    const struct access_control *access = &server->access.control;
+    const struct http_logins_options options = {&server->api, access->audit, access->ctx};
+    server->api.node = server->node.self.node;
+    server->api.client_address = server->node.client_address;
+    server->api.http_address = server->http_advertised;
+    server->api.tls = server->tls;
+    server->api.needs_login = access->is_enabled;
+    return access->is_enabled ? http_logins_open(&options, &server->logins, reterr) : PYR_OK;
+}
+
 static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
 {
     const struct config_node *config = &server->options.config->node;
@@ -610,10 +625,7 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                                    .get_info = get_info,
                                    .health = get_health,
                                    .lock = PTHREAD_MUTEX_INITIALIZER};
-    server->api.node = server->node.self.node;
-    server->api.client_address = server->node.client_address;
-    server->api.http_address = server->http_advertised;
-    server->api.tls = server->tls;
+    enum pyr_err err = start_api(server, reterr);
     const struct http_options options = {
         .io = server->io,
         .address = server->http_port.address,
@@ -621,11 +633,15 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
         .tls = server->tls,
         .requires_cert = config->tls_require_client_cert,
         .logger = server->options.logger,
-        .tables = {{pages_routes, &server->pages, NULL},
-                   {tracer_routes, server->tracer, NULL},
-                   {http_api_routes, &server->api, http_api_prepare},
-                   {http_table_routes, &server->api, http_table_prepare}}};
-    enum pyr_err err = pages_start_history(&server->pages, reterr);
+        .logins = server->logins,
+        .tables = {{.routes = pages_routes, .ctx = &server->pages},
+                   {.routes = tracer_routes, .ctx = server->tracer},
+                   {http_node_routes, &server->api, http_api_prepare, .is_for_any_user = false},
+                   {http_api_routes, &server->api, http_api_prepare, .is_for_any_user = true},
+                   {http_table_routes, &server->api, http_table_prepare, .is_for_any_user = true},
+                   {http_user_routes, &server->api, http_api_prepare, .is_for_any_user = true},
+                   {http_session_routes, server->logins, NULL, .is_for_any_user = true}}};
+    err = err ? err : pages_start_history(&server->pages, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -682,7 +698,9 @@ static bool workers_stop(struct server *server)
 static bool server_teardown(struct server *server)
 {
     http_api_stop(&server->api);
+    http_logins_stop(server->logins);
     http_close(server->http);
+    http_logins_close(server->logins);
     pages_stop_history(&server->pages);
     http_api_close(&server->api);
     port_release(&server->http_port);

@@ -12,7 +12,6 @@
 #include "base/time_units.h"
 #include "io/system.h"
 #include "security/tls_session.h"
-#include "transport/socket_address.h"
 
 enum { RELAYED_MAX = 2 * HTTP_CONNECTIONS_MAX, BUFFER_BYTES = 16 << 10, TICK_MS = 1000 };
 
@@ -104,7 +103,7 @@ static bool accept_one(struct tls_relay *relay)
     socket_address_text(&remote, connection->address, sizeof connection->address);
     evict_if_full(relay);
     relay->connections[relay->count++] = connection;
-    options->on_accept(options->ctx, pair[1]);
+    options->on_accept(options->ctx, pair[1], &remote);
     return true;
 }
 

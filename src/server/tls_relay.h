@@ -15,6 +15,7 @@
 #include "io/io.h"
 #include "security/tls_context.h"
 #include "server/logger.h"
+#include "transport/socket_address.h"
 
 struct tls_relay;
 
@@ -24,8 +25,8 @@ struct tls_relay_options {
     struct tls_context *tls;
     bool requires_cert;
     int listener; /* A nonblocking listening socket. */
-    /** Take ownership of @fd, which carries the plaintext of a new connection. */
-    void (*on_accept)(void *ctx, int fd);
+    /** Take ownership of @fd, which carries the plaintext of a new connection from @remote. */
+    void (*on_accept)(void *ctx, int fd, const struct socket_address *remote);
     void *ctx;
 };
 

@@ -15,10 +15,14 @@
 
 struct tls_context;
 
+enum { HTTP_AUTHORIZATION_BYTES = 1040 }; /* Enough for the longest user name and password. */
+
 struct http_call {
     struct tls_context
         *tls;        /* If set, the request must be a GET, and @url must start with https. */
     const char *url; /* "http://host:port/path?query" */
+    const char
+        *authorization; /* The header's value, which is sent only over TLS. May be NULL or empty. */
     const char *content_type; /* If set, POST @body; otherwise GET. */
     struct bytes body;
     uint32_t timeout_ms; /* For the whole call. */

@@ -82,9 +82,11 @@ static int transfer_read(struct transfer *transfer)
 
 static int transfer_send(struct transfer *transfer, const char *address, const char *path)
 {
-    char request[REQUEST_BYTES];
+    char request[REQUEST_BYTES + HTTP_AUTHORIZATION_BYTES];
+    const char *login = transfer->call->authorization ? transfer->call->authorization : "";
     int count = snprintf(request, sizeof request,
-                         "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", path, address);
+                         "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close%s%s\r\n\r\n", path,
+                         address, login[0] ? "\r\nAuthorization: " : "", login);
     int error = (size_t)count < sizeof request ? 0 : EMSGSIZE;
     while (error == 0 && !tls_is_established(transfer->session)) {
         error = transfer_read(transfer);

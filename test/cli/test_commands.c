@@ -23,7 +23,8 @@
  * cli/cluster/rebalance.c, cli/cluster/remove.c, cli/cluster/top.c, cli/cluster/top_render.c and
  * cli/common/terminal.c, cli/cluster/view.c, admin/describe.c and admin/json.c; and with
  * cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c, protocol/http/records.c and
- * protocol/http/tables.c.
+ * protocol/http/tables.c; and with cluster/test_http_auth.py protocol/http/login.c,
+ * protocol/http/users.c and admin/http_auth.c.
  */
 #include <signal.h>
 #include <stdio.h>

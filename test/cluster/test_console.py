@@ -15,6 +15,7 @@ import urllib.request
 from pathlib import Path
 
 import harness
+import test_http_auth
 from browser import CONTROL, Browser, BrowserError
 
 HOSTILE = '"><img src=x onerror="window.hacked=1"><script>window.hacked=1</script>'
@@ -373,3 +374,73 @@ class Console(unittest.TestCase):
             self.assertEqual(self.column(1)[0], "9999")
             browser.press("/", *"7654")
             self.assertEqual(self.column(1), ["7654"])
+
+
+class Login(test_http_auth.Secured):
+    NODES = 1
+    column, wait_column, submit, capture = Console.column, Console.wait_column, Console.submit, Console.capture
+
+    def wait_reloaded(self, selector):
+        def is_shown():
+            with contextlib.suppress(BrowserError):  # The reload may interrupt the evaluation.
+                return any(self.browser.texts(selector))
+            return False
+        self.browser.wait(selector, is_shown)
+
+    def log_in(self, user, secret):
+        self.wait_reloaded(".login")
+        self.browser.fill(".login", user=user, secret=secret)
+        self.browser.click(".login button")
+
+    def test_login(self):
+        """an admin logs in and manages a user, whose token then sees little, until it is deleted"""
+        browser = self.browser = self.enterContext(contextlib.closing(Browser()))
+        browser.call("Security.setIgnoreCertificateErrors", ignore=True)
+        self.admin("POST", "/topics", {"topic": "orders"})
+        self.admin("POST", "/topics", {"topic": "payroll"})
+        browser.open(f"https://{self.node.http}/#/users")
+        self.log_in("admin", "wrong")
+        browser.wait_text(".problem", "Wrong user name")
+        self.capture("login")
+        self.log_in("admin", test_http_auth.PASSWORD)
+        self.wait_reloaded("#user")
+        browser.wait_text("#user", "admin")
+        self.assertEqual(browser.evaluate("document.cookie"), "")
+
+        browser.click("button", "Create user")
+        self.submit(user="alice", password="alice-password")
+        browser.click("td button", "Quotas")
+        self.submit(produce_bytes="1048576")
+        browser.wait_text("td", "MiB/s")
+        self.capture("users")
+        browser.click(".tabs a", "ACLs")
+        browser.click("button", "Create ACL")
+        self.capture("acl-create")
+        self.submit(user="alice", name="ord", pattern="prefix")
+        browser.wait_text("td", "Prefix")
+        browser.click("button", "Create ACL")
+        self.submit(user="alice", operation="describe", resource="cluster")
+        self.wait_column(4, ["topic", "cluster"])
+        self.capture("acls")
+        browser.click("tr:nth-child(2) td button", "Delete")
+        self.submit()
+        self.wait_column(4, ["topic"])
+        browser.click(".tabs a", "Tokens")
+        browser.click("button", "Create token")
+        self.submit(user="alice", name="laptop")
+        token, = browser.wait("the token", lambda: browser.texts("dialog pre"))
+        browser.press("Escape")
+
+        browser.click("#user")
+        self.log_in("", token)
+        self.wait_reloaded("#user")
+        browser.wait_text(".empty", "Permission needed")
+        self.assertEqual(browser.texts("aside nav a"), ["Overview", "Nodes", "Topics", "Tables", "Consumer groups"])
+        browser.click("aside a", "Overview")
+        browser.wait_text(".stat", "1 of 1")
+        self.capture("overview-limited")
+        browser.click("aside a", "Topics")
+        self.wait_column(1, ["orders"])
+        self.admin("DELETE", "/users/alice")
+        browser.wait_text(".login h1", "Log in")
+        self.assertEqual(browser.problems, [])

@@ -105,7 +105,7 @@ class HttpApi(unittest.TestCase):
 
     def test_openapi(self):
         """http: openapi.json describes exactly the routes"""
-        routes = re.findall(r'\{"([A-Z]+)",\s+"/api/v1([^"]+)"', (SOURCE / "api.c").read_text() + (SOURCE / "tables.c").read_text())
+        routes = re.findall(r'\{"([A-Z]+)",\s+"/api/v1([^"]+)"', "".join(file.read_text() for file in SOURCE.glob("*.c")))
         self.assertEqual({(method.lower(), path.replace("...", "")) for method, path in routes},
                          {(method, path) for path, operations in SPEC["paths"].items() for method in operations})
         self.assertEqual(self.api("GET", "/openapi.json"), SPEC)

@@ -63,6 +63,7 @@ static int find_nodes(const struct args_command *command,
                              &doctor->nodes[doctor->count].tls, &error) != PYR_OK) {
             return args_fail(command, &error);
         }
+        http_auth_format(options->reach.profile.login, doctor->nodes[doctor->count].authorization);
         (void)snprintf(doctor->nodes[doctor->count].address, ADDRESS_BYTES_MAX + 1, "%s",
                        options->addresses.texts[doctor->count]);
     }

@@ -5,11 +5,11 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "admin/http_auth.h"
 #include "admin/snapshot.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/common/connect.h"
-#include "transport/http_client.h"
 
 enum { PROFILE_BYTES_MAX = 64 << 20, SECONDS_DEFAULT = 10 };
 
@@ -95,7 +95,7 @@ static enum pyr_err save(const char *path, struct bytes data, struct pyr_error *
 }
 
 static enum pyr_err fetch(const char *address,
-                          struct tls_context *tls,
+                          const struct client *client,
                           const struct page *page,
                           const struct profile_options *options,
                           struct pyr_error *reterr)
@@ -104,6 +104,9 @@ static enum pyr_err fetch(const char *address,
     seconds = seconds == 0 && page->is_timed ? SECONDS_DEFAULT : seconds;
     char url[ADDRESS_BYTES_MAX + 128];
     char path[64];
+    char authorization[HTTP_AUTHORIZATION_BYTES];
+    struct tls_context *tls = client_tls(client);
+    http_auth_format(client_login_of(client), authorization);
     (void)snprintf(url, sizeof url, "%s://%s/debug/%s?format=%s&seconds=%d&hz=%d", http_scheme(tls),
                    address, page->path, page->format, seconds, (int)options->hz);
     (void)snprintf(path, sizeof path, "%s-node%d%s", page->kind, (int)options->node,
@@ -115,11 +118,12 @@ static enum pyr_err fetch(const char *address,
     size_t bytes = 0;
     struct http_call call = {
         .tls = tls,
+        .authorization = authorization,
         .url = url,
         .timeout_ms = (uint32_t)(seconds * MS_PER_S + options->reach.timeout_ns / NS_PER_MS),
         .out = open_memstream(&data, &bytes),
         .out_bytes_max = PROFILE_BYTES_MAX};
-    enum pyr_err err = call.out ? http_call(&call, reterr) : PYR_OK;
+    enum pyr_err err = call.out ? http_auth_call(&call, reterr) : PYR_OK;
     if (!call.out || fclose(call.out) != 0) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory receiving the profile");
     } else if (err == PYR_OK && call.status != 200) {
@@ -155,12 +159,10 @@ static int profile_run(const struct args_command *command, int argc, char **argv
     }
     enum pyr_err err = view_find_http_address(
         session.client, (struct node_id){(int32_t)options.node}, address, &error);
-    struct tls_context *tls = tls_context_retain(client_tls(session.client));
-    connect_close(&session);
     if (err == PYR_OK) {
-        err = fetch(address, tls, page, &options, &error);
+        err = fetch(address, session.client, page, &options, &error);
     }
-    tls_context_release(tls);
+    connect_close(&session);
     return err == PYR_OK ? 0 : args_fail(command, &error);
 }
 

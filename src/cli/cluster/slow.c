@@ -6,11 +6,11 @@
 #include <stdlib.h>
 
 #include "admin/format.h"
+#include "admin/http_auth.h"
 #include "base/time_units.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "cli/common/json.h"
-#include "transport/http_client.h"
 
 enum { TOP_MAX = 10, PAGE_BYTES_MAX = 1 << 20 };
 
@@ -52,18 +52,21 @@ static void merge(cJSON *list, cJSON *page, const char *name, const char *key, i
 static cJSON *fetch_page(const struct view_node *node, const struct cli_session *session)
 {
     char url[ADDRESS_BYTES_MAX + 32];
+    char authorization[HTTP_AUTHORIZATION_BYTES];
     char *text = NULL;
     size_t bytes = 0;
     struct pyr_error error = {.message = "the response is not a slow log"};
     struct http_call call = {.tls = client_tls(session->client),
+                             .authorization = authorization,
                              .url = url,
                              .timeout_ms = session->timeout_ms,
                              .out = open_memstream(&text, &bytes),
                              .out_bytes_max = PAGE_BYTES_MAX};
 
+    http_auth_format(client_login_of(session->client), authorization);
     (void)snprintf(url, sizeof url, "%s://%s/debug/slow", http_scheme(call.tls),
                    node->http_address);
-    bool is_read = node->is_up && call.out && http_call(&call, &error) == PYR_OK;
+    bool is_read = node->is_up && call.out && http_auth_call(&call, &error) == PYR_OK;
     is_read = call.out && fclose(call.out) == 0 && is_read && call.status == 200;
     cJSON *page = is_read ? cJSON_Parse(text) : NULL;
     if (!page) {

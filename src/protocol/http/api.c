@@ -7,14 +7,16 @@
 
 #include "admin/describe.h"
 #include "admin/doctor.h"
+#include "admin/http_auth.h"
 #include "admin/json.h"
+#include "base/assert.h"
 #include "base/embedded.h"
 #include "client/api.h"
 #include "io/io.h"
 #include "protocol/http/body.h"
 #include "protocol/http/records.h"
 #include "record/partitioner.h"
-#include "transport/http_client.h"
+#include "security/credential.h"
 
 enum {
     TIMEOUT_MS = 15000, /* For a call to the cluster. */
@@ -25,20 +27,31 @@ extern const struct embedded_file http_api_files[];
 
 /* -- The client -- */
 
-enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *reterr)
+enum pyr_err http_api_open_client(const struct http_api *api,
+                                  const struct client_login *login,
+                                  struct pyr_client **ret_client,
+                                  struct pyr_error *reterr)
 {
-    struct http_api *api = request->ctx;
     struct pyr_client_options options;
     pyr_client_options_init(&options);
     options.name = "http";
     options.timeout_ms = TIMEOUT_MS;
+    /* Without a login, the client would have the permissions of the node's certificate. */
+    ASSERT(!api->needs_login || login->password || login->token);
+    api_options_set_login(&options, *login);
+    return api_client_open(api->client_address, &options, api->tls, ret_client, reterr);
+}
+
+enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *reterr)
+{
+    struct http_api *api = request->ctx;
     (void)pthread_mutex_lock(&api->lock);
     enum pyr_err err =
         api->is_stopping ? err_set(reterr, PYR_ERR_CLOSED, "the node is stopping") : PYR_OK;
-    if (err == PYR_OK && !api->client) {
-        err = api_client_open(api->client_address, &options, api->tls, &api->client, reterr);
+    if (err == PYR_OK && !request->login && !api->client) {
+        err = http_api_open_client(api, &(struct client_login){0}, &api->client, reterr);
     }
-    request->client = api->client;
+    request->client = request->login ? request->client : api->client;
     (void)pthread_mutex_unlock(&api->lock);
     bool has_body = request->method[0] == 'P'; /* POST, PUT or PATCH. */
     return err == PYR_OK && has_body ? body_parse(request, reterr) : err;
@@ -180,7 +193,10 @@ static enum pyr_err get_node_page(struct http_request *request, struct pyr_error
                        id, address);
     }
     (void)snprintf(url, sizeof url, "%s://%s%s", http_scheme(api->tls), address, page);
+    char authorization[HTTP_AUTHORIZATION_BYTES];
+    http_auth_format(client_login_of(request->client->client), authorization);
     struct http_call call = {.tls = api->tls,
+                             .authorization = authorization,
                              .url = url,
                              .timeout_ms = (uint32_t)(TIMEOUT_MS + seconds * 1000),
                              .out = request->out,
@@ -188,6 +204,7 @@ static enum pyr_err get_node_page(struct http_request *request, struct pyr_error
                              .is_canceled = is_abandoned,
                              .ctx = request};
     err = http_call(&call, reterr);
+    secret_erase(authorization, sizeof authorization);
     if (err == PYR_OK) {
         request->status = call.status;
         request->content_type = request->state = strdup(call.response_type);
@@ -435,14 +452,18 @@ static enum pyr_err delete_group(struct http_request *request, struct pyr_error 
     return pyr_group_delete(request->client, request->args[0], reterr);
 }
 
-/* test/cluster/test_http_api.py checks that this table and openapi.json agree. */
-const struct http_route http_api_routes[] = {
-    {"GET", "/api/v1/openapi.json", HTTP_JSON, get_openapi, HTTP_ROUTE_NORMAL},
-    {"GET", "/api/v1/cluster", HTTP_JSON, get_cluster, HTTP_ROUTE_NORMAL},
+/* test/cluster/test_http_api.py checks that these tables and openapi.json agree. */
+const struct http_route http_node_routes[] = {
     {"GET", "/api/v1/why", HTTP_JSON, get_why, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/doctor", HTTP_JSON, get_doctor, HTTP_ROUTE_LONG},
     {"GET", "/api/v1/nodes/{node}/debug/{page...}", HTTP_JSON, get_node_page, HTTP_ROUTE_LONG},
     {"GET", "/api/v1/nodes/{node}/{page}", HTTP_JSON, get_node_page, HTTP_ROUTE_NORMAL},
+    {.pattern = NULL},
+};
+
+const struct http_route http_api_routes[] = {
+    {"GET", "/api/v1/openapi.json", HTTP_JSON, get_openapi, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/cluster", HTTP_JSON, get_cluster, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/topics", HTTP_JSON, get_topics, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/topics", HTTP_JSON, create_topic, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/topics/{topic}", HTTP_JSON, get_topics, HTTP_ROUTE_NORMAL},

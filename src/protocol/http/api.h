@@ -3,7 +3,8 @@
  * The HTTP API under /api/v1, which openapi.json describes.
  *
  * The API serves the whole cluster from any node, so its handlers are clients of the cluster (see
- * decision 0036). They share one client, which the first request opens.
+ * decision 0036). They share one client, which the first request opens. With auth.enabled, each
+ * request has a client of its own user instead (login.h).
  */
 #ifndef HTTP_API_H
 #define HTTP_API_H
@@ -13,18 +14,30 @@
 #include "base/node_id.h"
 #include "protocol/http/route.h"
 
-/* The context of http_api_routes. The caller sets all fields but the last two. */
+struct client_login;
+
+/* The context of the routes below. The caller sets all fields but the last two. */
 struct http_api {
     struct node_id node;        /* This node. */
     const char *client_address; /* Where this node accepts clients. */
     const char *http_address;   /* Where this node serves HTTP. */
     struct tls_context *tls;    /* The node's own; NULL without TLS. */
-    pthread_mutex_t lock;       /* Guards the fields below. */
+    bool needs_login;
+    pthread_mutex_t lock; /* Guards the fields below. */
     struct pyr_client *client;
     bool is_stopping;
 };
 
 extern const struct http_route http_api_routes[];
+
+/* The routes that show the state of nodes, which not every user may see. */
+extern const struct http_route http_node_routes[];
+
+/** Open a client for handlers that logs in with @login. The caller must close it. */
+MUST_CHECK enum pyr_err http_api_open_client(const struct http_api *api,
+                                             const struct client_login *login,
+                                             struct pyr_client **ret_client,
+                                             struct pyr_error *reterr);
 
 /** Prepare @request for a handler: set its client, and parse its body into `state` (see body.h). */
 MUST_CHECK enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *reterr);

@@ -121,20 +121,12 @@ const char *body_take_text(cJSON *object, const char *name, struct pyr_error *er
     return field ? field->valuestring : "";
 }
 
-struct bytes body_take_bytes(cJSON *object, const char *name, struct pyr_error *error)
+bool body_decode_base64(char *text, size_t *ret_bytes)
 {
     static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    static const char *const encodings[] = {"utf8", "base64"};
-    char encoding[32];
-    (void)snprintf(encoding, sizeof encoding, "%s_encoding", name);
-    bool is_base64 = body_take_choice(object, encoding, encodings, 2, error) == 1;
-    char *text = cJSON_GetStringValue(body_take(object, name, cJSON_String, error));
-    if (!text || !is_base64) {
-        return (struct bytes){(const uint8_t *)text, text ? strlen(text) : 0};
-    }
     size_t count = strspn(text, digits);
     if (count % 4 == 1 || text[count + strspn(text + count, "=")] != '\0') {
-        reject(error, name, "invalid base64");
+        return false;
     }
     uint32_t group = 0;
     size_t bytes = 0;
@@ -143,6 +135,21 @@ struct bytes body_take_bytes(cJSON *object, const char *name, struct pyr_error *
         if (at % 4 != 0) {
             text[bytes++] = (char)(group >> (6 - 2 * (at % 4)));
         }
+    }
+    *ret_bytes = bytes;
+    return true;
+}
+
+struct bytes body_take_bytes(cJSON *object, const char *name, struct pyr_error *error)
+{
+    static const char *const encodings[] = {"utf8", "base64"};
+    char encoding[32];
+    (void)snprintf(encoding, sizeof encoding, "%s_encoding", name);
+    bool is_base64 = body_take_choice(object, encoding, encodings, 2, error) == 1;
+    char *text = cJSON_GetStringValue(body_take(object, name, cJSON_String, error));
+    size_t bytes = text ? strlen(text) : 0;
+    if (text && is_base64 && !body_decode_base64(text, &bytes)) {
+        reject(error, name, "invalid base64");
     }
     return (struct bytes){(const uint8_t *)text, bytes};
 }

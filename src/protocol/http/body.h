@@ -47,6 +47,9 @@ int64_t body_take_choice(cJSON *object,
 /** Take the required string @name. */
 const char *body_take_text(cJSON *object, const char *name, struct pyr_error *error);
 
+/** Decode the base64 @text in place, and store its new size. Return false if it is invalid. */
+bool body_decode_base64(char *text, size_t *ret_bytes);
+
 /** Take the string @name, and decode it if the field "@name_encoding" is "base64". The result has
  * no data if the field is absent. */
 struct bytes body_take_bytes(cJSON *object, const char *name, struct pyr_error *error);

@@ -6,7 +6,10 @@
  * It writes the response body to `out`. If it returns an error, the server discards that body and
  * responds with {"error": {"code", "message"}}.
  *
- * No web page of another origin can use a route, except a probe. See route_check_access.
+ * No web page of another origin can use a route, except a probe or a scrape (route_check_access).
+ *
+ * With auth.enabled, a route needs a login unless its kind says otherwise, and also the permission
+ * to describe the cluster unless its table says otherwise. See login.h.
  */
 #ifndef HTTP_ROUTE_H
 #define HTTP_ROUTE_H
@@ -16,9 +19,16 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
+struct http_login;
+struct http_logins;
 struct pyr_client;
 
-enum { HTTP_TARGET_BYTES_MAX = 4096, HTTP_ARGS_MAX = 3, HTTP_QUERY_MAX = 16 };
+enum {
+    HTTP_TARGET_BYTES_MAX = 4096,
+    HTTP_ARGS_MAX = 3,
+    HTTP_QUERY_MAX = 16,
+    HTTP_ADDRESS_BYTES = 64
+};
 
 #define HTTP_JSON "application/json"
 #define HTTP_TEXT "text/plain; charset=utf-8"
@@ -37,6 +47,8 @@ struct http_request {
     const char *policy;       /* Content-Security-Policy. The default allows no scripts. */
     unsigned status;          /* Initially 200. After an error, it is kept if it is 400 or more. */
 
+    char set_cookie[192]; /* The Set-Cookie header, or empty. */
+
     /* To stream a response, a handler sets `next`. Whenever `out` has been sent, the server calls
      * it to write more, until it returns false. It should return within a second. */
     bool (*next)(struct http_request *request);
@@ -44,8 +56,16 @@ struct http_request {
     void (*release)(void *state);
     void *state;
 
+    /* Set by login.c. */
+    struct http_login *login; /* NULL if the request needs no login. */
+    uint32_t
+        cluster_operations; /* One bit for each enum acl_operation that the user may perform. */
+
     /* Set by the server and by route_parse. */
     int socket;
+    char address[HTTP_ADDRESS_BYTES]; /* The client's "host:port". */
+    const char *authorization;        /* This header and the next are NULL if they are absent. */
+    const char *cookies;
     char target[HTTP_TARGET_BYTES_MAX]; /* The path and query as the client sent them. */
     char parsed[2 * HTTP_TARGET_BYTES_MAX];
     const char *query[HTTP_QUERY_MAX][2]; /* Names and values. */
@@ -54,8 +74,11 @@ struct http_request {
 /* The number of concurrent requests is limited separately for each kind of route. */
 enum http_route_kind {
     HTTP_ROUTE_NORMAL,
-    HTTP_ROUTE_LONG,  /* May run for many seconds, like a profile or a tail. */
-    HTTP_ROUTE_PROBE, /* Never waits, and is served to any origin and under any host name. */
+    HTTP_ROUTE_LONG,   /* May run for many seconds, like a profile or a tail. */
+    HTTP_ROUTE_SCRAPE, /* Waits only for its login. Served to any origin and under any host name. */
+    /* The remaining kinds need no login, and never wait. */
+    HTTP_ROUTE_PROBE,  /* Served to any origin and under any host name. */
+    HTTP_ROUTE_STATIC, /* A file of the console. */
 };
 
 /* A table of routes ends with a zeroed row. */
@@ -93,6 +116,8 @@ struct http_table {
     void *ctx;
     /* If set, it runs before each handler of the table. */
     enum pyr_err (*prepare)(struct http_request *request, struct pyr_error *reterr);
+    /* Any user may call the handlers, because they act only through the request's client. */
+    bool is_for_any_user;
 };
 
 /* The request headers that decide about access. Each is NULL if it is absent. */

@@ -103,7 +103,7 @@ static void begin(struct http_case *c)
     struct http_options options = {.io = c->io,
                                    .address = "127.0.0.1:0",
                                    .hosts = "a",
-                                   .tables = {{pages_routes, c->pages, NULL}}};
+                                   .tables = {{.routes = pages_routes, .ctx = c->pages}}};
     assert_int_equal(http_open(&options, &c->http, NULL), PYR_OK);
 }
 

@@ -1,0 +1,604 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "protocol/http/login.h"
+
+#include <arpa/inet.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <strings.h>
+
+#include "admin/json.h"
+#include "base/time_units.h"
+#include "client/admin/access.h"
+#include "client/api.h"
+#include "io/system.h"
+#include "protocol/http/body.h"
+#include "security/credential.h"
+
+enum {
+    READY_MAX = 32,   /* Cached clients. More are kept only while they are in use. */
+    PENDING_MAX = 12, /* Concurrent logins; less than LOGINS_WAITING_MAX of the service layer. */
+    LOGINS_MAX = 64,
+    WAITERS_MAX = 16, /* Requests that wait for the same pending login. */
+    SESSIONS_MAX = 256,
+    OWN_SESSIONS_MAX = 16, /* Sessions with the same credentials. */
+    SESSION_S = 12 * 3600,
+    HOSTS = 1 << 16,  /* Addresses are hashed into this many slots. */
+    FAILURES_MAX = 5, /* An address may fail this often in a row, and then once per second. */
+    TEXT_BYTES = WIRE_USER_BYTES_MAX + 1 + SECRET_BYTES_MAX,
+    RANDOM_BYTES = 49, /* The size of what secret_generate appends, with a NUL. */
+};
+
+#define IDLE_NS  (300 * NS_PER_S)
+#define SWEEP_NS (10 * NS_PER_S)
+
+/* A salted hash. The time that a comparison takes tells nothing about the hashed secret. */
+struct digest {
+    uint8_t value[32];
+};
+
+/* A token, or a user and a password that a NUL separates. Unused bytes are zero. */
+struct secret {
+    bool is_token;
+    char text[TEXT_BYTES];
+};
+
+enum login_state { LOGIN_FREE, LOGIN_PENDING, LOGIN_READY, LOGIN_DROPPED };
+
+struct http_login {
+    enum login_state state;
+    struct digest key; /* Of the secret. */
+    uint32_t references;
+    uint64_t used_ns;
+    size_t host; /* Where the last request came from; see host_of. */
+    struct pyr_client *client;
+    struct pyr_error error; /* Why a pending login was dropped. */
+    char user[WIRE_USER_BYTES_MAX + 1];
+};
+
+/* A session keeps the secret, because its client may be evicted and must log in to every node. */
+struct cookie_session {
+    uint64_t expiry_ns; /* 0 if the slot is free. */
+    struct digest cookie;
+    struct digest key;
+    struct secret secret;
+};
+
+struct http_logins {
+    struct http_logins_options options;
+    char salt[RANDOM_BYTES];
+    char cookie_name[32]; /* With the '='. Nodes on one host share their cookies. */
+    pthread_t sweeper;    /* Closes the clients, which blocks. */
+
+    pthread_mutex_t lock; /* Guards the fields below. */
+    pthread_cond_t changed;
+    bool is_stopping;
+    struct http_login logins[LOGINS_MAX];
+    struct cookie_session sessions[SESSIONS_MAX];
+    uint64_t paid_ns[HOSTS]; /* Each login that has not succeeded advances this by a second. */
+};
+
+/* -- Credentials -- */
+
+static bool digest_of(const struct http_logins *logins,
+                      const void *data,
+                      size_t bytes,
+                      struct digest *ret_digest)
+{
+    uint8_t salted[RANDOM_BYTES + sizeof(struct secret)];
+    struct credential hash;
+    memcpy(salted, logins->salt, RANDOM_BYTES);
+    memcpy(salted + RANDOM_BYTES, data, bytes);
+    bool is_hashed = credential_from_token((struct bytes){salted, RANDOM_BYTES + bytes}, &hash);
+    memcpy(ret_digest->value, hash.stored_key, sizeof ret_digest->value);
+    secret_erase(salted, sizeof salted);
+    return is_hashed;
+}
+
+static bool digest_equal(const struct digest *left, const struct digest *right)
+{
+    return memcmp(left, right, sizeof *left) == 0;
+}
+
+/* Return the index in paid_ns for @address, "host:port". An IPv6 network counts as one host. */
+static size_t host_of(const struct http_logins *logins, const char *address)
+{
+    char host[HTTP_ADDRESS_BYTES] = "";
+    struct in6_addr six;
+    struct digest digest;
+    bool is_six = address[0] == '[';
+    memcpy(host, address + is_six, strcspn(address + is_six, is_six ? "]" : ":"));
+    is_six = is_six && !strchr(host, '.') && inet_pton(AF_INET6, host, &six) == 1;
+    (void)digest_of(logins, is_six ? (void *)&six : host, is_six ? 8 : strlen(host), &digest);
+    return (size_t)digest.value[0] << 8 | digest.value[1];
+}
+
+/* Parse the untrusted Authorization @header into the zeroed @secret. */
+static bool secret_parse(const char *header, struct secret *secret)
+{
+    char text[2 * TEXT_BYTES];
+    const char *value = header + strcspn(header, " ");
+    size_t bytes = (size_t)snprintf(text, sizeof text, "%s", value + strspn(value, " "));
+    secret->is_token = strncasecmp(header, "Bearer ", strlen("Bearer ")) == 0;
+    bool is_valid = bytes < sizeof text &&
+                    (secret->is_token || (strncasecmp(header, "Basic ", strlen("Basic ")) == 0 &&
+                                          body_decode_base64(text, &bytes))) &&
+                    bytes < TEXT_BYTES && !memchr(text, '\0', bytes);
+    memcpy(secret->text, text, is_valid ? bytes : 0);
+    secret_erase(text, sizeof text);
+    char *password = secret->text;
+    const char *user = secret->is_token ? "" : strsep(&password, ":");
+    return password && password[0] && strlen(password) < SECRET_BYTES_MAX &&
+           strlen(user) <= WIRE_USER_BYTES_MAX;
+}
+
+/* Return the session whose cookie @request has, or NULL. The caller must hold the lock. */
+static struct cookie_session *session_find(struct http_logins *logins,
+                                           const struct http_request *request)
+{
+    const char *cookie = request->cookies ? strstr(request->cookies, logins->cookie_name) : NULL;
+    const char *value = cookie ? cookie + strlen(logins->cookie_name) : "";
+    struct digest digest;
+    if (!cookie || !digest_of(logins, value, strnlen(value, RANDOM_BYTES - 1), &digest)) {
+        return NULL;
+    }
+    uint64_t now_ns = kernel_now_mono_ns(NULL);
+    for (size_t index = 0; index < SESSIONS_MAX; index++) {
+        struct cookie_session *session = &logins->sessions[index];
+        if (session->expiry_ns > now_ns && digest_equal(&session->cookie, &digest)) {
+            return session;
+        }
+    }
+    return NULL;
+}
+
+/* -- The cache. The caller holds the lock. -- */
+
+static uint32_t count_of(const struct http_logins *logins, enum login_state state)
+{
+    uint32_t count = 0;
+    for (size_t index = 0; index < LOGINS_MAX; index++) {
+        count += logins->logins[index].state == state;
+    }
+    return count;
+}
+
+/* Return a login in @state. It must have @key, unless that is NULL. */
+static struct http_login *login_find(struct http_logins *logins,
+                                     enum login_state state,
+                                     const struct digest *key)
+{
+    for (size_t index = 0; index < LOGINS_MAX; index++) {
+        struct http_login *login = &logins->logins[index];
+        if (login->state == state && (!key || digest_equal(&login->key, key))) {
+            return login;
+        }
+    }
+    return NULL;
+}
+
+/* Drop @login because of @err. If the cluster has rejected its secret, also end its sessions. */
+static void login_drop(struct http_logins *logins, struct http_login *login, enum pyr_err err)
+{
+    login->state = LOGIN_DROPPED;
+    for (size_t index = 0; index < SESSIONS_MAX && err == PYR_ERR_UNAUTHENTICATED; index++) {
+        if (digest_equal(&logins->sessions[index].key, &login->key)) {
+            secret_erase(&logins->sessions[index], sizeof logins->sessions[index]);
+        }
+    }
+}
+
+/* Return a login whose client should be closed, or NULL. */
+static struct http_login *find_victim(struct http_logins *logins, uint64_t now_ns)
+{
+    struct http_login *oldest = NULL;
+    for (size_t index = 0; index < LOGINS_MAX; index++) {
+        struct http_login *login = &logins->logins[index];
+        if (login->state == LOGIN_FREE || login->references > 0) {
+            continue;
+        }
+        if (login->state == LOGIN_DROPPED || login->used_ns + IDLE_NS < now_ns) {
+            return login;
+        }
+        oldest = oldest && oldest->used_ns < login->used_ns ? oldest : login;
+    }
+    return count_of(logins, LOGIN_READY) > READY_MAX ? oldest : NULL;
+}
+
+static void erase_expired_sessions(struct http_logins *logins, uint64_t now_ns)
+{
+    for (size_t index = 0; index < SESSIONS_MAX; index++) {
+        struct cookie_session *session = &logins->sessions[index];
+        if (session->expiry_ns > 0 && session->expiry_ns <= now_ns) {
+            secret_erase(session, sizeof *session);
+        }
+    }
+}
+
+static void *sweeper_run(void *ctx)
+{
+    struct http_logins *logins = ctx;
+    (void)pthread_mutex_lock(&logins->lock);
+    while (!logins->is_stopping) {
+        uint64_t now_ns = kernel_now_mono_ns(NULL);
+        erase_expired_sessions(logins, now_ns);
+        struct http_login *victim = find_victim(logins, now_ns);
+        if (!victim) {
+            (void)client_cond_wait(&logins->changed, &logins->lock, now_ns + SWEEP_NS);
+            continue;
+        }
+        struct pyr_client *client = victim->client;
+        *victim = (struct http_login){.state = LOGIN_FREE};
+        (void)pthread_mutex_unlock(&logins->lock);
+        pyr_client_close(client);
+        (void)pthread_mutex_lock(&logins->lock);
+    }
+    (void)pthread_mutex_unlock(&logins->lock);
+    return NULL;
+}
+
+/* -- Logging in -- */
+
+/* Ask the cluster who the client of @request is, and what it may do. @ret_user may be NULL. */
+static enum pyr_err ask_cluster(struct http_request *request,
+                                char *ret_user,
+                                struct pyr_error *reterr)
+{
+    struct client *client = request->login->client->client;
+    struct client_call call;
+    enum pyr_err err =
+        client_access_list(client, (struct wire_access_list){.only_caller = true}, &call, reterr);
+    const struct wire_access_response *response = &call.response.as.access_response;
+    request->cluster_operations = err ? 0 : response->cluster_operations;
+    if (err == PYR_OK && ret_user) {
+        (void)snprintf(ret_user, WIRE_USER_BYTES_MAX + 1, "%.*s", (int)response->user.count,
+                       (const char *)response->user.data);
+    }
+    client_call_release(client, &call);
+    return err;
+}
+
+/* Give the pending login of @request a client, and log it in. The lock is released meanwhile. */
+static enum pyr_err login_try(struct http_logins *logins,
+                              struct http_request *request,
+                              const struct client_login *credentials)
+{
+    struct http_login *login = request->login;
+    char user[sizeof login->user] = "";
+    struct pyr_client *rejected = login->client;
+    login->client = NULL;
+    enum pyr_err err =
+        logins->is_stopping
+            ? err_set(&login->error, PYR_ERR_CLOSED, "the node is stopping")
+            : http_api_open_client(logins->options.api, credentials, &login->client, &login->error);
+    (void)pthread_mutex_unlock(&logins->lock);
+    pyr_client_close(rejected);
+    err = err ? err : ask_cluster(request, user, &login->error);
+    (void)pthread_mutex_lock(&logins->lock);
+    memcpy(login->user, user, sizeof user);
+    return err;
+}
+
+/* Make the pending login of @request ready, or drop it. The lock is released meanwhile. */
+static void login_verify(struct http_logins *logins,
+                         struct http_request *request,
+                         const struct secret *secret)
+{
+    struct client_login credentials = {.token = secret->text};
+    if (!secret->is_token) {
+        credentials =
+            (struct client_login){.user = secret->text, .password = strchr(secret->text, '\0') + 1};
+    }
+    enum pyr_err err = login_try(logins, request, &credentials);
+    if (err == PYR_ERR_UNAUTHENTICATED && !secret->is_token) {
+        /* Kafka's tools can store a password for only one of the two mechanisms. */
+        credentials.mechanism = credential_names[CREDENTIAL_SHA_512];
+        err = login_try(logins, request, &credentials);
+    }
+    request->login->state = LOGIN_READY;
+    if (err != PYR_OK) {
+        login_drop(logins, request->login, err);
+    }
+    (void)pthread_cond_broadcast(&logins->changed);
+}
+
+/* Set the login of @request to that of @secret, and wait until it is no longer pending. @paid_ns
+ * is that of the caller's address, or NULL if the secret is from a session and so is not a guess.
+ * The caller must hold the lock. */
+static enum pyr_err login_acquire(struct http_logins *logins,
+                                  struct http_request *request,
+                                  const struct secret *secret,
+                                  uint64_t *paid_ns,
+                                  struct pyr_error *reterr)
+{
+    uint64_t now_ns = kernel_now_mono_ns(NULL);
+    struct digest key;
+    if (!digest_of(logins, secret, sizeof *secret, &key)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory hashing the credentials");
+    }
+    struct http_login *login = login_find(logins, LOGIN_READY, &key);
+    /* Even a cached password is refused, or the cache would confirm guesses at any rate. */
+    if (paid_ns && *paid_ns > now_ns + (FAILURES_MAX - 1) * NS_PER_S &&
+        !(login && secret->is_token)) {
+        request->status = 429;
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "too many failed logins from this address; retry in a second");
+    }
+    login = login ? login : login_find(logins, LOGIN_PENDING, &key);
+    bool is_new = !login;
+    if (is_new && paid_ns) {
+        *paid_ns = (*paid_ns > now_ns ? *paid_ns : now_ns) + NS_PER_S;
+    }
+    if (is_new && count_of(logins, LOGIN_PENDING) < PENDING_MAX) {
+        login = login_find(logins, LOGIN_FREE, NULL);
+    }
+    if (!login || (login->state == LOGIN_PENDING && login->references >= WAITERS_MAX)) {
+        return err_set(reterr, PYR_ERR_BUSY, "too many concurrent logins; retry");
+    }
+    request->login = login;
+    login->references++;
+    if (is_new) {
+        *login =
+            (struct http_login){.state = LOGIN_PENDING, .key = key, .references = 1, .host = HOSTS};
+        login_verify(logins, request, secret);
+    }
+    while (login->state == LOGIN_PENDING) {
+        (void)pthread_cond_wait(&logins->changed, &logins->lock);
+    }
+    if (!login->user[0]) {
+        *reterr = login->error;
+        return reterr->code;
+    }
+    if (is_new && paid_ns) {
+        *paid_ns -= NS_PER_S;
+    }
+    return PYR_OK;
+}
+
+static void audit(const struct http_logins *logins,
+                  const struct http_request *request,
+                  const char *event,
+                  const char *text)
+{
+    char line[2 * PYR_ERROR_MESSAGE_MAX];
+    (void)snprintf(line, sizeof line, "HTTP %.16s %.200s: %s", request->method, request->path,
+                   text);
+    logins->options.audit(logins->options.ctx, event, request->login ? request->login->user : "",
+                          request->address, line);
+}
+
+enum pyr_err http_login_begin(struct http_logins *logins,
+                              struct http_request *request,
+                              struct pyr_error *reterr)
+{
+    struct secret secret = {.is_token = false};
+    size_t host = host_of(logins, request->address);
+    enum pyr_err err = PYR_OK;
+    if (!logins->options.api->tls) {
+        return err_set(reterr, PYR_ERR_DENIED,
+                       "this node requires a login (auth.enabled), which HTTP accepts only over "
+                       "TLS; set tls.cert_file");
+    }
+    (void)pthread_mutex_lock(&logins->lock);
+    const struct cookie_session *session =
+        request->authorization ? NULL : session_find(logins, request);
+    if (session) {
+        secret = session->secret;
+    } else if (!request->authorization || !secret_parse(request->authorization, &secret)) {
+        err = err_set(reterr, PYR_ERR_UNAUTHENTICATED,
+                      "not logged in: send a user and password (Basic) or a token (Bearer) in the "
+                      "Authorization header");
+    }
+    err = err ? err
+              : login_acquire(logins, request, &secret, session ? NULL : &logins->paid_ns[host],
+                              reterr);
+    if (err == PYR_OK) {
+        request->client = request->login->client;
+        if (request->login->host != host) {
+            audit(logins, request, "login",
+                  session           ? "session cookie"
+                  : secret.is_token ? "token"
+                                    : "password");
+        }
+        request->login->host = host;
+    }
+    (void)pthread_mutex_unlock(&logins->lock);
+    secret_erase(&secret, sizeof secret);
+    return err;
+}
+
+enum pyr_err http_login_check(struct http_logins *logins,
+                              struct http_request *request,
+                              bool needs_describe,
+                              struct pyr_error *reterr)
+{
+    enum pyr_err err = ask_cluster(request, NULL, reterr);
+    if (err == PYR_ERR_UNAUTHENTICATED) {
+        (void)pthread_mutex_lock(&logins->lock);
+        login_drop(logins, request->login, err);
+        (void)pthread_mutex_unlock(&logins->lock);
+        return err_set(reterr, err, "the password or token was changed or deleted; log in again");
+    }
+    if (err == PYR_OK && needs_describe && !(request->cluster_operations >> ACL_DESCRIBE & 1)) {
+        return err_set(
+            reterr, PYR_ERR_DENIED,
+            "permission denied: user '%s' needs an ACL that allows 'describe' on the cluster",
+            request->login->user);
+    }
+    return err;
+}
+
+void http_login_audit(const struct http_logins *logins,
+                      const struct http_request *request,
+                      const struct pyr_error *error)
+{
+    bool is_login = request->status != 403 && request->authorization;
+    if (request->status == 401 || request->status == 403 || request->status == 429) {
+        audit(logins, request, is_login ? "login_failed" : "access_denied", error->message);
+    }
+}
+
+void http_login_end(struct http_logins *logins, struct http_request *request)
+{
+    if (request->login) {
+        (void)pthread_mutex_lock(&logins->lock);
+        request->login->references--;
+        request->login->used_ns = kernel_now_mono_ns(NULL);
+        if (find_victim(logins, request->login->used_ns)) {
+            (void)pthread_cond_broadcast(&logins->changed);
+        }
+        (void)pthread_mutex_unlock(&logins->lock);
+    }
+}
+
+/* -- Sessions -- */
+
+static enum pyr_err get_session(struct http_request *request, struct pyr_error *reterr)
+{
+    const char *comma = "";
+    (void)reterr;
+    if (!request->login) {
+        (void)fputs("{\"user\":null}\n", request->out);
+        return PYR_OK;
+    }
+    json_open_object(request->out, "user", request->login->user);
+    (void)fputs(",\"cluster_operations\":[", request->out);
+    for (uint32_t operation = ACL_READ; operation < ACL_OPERATION_END; operation++) {
+        if (request->cluster_operations >> operation & 1) {
+            (void)fprintf(request->out, "%s\"%s\"", comma, acl_operation_names[operation]);
+            comma = ",";
+        }
+    }
+    (void)fputs("]}\n", request->out);
+    return PYR_OK;
+}
+
+static void set_cookie(struct http_request *request, const char *value, int seconds)
+{
+    const struct http_logins *logins = request->ctx;
+    (void)snprintf(request->set_cookie, sizeof request->set_cookie,
+                   "%s%s; Path=/; Max-Age=%d; Secure; HttpOnly; SameSite=Strict",
+                   logins->cookie_name, value, seconds);
+}
+
+/* Return the slot for a new session with @key. One user cannot displace the sessions of all. */
+static struct cookie_session *session_slot(struct http_logins *logins, const struct digest *key)
+{
+    struct cookie_session *oldest = logins->sessions;
+    struct cookie_session *own = NULL;
+    uint32_t own_count = 0;
+    for (size_t index = 0; index < SESSIONS_MAX; index++) {
+        struct cookie_session *session = &logins->sessions[index];
+        oldest = session->expiry_ns < oldest->expiry_ns ? session : oldest;
+        if (digest_equal(&session->key, key)) {
+            own = own && own->expiry_ns < session->expiry_ns ? own : session;
+            own_count++;
+        }
+    }
+    return own_count >= OWN_SESSIONS_MAX ? own : oldest;
+}
+
+static enum pyr_err create_session(struct http_request *request, struct pyr_error *reterr)
+{
+    struct http_logins *logins = request->ctx;
+    char cookie[RANDOM_BYTES];
+    struct strbuf text = strbuf_of(cookie, sizeof cookie);
+    struct digest digest;
+    if (!logins || !request->authorization) { /* A cookie must not be able to renew itself. */
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a session needs a node with auth.enabled, and an Authorization header");
+    }
+    if (!secret_generate("", &text) || !digest_of(logins, cookie, text.count, &digest)) {
+        return err_set(reterr, PYR_ERR_FAILED, "cannot generate a session cookie");
+    }
+    (void)pthread_mutex_lock(&logins->lock);
+    struct cookie_session *session = session_slot(logins, &request->login->key);
+    *session = (struct cookie_session){.expiry_ns = kernel_now_mono_ns(NULL) + SESSION_S * NS_PER_S,
+                                       .cookie = digest,
+                                       .key = request->login->key};
+    (void)secret_parse(request->authorization, &session->secret);
+    (void)pthread_mutex_unlock(&logins->lock);
+    set_cookie(request, cookie, SESSION_S);
+    audit(logins, request, "login", "new session");
+    return get_session(request, reterr);
+}
+
+static enum pyr_err delete_session(struct http_request *request, struct pyr_error *reterr)
+{
+    struct http_logins *logins = request->ctx;
+    (void)reterr;
+    if (logins) {
+        (void)pthread_mutex_lock(&logins->lock);
+        struct cookie_session *session = session_find(logins, request);
+        if (session) {
+            secret_erase(session, sizeof *session);
+        }
+        (void)pthread_mutex_unlock(&logins->lock);
+        set_cookie(request, "", 0);
+    }
+    (void)fputs("{\"user\":null}\n", request->out);
+    return PYR_OK;
+}
+
+const struct http_route http_session_routes[] = {
+    {"GET", "/api/v1/session", HTTP_JSON, get_session, HTTP_ROUTE_NORMAL},
+    {"POST", "/api/v1/session", HTTP_JSON, create_session, HTTP_ROUTE_NORMAL},
+    {"DELETE", "/api/v1/session", HTTP_JSON, delete_session, HTTP_ROUTE_NORMAL},
+    {.pattern = NULL},
+};
+
+/* -- Opening and closing -- */
+
+enum pyr_err http_logins_open(const struct http_logins_options *options,
+                              struct http_logins **ret_logins,
+                              struct pyr_error *reterr)
+{
+    struct http_logins *logins = calloc(1, sizeof *logins);
+    if (!logins || !secret_generate("", &(struct strbuf){logins->salt, 0, RANDOM_BYTES, false})) {
+        free(logins);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the HTTP logins");
+    }
+    logins->options = *options;
+    (void)snprintf(logins->cookie_name, sizeof logins->cookie_name, "__Host-pyralog-%" PRId32 "=",
+                   options->api->node.value);
+    (void)pthread_mutex_init(&logins->lock, NULL);
+    client_cond_init(&logins->changed);
+    int error = kernel_thread_start(&logins->sweeper, "pyr-logins", sweeper_run, logins);
+    if (error != 0) {
+        free(logins);
+        return err_set_errno(reterr, error, "cannot start the thread that expires HTTP logins");
+    }
+    *ret_logins = logins;
+    return PYR_OK;
+}
+
+void http_logins_stop(struct http_logins *logins)
+{
+    if (!logins) {
+        return;
+    }
+    (void)pthread_mutex_lock(&logins->lock);
+    logins->is_stopping = true;
+    for (size_t index = 0; index < LOGINS_MAX; index++) {
+        if (logins->logins[index].client) {
+            client_abort(logins->logins[index].client->client);
+        }
+    }
+    (void)pthread_cond_broadcast(&logins->changed);
+    (void)pthread_mutex_unlock(&logins->lock);
+}
+
+void http_logins_close(struct http_logins *logins)
+{
+    if (!logins) {
+        return;
+    }
+    http_logins_stop(logins);
+    (void)pthread_join(logins->sweeper, NULL);
+    for (size_t index = 0; index < LOGINS_MAX; index++) {
+        pyr_client_close(logins->logins[index].client);
+    }
+    (void)pthread_cond_destroy(&logins->changed);
+    (void)pthread_mutex_destroy(&logins->lock);
+    secret_erase(logins, sizeof *logins);
+    free(logins);
+}

@@ -1,0 +1,321 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Logins and permissions on the HTTP port.
+
+The routes are read from their tables in src/, so a new route is tested too. Covers protocol/http/login.c, protocol/http/users.c
+and admin/http_auth.c.
+"""
+import base64
+import collections
+import contextlib
+import gzip
+import http.client
+import json
+import re
+import socket
+import ssl
+import subprocess
+import tempfile
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import certificates
+import harness
+import test_auth
+import wire
+from test_http_api import SOURCE, SPEC, check_response
+
+SECONDS_MAX = 60
+PASSWORD = "the admin's: pässword"
+API = "/api/v1"
+ROUTES = sorted(route for file in SOURCE.parents[1].rglob("*.c")
+                for route in re.findall(r'\{"([A-Z]+)",\s+"(/[^"]*)",[^}]*?HTTP_ROUTE_', file.read_text()))
+PUBLIC = {"/", "/console/{file}", "/health", "/ready"}
+# What a user without ACLs gets instead of status 403: these fields, with status 200.
+FOR_ANY_USER = {("GET", "/openapi.json"): {}, ("GET", "/cluster"): {"partition_count": 0}, ("GET", "/topics"): {"topics": []},
+                ("GET", "/groups"): {"groups": []}, ("GET", "/session"): {"cluster_operations": []},
+                ("POST", "/session"): {"user": "nobody"}, ("DELETE", "/session"): {"user": None}}
+ARGUMENTS = {"file": "main.js", "node": "2", "page": "status", "page...": "slow", "topic": "orders", "partition": "0", "table": "stock",
+             "key...": "k", "group": "billing", "user": "victim", "token": "ci"}
+ACL = {"user": "victim", "operation": "read", "resource": "topic", "name": "orders"}
+# Valid bodies, by the last segment of the path, so that only the permission can be what is missing.
+BODIES = {"topics": {"topic": "new"}, "records": {"value": "v"}, "offsets": {"topic": "orders", "to": "end"}, "{key...}": {"value": "v"},
+          "multi-get": {"keys": ["k"]}, "batch": {"changes": [{"key": "k", "value": "v"}]}, "increment": {"key": "n"},
+          "password": {"password": "stolen-password"}, "tokens": {"name": "stolen"}, "quotas": {"requests": 1}, "acls": ACL, "delete": ACL}
+
+Response = collections.namedtuple("Response", "status headers value")
+
+
+def basic(user, password):
+    return {"Authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()}
+
+
+def bearer(token):
+    return {"Authorization": f"Bearer {token}"}
+
+
+ADMIN = basic("admin", PASSWORD)
+
+
+class Secured(unittest.TestCase):
+    """A cluster with TLS and authentication."""
+    NODES = 2
+
+    @classmethod
+    def setUpClass(cls):
+        cls.directory = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="pyralog-auth-")))
+        cls.idle = {}
+        cls.authority = certificates.Authority(cls.directory)
+        cls.context = ssl.create_default_context(cafile=cls.authority.cert)
+        files = {number: cls.authority.issue(f"node{number}", node=number).settings() for number in range(1, cls.NODES + 1)}
+        cls.cluster = cls.enterClassContext(harness.Cluster(cls.NODES, {
+            **{key: lambda node, key=key: files[node.number][key] for key in files[1]},
+            "storage.wal.file_bytes": 4 << 20, "storage.wal.files_max": 4, "log.level": "debug", "auth.enabled": True,
+            "log.audit_file": lambda node: str(cls.directory / f"audit{node.number}"),
+            "auth.super_users": "admin;CN=node1,O=test",  # No request may gain anything from the node's own certificate.
+            "auth.admin_password_file": str(cls.write_secret("admin", PASSWORD))}, with_proxy=False))
+        cls.cluster.launch()
+        cls.node = cls.cluster.nodes[1]
+
+        def is_formed():
+            cls.node.must_run()
+            with contextlib.suppress(OSError):
+                return all(cls.send("GET", "/ready", node=number).status == 200 and
+                           len(cls.send("GET", API + "/cluster", ADMIN, node=number).value.get("nodes", [])) == cls.NODES
+                           for number in cls.cluster.nodes)
+            return False
+        harness.wait_for("the cluster has formed", is_formed)
+
+    @classmethod
+    def write_secret(cls, name, text):
+        path = cls.directory / name
+        path.touch(0o600)
+        path.write_text(text + "\n", encoding="utf-8")
+        return path
+
+    @classmethod
+    def connect(cls, node=1, source="127.0.0.1"):
+        connection = http.client.HTTPSConnection(str(cls.cluster.nodes[node].http), timeout=SECONDS_MAX, context=cls.context,
+                                                 source_address=(source, 0))
+        cls.addClassCleanup(connection.close)
+        return connection
+
+    @classmethod
+    def send(cls, method, path, headers=None, body=None, **where):
+        # Reuse a connection, because handshakes would take most of the time. A node closes it after 10 idle seconds.
+        key = (threading.get_ident(), *where.items())
+        connection, used = cls.idle.pop(key, (None, 0))
+        connection = connection if connection and time.monotonic() < used + 3 else cls.connect(**where)
+        connection.request(method, path, json.dumps(body or {}).encode() if method[0] == "P" else None,
+                           {"Content-Type": "application/json", **(headers or {})})
+        response = connection.getresponse()
+        is_json = response.headers["Content-Type"] == "application/json"
+        value = json.load(response) if is_json else response.read()
+        cls.idle[key] = connection, time.monotonic()
+        if is_json and path.startswith(API):
+            check_response(method, path.removeprefix(API), response.status, value)
+        return Response(response.status, response.headers, value)
+
+    @classmethod
+    def admin(cls, method, path, body=None):
+        response = cls.send(method, API + path, ADMIN, body)
+        assert response.status in (200, 201), f"{method} {path}: {response.value}"
+        return response.value
+
+    @classmethod
+    def create_user(cls, user, *acls):
+        """Return the header with which the new @user logs in."""
+        cls.admin("PUT", f"/users/{user}/password", {"password": f"{user}-password"})
+        for operation, resource, *name in acls:
+            cls.admin("POST", "/acls", {"user": user, "operation": operation, "resource": resource, "name": name[0] if name else None})
+        return basic(user, f"{user}-password")
+
+
+class HttpAuth(Secured):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.admin("POST", "/topics", {"topic": "orders"})
+        cls.admin("POST", "/topics", {"topic": "stock", "table": {}})
+        cls.admin("POST", "/groups/billing/offsets", {"topic": "orders", "to": "start"})
+        cls.admin("POST", "/acls", ACL)
+        cls.admin("POST", "/users/victim/tokens", {"name": "ci"})
+
+    def create_token(self, user, name):
+        return self.admin("POST", f"/users/{user}/tokens", {"name": name})["token"]
+
+    def status(self, headers, path=API + "/session", **where):
+        return self.send("GET", path, headers, **where).status
+
+    def open_session(self, headers):
+        cookie, *attributes = self.send("POST", API + "/session", headers).headers["Set-Cookie"].split("; ")
+        self.assertLess({"HttpOnly", "Secure", "SameSite=Strict"}, set(attributes))
+        return {"Cookie": f"other=1; {cookie}"}
+
+    def each_route(self, headers):
+        for method, pattern in ROUTES:
+            path = re.sub(r"\{(.*?)\}", lambda found: ARGUMENTS[found[1]], pattern)
+            yield method, pattern, self.send(method, path, headers, BODIES.get(pattern.rpartition("/")[2]))
+
+    def wait_logged(self, *parts):
+        harness.wait_for(f"the audit log has {parts}", lambda: any(all(part in line for part in parts)
+                                                                   for line in (self.directory / "audit1").read_text().splitlines()))
+
+    def test_every_route_needs_a_login(self):
+        """http: without a login, every route but the probes and the console's files is refused"""
+        self.assertLess({(method.upper(), API + path) for path, operations in SPEC["paths"].items() for method in operations} |
+                        {("GET", "/metrics"), ("GET", "/debug/slow")}, {(method, path.replace("...", "")) for method, path in ROUTES})
+        self.assertEqual([(method, pattern, response.status) for method, pattern, response in self.each_route({})
+                          if response.status != (200 if pattern in PUBLIC else 401)], [])
+        self.assertEqual([self.send("GET", "/status", headers).headers["WWW-Authenticate"].split()[0]
+                          for headers in ({}, {"Sec-Fetch-Site": "same-origin"})], ["Basic", "Bearer"])
+
+    def test_every_route_needs_a_permission(self):
+        """http: a user without ACLs is refused on every route, or gets an empty listing"""
+        wrong = []
+        for method, pattern, response in self.each_route(self.create_user("nobody")):
+            fields = FOR_ANY_USER.get((method, pattern.removeprefix(API)))
+            if response.status != (403 if fields is None and pattern not in PUBLIC else 200) or \
+                    any(response.value[name] != value for name, value in (fields or {}).items()):
+                wrong.append((method, pattern, response.status, response.value))
+        self.assertEqual(wrong, [])
+        self.wait_logged("access_denied", "nobody", "HTTP GET /metrics")
+
+    def test_acls(self):
+        """http: an ACL allows exactly its operation, until it is deleted"""
+        reader = self.create_user("reader", ("read", "topic", "orders"))
+        records = API + "/topics/orders/partitions/0/records"
+        self.assertEqual(self.status(reader, records), 200)
+        self.assertEqual(self.send("POST", API + "/topics/orders/records", reader, {"value": "v"}).status, 403)
+        self.assertEqual([topic["topic"] for topic in self.send("GET", API + "/topics", reader).value["topics"]], ["orders"])
+        acl = {**ACL, "user": "reader", "permission": "allow", "pattern": "literal", "host": "*"}
+        self.assertIn(acl, self.admin("GET", "/acls")["acls"])
+        for change, status in ({"name": "odrers"}, 404), ({"pattern": "prefix"}, 404), ({"operation": "fly"}, 400), ({}, 200):
+            self.assertEqual(self.send("POST", API + "/acls/delete", ADMIN, {**acl, **change}).status, status)
+        self.assertEqual(self.status(reader, records), 403)
+        self.assertEqual(self.send("POST", API + "/acls", ADMIN, {"user": "reader", "name": "orders"}).status, 400)
+        self.admin("PATCH", "/users/reader/quotas", {"produce_bytes": 1000, "requests": 500})
+        self.admin("PATCH", "/users/reader/quotas", {"produce_bytes": 0, "fetch_bytes": 2000})
+        self.assertEqual([user["quotas"] for user in self.admin("GET", "/users")["users"] if user["name"] == "reader"],
+                         [{"fetch_bytes": 2000, "requests": 500}])
+
+    def test_token(self):
+        """http: a token scrapes this node and, forwarded, another one; deleting it also ends its stream"""
+        self.create_user("prometheus", ("describe", "cluster"), ("read", "topic", "orders"))
+        token = bearer(self.create_token("prometheus", "scrape"))
+        self.assertEqual(self.status(token, "/metrics"), 200)
+        self.assertEqual(self.send("GET", API + "/nodes/2/status", self.open_session(token)).value["node"], 2)
+        with contextlib.closing(self.connect()) as connection:
+            connection.request("GET", API + "/topics/orders/tail", headers=token)
+            tail = connection.getresponse()
+            self.admin("DELETE", "/users/prometheus/tokens/scrape")
+            self.assertEqual(self.status(token, "/metrics"), 401)
+            self.assertIn(b"event: failure", tail.read())
+
+    def test_only_sha_512(self):
+        """http: a password works if it is stored only for SCRAM-SHA-512"""
+        controller = self.cluster.nodes[self.admin("GET", "/cluster")["controller"]]
+        with wire.Client(str(controller.client), SECONDS_MAX, context=self.context) as client:
+            client.call("LOGIN", mechanism="TOKEN", message=self.create_token("admin", "wire"))
+            client.call("ACCESS_ALTER", changes=list(test_auth.credentials("erin"))[1:], timeout_ms=30000)
+        harness.wait_for("erin logs in", lambda: self.status(basic("erin", test_auth.password_of("erin"))) == 200)
+
+    def test_sessions(self):
+        """http: a session ends with a logout or with its user, cannot renew itself, and is useless to other sites"""
+        login = self.create_user("carol")
+        other = self.open_session(ADMIN)
+        displaced, *_, first, second = [self.open_session(login) for _ in range(17)]
+        self.assertEqual([self.status(cookie) for cookie in (displaced, first, second, other)], [401, 200, 200, 200])
+        self.assertEqual(self.send("POST", API + "/session", first).status, 400)
+        self.assertEqual(self.status({**first, "Origin": "https://evil.example"}), 403)
+        self.assertIn("Max-Age=0", self.send("DELETE", API + "/session", first).headers["Set-Cookie"])
+        self.assertEqual([self.status(cookie) for cookie in (first, second, {"Cookie": second["Cookie"][:-1]})], [401, 200, 401])
+        self.admin("DELETE", "/users/carol")
+        self.assertEqual(self.status(second), 401)
+        self.create_user("carol")
+        self.assertEqual(self.status(second), 401)
+
+    def test_guessing(self):
+        """http: wrong passwords are refused and audited, and slow down only their own address"""
+        def guess(number):
+            status = self.status(basic("admin", f"guess-{number}"), source="127.0.0.7")
+            # While the address is limited, the cache must not confirm the right password either.
+            return status, status == 429 and self.status(ADMIN, source="127.0.0.7")
+
+        self.create_user("dave")
+        with ThreadPoolExecutor(12) as pool:
+            guesses = pool.map(guess, range(40))
+            self.assertEqual(self.status(basic("dave", "dave-password")), 200)
+            outcomes = collections.Counter(guesses)
+        self.assertEqual({status for status, _ in outcomes}, {401, 429})
+        self.assertIn((429, 429), outcomes)
+        self.wait_logged("login_failed", "127.0.0.7:")
+        self.assertEqual(self.status(ADMIN, source="127.0.0.8"), 200)
+        self.wait_logged('"login"', "admin", "127.0.0.8:")
+        for value in ("Basic", "Basic !", "Basic YQ==", "Basic YTo=", "Basic YQA6Yg==", "Basic " + "QUFB" * 300, "Bearer ", "Bearer " + "x" * 512,
+                      "Bearer " + "x" * 9000, "Digest a", basic("u" * 256, "p")["Authorization"], basic("u", "p" * 512)["Authorization"]):
+            self.assertEqual(self.status({"Authorization": value}), 401, value)
+
+    def test_cache_is_bounded(self):
+        """http: more tokens than the cache holds all work, and the clients of the oldest are closed"""
+        def clients():
+            names = []
+            for file in Path(f"/proc/{self.node.process.pid}/task").glob("*/comm"):
+                with contextlib.suppress(OSError):
+                    names.append(file.read_text())
+            return names.count("pyr-client\n")
+
+        with ThreadPoolExecutor(3) as pool:
+            tokens = list(pool.map(lambda number: self.create_token("many", f"t{number}"), range(34)))
+        session = self.open_session(bearer(tokens[0]))
+        self.assertEqual({self.status(bearer(token)) for token in tokens}, {200})
+        harness.wait_for("32 clients are left", lambda: clients() == 32)
+        self.assertEqual(self.status(session), 200)
+
+    def test_body_is_not_buffered(self):
+        """http: the bodies of requests without a login take none of the memory for bodies"""
+        head = f"POST {API}/topics HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {4 << 20}\r\n\r\n"
+        for _ in range(9):
+            plain = socket.create_connection((harness.HOST, self.node.http.number), SECONDS_MAX)
+            self.enterContext(self.context.wrap_socket(plain, server_hostname=harness.HOST)).sendall(head.encode() + b" " * ((4 << 20) - 1))
+        self.admin("POST", "/topics/orders/records", {"value": "x" * 1_000_000})
+
+    def test_with_cli(self):
+        """http: the commands that read the nodes' pages log in, and no secret of any test so far is in a bundle or a log"""
+        def pyralog(*words):
+            return subprocess.run([*self.cluster.command(*words), f"--tls-ca={self.authority.cert}"], capture_output=True, text=True,
+                                  timeout=SECONDS_MAX, check=False, cwd=self.directory)
+
+        token = self.create_token("admin", "cli")
+        cookie = self.open_session(bearer(token))["Cookie"].rpartition("=")[2]
+        password = ["--user=admin", f"--password-file={self.directory / 'admin'}"]
+        commands = [["slow", *password], ["profile", "heap", "--node=2", f"--token-file={self.write_secret('token', token)}"],
+                    ["doctor", "--seconds=1", *password], ["doctor", f"--http={self.node.http}", "--bundle", "--seconds=1", *password]]
+        with ThreadPoolExecutor(len(commands)) as pool:
+            for done in pool.map(lambda words: pyralog(*words), commands):
+                self.assertNotRegex(done.stdout + done.stderr, "refused|cannot read")
+                self.assertIn(done.returncode, (0, 4) if "doctor" in done.args else (0,), done.stderr)  # 4: there are findings.
+        done = pyralog("profile", "heap", f"--tls-cert={self.directory / 'node1.crt'}", f"--tls-key={self.directory / 'node1.key'}")
+        self.assertIn("a certificate alone does not log in", done.stderr)
+        self.assertNotEqual(done.returncode, 0)
+        bundle = gzip.decompress(next(self.directory.glob("*.tar.gz")).read_bytes())
+        self.assertIn(b"auth.enabled", bundle)
+        written = bundle + b"".join(file.read_bytes() for file in [*self.directory.glob("audit?"), self.node.log])
+        for secret in (PASSWORD, ADMIN["Authorization"][6:], token, cookie, "guess-", "-password"):
+            self.assertNotIn(secret.encode(), written)
+
+    def test_without_tls(self):
+        """http: without TLS, a node refuses even the right password, and says why"""
+        settings = {"auth.enabled": True, "auth.admin_password_file": str(self.directory / "admin"), "storage.wal.file_bytes": 4 << 20}
+        with harness.Cluster(1, settings, with_proxy=False) as cluster:
+            cluster.launch()
+
+            def get():
+                with contextlib.suppress(OSError), contextlib.closing(http.client.HTTPConnection(str(cluster.nodes[1].http))) as connection:
+                    connection.request("GET", API + "/topics", headers=ADMIN)
+                    response = connection.getresponse()
+                    return response.status, "only over TLS" in response.read().decode()
+                return None
+            self.assertEqual(harness.wait_for("a response", get), (403, True))
