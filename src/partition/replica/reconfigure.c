@@ -426,8 +426,17 @@ static bool learners_admit(const struct quorum_config *now,
         const struct replica_id *voter = &wanted->voters[index];
         bool is_present = is_among(voter, now->voters, now->rules.voter_count) ||
                           is_among(voter, config->learners, config->learner_count);
-        if (!is_present && config->learner_count < QUORUM_LEARNERS_MAX) {
-            config->learners[config->learner_count++] = *voter;
+        /* If no slot is free, take that of a permanent learner, which returns with @wanted. */
+        int32_t slot = config->learner_count;
+        bool is_full = slot == QUORUM_LEARNERS_MAX;
+        for (int32_t other = 0; is_full && other < QUORUM_LEARNERS_MAX; other++) {
+            bool will_vote =
+                is_among(&config->learners[other], wanted->voters, wanted->rules.voter_count);
+            slot = will_vote ? slot : other;
+        }
+        if (!is_present && slot < QUORUM_LEARNERS_MAX) {
+            config->learners[slot] = *voter;
+            config->learner_count += !is_full;
             is_other = true;
         }
     }

@@ -271,6 +271,21 @@ TEST(large_cluster, members_that_were_removed_while_cut_off_become_observers)
     cluster_sim_destroy(large.cluster);
 }
 
+/* The new disk must become a learner first, although the metadata log has no free slot for one. */
+TEST(large_cluster, voter_with_a_new_disk_votes_again)
+{
+    struct large large = large_start(METADATA_MEMBERS_MAX, 6);
+    create_topic(&large, 1);
+    cluster_sim_crash(large.cluster, 1);
+    cluster_sim_disk_replace(large.cluster, 1);
+    cluster_sim_start(large.cluster, 1);
+    cluster_sim_run(large.cluster, 10 * NS_PER_S);
+
+    CHECK(replica_consensus(metadata_log_of(&large, 1))->number != QUORUM_NO_MEMBER);
+    settle(&large);
+    cluster_sim_destroy(large.cluster);
+}
+
 TEST(large_cluster, heartbeats_stop_when_nothing_is_shared)
 {
     struct large large = large_start(SOME_NODES, 4);
