@@ -52,6 +52,7 @@ static const struct args_command *const commands[] = {
     &cluster_check_command,
     &cluster_transfer_command,
     &cluster_elect_command,
+    &cluster_add_command,
     &cluster_rebalance_command,
     &cluster_remove_command,
     &backup_create_command,

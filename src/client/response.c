@@ -61,6 +61,8 @@ static struct status response_status(const struct wire_message *response)
     case WIRE_PARTITION_MOVE_RESPONSE:
     case WIRE_NODE_LEAVE_RESPONSE:
         return STATUS(topic_response, response->as.topic_response.controller);
+    case WIRE_NODE_ADD_RESPONSE:
+        return STATUS(node_add_response, response->as.node_add_response.controller);
     case WIRE_OFFSETS_COMMIT_RESPONSE:
     case WIRE_OFFSETS_FETCH_RESPONSE:
         return STATUS(offsets_response, response->as.offsets_response.leader);
@@ -262,7 +264,8 @@ static bool has_rows(uint32_t kind)
     return kind == WIRE_METADATA_RESPONSE || kind == WIRE_OFFSETS_FETCH_RESPONSE ||
            kind == WIRE_GROUP_JOIN_RESPONSE || kind == WIRE_GROUP_LIST_RESPONSE ||
            kind == WIRE_GROUP_DESCRIBE_RESPONSE || kind == WIRE_TABLE_READ_RESPONSE ||
-           kind == WIRE_TABLE_SCAN_RESPONSE || kind == WIRE_ACCESS_LIST_RESPONSE;
+           kind == WIRE_TABLE_SCAN_RESPONSE || kind == WIRE_ACCESS_LIST_RESPONSE ||
+           kind == WIRE_NODE_ADD_RESPONSE;
 }
 
 /* Decode @frame into @response. The caller must free *@ret_rows, which holds its arrays. */

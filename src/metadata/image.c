@@ -83,6 +83,9 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
     case METADATA_RECORD_NODE:
         meta->counts.nodes += step;
         break;
+    case METADATA_RECORD_PEER:
+        meta->counts.peer_versions += step * record->as.peer.version;
+        break;
     case METADATA_RECORD_TOPIC:
         meta->counts.topics += step;
         meta->counts.topics_active += record->as.topic.state == CLUSTER_TOPIC_ACTIVE ? step : 0;

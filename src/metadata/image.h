@@ -96,6 +96,11 @@ bool metadata_image_node(const struct metadata_image *meta,
                          struct node_id id,
                          struct cluster_node *ret_node);
 
+/** Find the record of node @id, if that node was added at run time. @id must be valid. */
+bool metadata_image_peer(const struct metadata_image *meta,
+                         struct node_id id,
+                         struct cluster_peer *ret_peer);
+
 /** Find the latest block of producer ids that node @id was given. */
 bool metadata_image_producer_block(const struct metadata_image *meta,
                                    struct node_id id,
@@ -192,7 +197,7 @@ bool metadata_image_next_hosted(const struct metadata_image *meta,
 
 /* Identifies the node, topic, partition or cluster record that was added, updated or removed. */
 struct cluster_change {
-    enum metadata_record_kind kind; /* CLUSTER, NODE, TOPIC, PARTITION or ACCESS. */
+    enum metadata_record_kind kind; /* CLUSTER, NODE, PEER, TOPIC, PARTITION or ACCESS. */
     struct node_id node;            /* For NODE. */
     struct topic_id topic;          /* For TOPIC and PARTITION. */
     int32_t partition;              /* For PARTITION. */
@@ -211,7 +216,8 @@ struct cluster_change metadata_image_change(const struct metadata_image *meta, u
 
 struct cluster_counts {
     uint32_t nodes;
-    uint32_t topics; /* Topics in any state, including deleted and purged ones. */
+    uint32_t peer_versions; /* The sum of the versions of all struct cluster_peer records. */
+    uint32_t topics;        /* Topics in any state, including deleted and purged ones. */
     uint32_t topics_active;
     uint32_t topics_purged;
     uint32_t partitions; /* Partitions of all topics except purged ones. */

@@ -182,6 +182,7 @@ enum pyr_err index_put(struct kv_map *index,
     case METADATA_RECORD_UNKNOWN:
     case METADATA_RECORD_CLUSTER:
     case METADATA_RECORD_NODE:
+    case METADATA_RECORD_PEER:
         break;
     }
     return PYR_OK;
@@ -229,6 +230,7 @@ void index_delete(struct kv_map *index, const struct metadata_record *record)
     case METADATA_RECORD_UNKNOWN:
     case METADATA_RECORD_CLUSTER:
     case METADATA_RECORD_NODE:
+    case METADATA_RECORD_PEER:
         break;
     }
 }

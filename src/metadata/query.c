@@ -53,6 +53,18 @@ bool metadata_image_node(const struct metadata_image *meta,
     return true;
 }
 
+bool metadata_image_peer(const struct metadata_image *meta,
+                         struct node_id id,
+                         struct cluster_peer *ret_peer)
+{
+    struct metadata_record record = {.kind = METADATA_RECORD_PEER, .as.peer.id = id};
+    if (!find(meta, record, &record)) {
+        return false;
+    }
+    *ret_peer = record.as.peer;
+    return true;
+}
+
 bool metadata_image_producer_block(const struct metadata_image *meta,
                                    struct node_id id,
                                    struct cluster_producer_block *ret_block)

@@ -522,6 +522,9 @@ static void put_key(struct writer *writer, const struct metadata_record *record)
     case METADATA_RECORD_NODE:
         put_node_key(writer, record->as.node.id);
         break;
+    case METADATA_RECORD_PEER:
+        put_node_key(writer, record->as.peer.id);
+        break;
     case METADATA_RECORD_PRODUCER_BLOCK:
         put_node_key(writer, record->as.block.node);
         break;
@@ -552,7 +555,7 @@ static bool take_key(struct bytes key, struct metadata_record *ret_record)
 {
     struct reader reader = {.rest = key};
     uint8_t kind = take_8(&reader);
-    if (reader.is_short || kind > METADATA_RECORD_ACCESS) {
+    if (reader.is_short || (kind > METADATA_RECORD_ACCESS && kind != METADATA_RECORD_PEER)) {
         ret_record->kind = METADATA_RECORD_UNKNOWN;
         return !reader.is_short;
     }
@@ -562,6 +565,9 @@ static bool take_key(struct bytes key, struct metadata_record *ret_record)
     switch (ret_record->kind) {
     case METADATA_RECORD_NODE:
         is_in_range = take_node_key(&reader, &ret_record->as.node.id);
+        break;
+    case METADATA_RECORD_PEER:
+        is_in_range = take_node_key(&reader, &ret_record->as.peer.id);
         break;
     case METADATA_RECORD_PRODUCER_BLOCK:
         is_in_range = take_node_key(&reader, &ret_record->as.block.node);
@@ -646,6 +652,10 @@ void metadata_record_encode(const struct metadata_record *record,
         case METADATA_RECORD_NODE:
             put_node(&value, &record->as.node);
             break;
+        case METADATA_RECORD_PEER:
+            put_32(&value, record->as.peer.version);
+            put_text(&value, record->as.peer.address, ADDRESS_BYTES_MAX);
+            break;
         case METADATA_RECORD_TOPIC:
             put_topic(&value, &record->as.topic);
             break;
@@ -678,6 +688,11 @@ static bool take_value(struct reader *reader, uint8_t version, struct metadata_r
         break;
     case METADATA_RECORD_NODE:
         is_valid = take_node(reader, version, &record->as.node);
+        break;
+    case METADATA_RECORD_PEER:
+        record->as.peer.version = take_32(reader);
+        take_text(reader, record->as.peer.address, ADDRESS_BYTES_MAX);
+        is_valid = true;
         break;
     case METADATA_RECORD_TOPIC:
         is_valid = take_topic(reader, version, &record->as.topic);

@@ -14,6 +14,7 @@
  *     5     request id (16)                the result of a request, for idempotent retries
  *     6     node id (2)                    the node's latest block of producer ids
  *     7     user, and which entry          a credential, a quota or an ACL (security/access.h)
+ *     9     node id (2)                    the peer address of a node that was added at run time
  *
  * Values start with a version and are little-endian; see docs/reference/formats/metadata.md. A
  * newer version than the reader knows is rejected rather than half understood. Unknown kinds are
@@ -75,6 +76,7 @@ enum metadata_record_kind {
     METADATA_RECORD_REQUEST = 5,
     METADATA_RECORD_PRODUCER_BLOCK = 6,
     METADATA_RECORD_ACCESS = 7,
+    METADATA_RECORD_PEER = 9,
 };
 
 /* The cluster's identity. */
@@ -95,6 +97,13 @@ struct cluster_node {
     /* The failure domain. If empty, the node is a rack of its own. */
     char rack[CLUSTER_NAME_BYTES_MAX + 1];
     bool is_decommissioning; /* The node is being decommissioned; see metadata/decommission.h. */
+};
+
+/* A node that was added to the running cluster; see node/controller/node_list.h. */
+struct cluster_peer {
+    struct node_id id;
+    uint32_t version;                    /* Counts the records for this node id. */
+    char address[ADDRESS_BYTES_MAX + 1]; /* Empty once the node has been removed. */
 };
 
 enum cluster_topic_state {
@@ -202,6 +211,7 @@ struct metadata_record {
     union {
         struct cluster_identity self;
         struct cluster_node node;
+        struct cluster_peer peer;
         struct cluster_topic topic;
         struct cluster_partition partition;
         struct cluster_request request;

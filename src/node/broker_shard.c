@@ -223,6 +223,12 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
             bootstrap_on_message(&broker->manager->bootstrap, &message);
         }
         break;
+    case WIRE_ADDED_NODES:
+    case WIRE_ADDED_NODES_RESPONSE:
+        if (broker->manager) {
+            node_list_on_message(broker->manager, &message);
+        }
+        break;
     case WIRE_HEARTBEAT:
         heartbeat_on_request(broker, &message);
         break;

@@ -85,6 +85,14 @@ struct broker_env {
                       struct node_id node,
                       enum broker_priority priority,
                       const struct send_buffer *buffer);
+    /** Connect to @node at @address and accept its connections from now on, whatever the
+     * configuration says. If @address is empty, stop doing both. Called only on shard 0. */
+    enum pyr_err (*peer_set)(void *ctx,
+                             struct node_id node,
+                             const char *address,
+                             struct pyr_error *reterr);
+    /** Fail if @address is malformed, so that peer_set would not accept it. */
+    enum pyr_err (*check_address)(const char *address, struct pyr_error *reterr);
     /** Return whether the process of @node appears to have exited. May be NULL. */
     bool (*peer_is_gone)(void *ctx, struct node_id node);
     /** Release a frame that was passed to broker_on_peer_frame. */

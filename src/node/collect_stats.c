@@ -205,7 +205,7 @@ static void collect_cluster(struct broker_shard *broker, struct stats_cluster *c
     const struct metadata_view *view = service_metadata(broker);
     bool has_controller = view_node_is_alive(view, view->controller);
     *cluster =
-        (struct stats_cluster){.nodes = broker->node->seed_count,
+        (struct stats_cluster){.nodes = broker->node->identity->node_count,
                                .live_nodes = 1,
                                .controller = has_controller ? (uint32_t)view->controller.value : 0,
                                .link_count = broker->peer_count};

@@ -269,8 +269,8 @@ bool hosted_is_unconfirmed(const struct hosted_partition *hosted)
     const struct broker_shard *broker = hosted->broker;
     const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
 
-    return !hosted->is_confirmed && set->member_count == 1 && broker->node->seed_count > 1 &&
-           !hosted_is_metadata(hosted);
+    return !hosted->is_confirmed && set->member_count == 1 &&
+           broker->node->identity->node_count > 1 && !hosted_is_metadata(hosted);
 }
 
 enum pyr_err hosted_open(struct broker_shard *broker,
@@ -289,7 +289,7 @@ enum pyr_err hosted_open(struct broker_shard *broker,
         .boot_id = broker->node->boot_id,
         .timeout_ns = broker->node->timeout_ns,
         .seed = prng_next(&broker->prng),
-        .has_peers = broker->node->seed_count > 1,
+        .has_peers = broker->node->identity->node_count > 1,
         .has_observers = strcmp(name, METADATA_LOG_NAME) == 0,
         .send = rpc_send,
         .last_heartbeat_ns = heartbeats_heard_ns,

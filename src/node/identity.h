@@ -39,6 +39,8 @@ struct identity {
     /* This node's replica of the metadata log has halted, so its metadata is stale (NOD-6). Not
      * persisted. */
     _Atomic bool is_metadata_stale;
+    /* The nodes that this node knows, including itself (controller/node_list.h). Not persisted. */
+    _Atomic uint32_t node_count;
     bool has_peers;      /* The node has been part of a cluster with other nodes. */
     struct node_id node; /* The node that owns the data directory. */
     struct cluster_id cluster;

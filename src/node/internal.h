@@ -247,6 +247,8 @@ struct peer {
     uint8_t version;        /* Highest protocol version that both nodes support. */
     uint64_t heard_ns;      /* When the peer was last known to be up. */
     uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat. */
+    /* The last version of this node's list of nodes that the peer has acknowledged. */
+    uint64_t node_list_version;
     char client_address[ADDRESS_BYTES_MAX + 1];
     char kafka_address[ADDRESS_BYTES_MAX + 1];
     char rack[CLUSTER_NAME_BYTES_MAX + 1];

@@ -174,7 +174,6 @@ void reassignment_step(struct broker_shard *broker)
 
 void reassignment_update_metadata_log(struct metadata_manager *manager)
 {
-    const struct broker_node *self = manager->broker->node;
     struct replica_id members[METADATA_MEMBERS_MAX];
     int32_t epoch = 0;
 
@@ -184,15 +183,15 @@ void reassignment_update_metadata_log(struct metadata_manager *manager)
     /* The nodes that stay come first, so that a node that is leaving is never a voter. */
     uint32_t count = 0;
     uint32_t staying = 0;
-    for (uint32_t index = 0; index < 2 * self->seed_count && count < METADATA_MEMBERS_MAX;
-         index++) {
+    for (uint32_t index = 0; index < 2 * EPOCH_NODES && count < METADATA_MEMBERS_MAX; index++) {
+        const struct cluster_peer *entry = &manager->node_list.nodes[index % EPOCH_NODES];
         struct cluster_node node;
-        bool is_second_pass = index >= self->seed_count;
-        uint32_t seed = is_second_pass ? index - self->seed_count : index;
-        if (!metadata_image_node(manager->meta, self->seeds[seed].node, &node)) {
-            return; /* The node has not registered yet. */
+        bool is_second_pass = index >= EPOCH_NODES;
+        bool has_joined = entry->address[0] && metadata_image_node(manager->meta, entry->id, &node);
+        if (!has_joined && entry->address[0] && entry->version == 0) {
+            return; /* A configured node has not registered yet. */
         }
-        if (node.is_decommissioning == is_second_pass) {
+        if (has_joined && node.is_decommissioning == is_second_pass) {
             members[count++] = (struct replica_id){node.id, node.storage};
             staying += !node.is_decommissioning;
         }

@@ -6,8 +6,9 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
-#include "config/nodes.h"
+#include "quorum/epoch.h"
 #include "security/tls_session.h"
+#include "transport/address.h"
 #include "wire/messages.h"
 
 /* Buffer sizes for encoding and decoding a handshake. */
@@ -28,12 +29,26 @@ static void ignore_send_error(enum pyr_err err)
 
 /* -- Handshakes -- */
 
-/* Return the state of @node, which must be configured. */
 static struct network_peer *peer_of(struct network *network, struct node_id node)
 {
-    size_t index = config_nodes_find(&network->config->cluster_nodes, node.value);
-    ASSERT(index < network->config->cluster_nodes.count);
-    return &network->peers[index];
+    ASSERT(epoch_node_is_valid(node));
+    return &network->peers[node.value];
+}
+
+/* Check that @node is configured or was added, and has not been removed since. */
+static enum pyr_err check_member(struct network *network,
+                                 struct node_id node,
+                                 struct pyr_error *reterr)
+{
+    enum peer_state state =
+        epoch_node_is_valid(node) ? peer_of(network, node)->state : PEER_UNKNOWN;
+    if (state == PEER_CONFIGURED || state == PEER_ADDED) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_FOREIGN, "node %d %s; add it with pyralog cluster add",
+                   node.value,
+                   state == PEER_REMOVED ? "was removed from the cluster"
+                                         : "is not listed in node.cluster_nodes");
 }
 
 /* Count a new connection from @sender. Fail if a process with a different data directory is already
@@ -82,11 +97,8 @@ static enum pyr_err validate_handshake(struct network *network,
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "both nodes have id %d: node.node_id must be unique", node);
     }
-    if (config_nodes_find(&config->cluster_nodes, node) >= config->cluster_nodes.count) {
-        return err_set(reterr, PYR_ERR_FOREIGN, "node %d is not listed in node.cluster_nodes",
-                       node);
-    }
-    return claim_node_id(network, &hello->sender, reterr);
+    enum pyr_err err = check_member(network, hello->sender.node, reterr);
+    return err == PYR_OK ? claim_node_id(network, &hello->sender, reterr) : err;
 }
 
 /* Return a handshake response that carries @error, or NULL if out of memory. It has the oldest
@@ -259,6 +271,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     struct pyr_error error;
     if (frame_peek((struct bytes){frame->data, frame->count}, frame->count, &header, &error) !=
             PYR_OK ||
+        check_member(network, from->node, &error) != PYR_OK ||
         (from->tls && check_sender(from, frame, &error) != PYR_OK)) {
         transport_close(network->transport, from->connection, error.message);
         transport_buffer_release(frame);
@@ -393,6 +406,29 @@ static void peer_send(void *ctx,
     transport_buffer_release(buffer);
 }
 
+static enum pyr_err peer_set(void *ctx,
+                             struct node_id node,
+                             const char *address,
+                             struct pyr_error *reterr)
+{
+    struct network *network = ((const struct network_shard *)ctx)->network;
+    struct transport_buffer *handshake = encode_handshake(network, TRANSPORT_LANE_CONTROL);
+    if (!handshake) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the handshake");
+    }
+    (void)pthread_mutex_lock(&network->lock);
+    peer_of(network, node)->state = address[0] ? PEER_ADDED : PEER_REMOVED;
+    enum pyr_err err = transport_peer_set(network->transport, node, address, handshake, reterr);
+    (void)pthread_mutex_unlock(&network->lock);
+    transport_buffer_release(handshake);
+    return err;
+}
+
+static enum pyr_err check_address(const char *address, struct pyr_error *reterr)
+{
+    return address_parse(address, &(struct address){0}, reterr);
+}
+
 static bool peer_is_gone(void *ctx, struct node_id node)
 {
     const struct network_shard *shard = ctx;
@@ -430,6 +466,8 @@ struct broker_env network_broker_env(struct network *network, uint32_t index)
                                .buffer_acquire = buffer_acquire,
                                .buffer_release = buffer_release,
                                .peer_send = peer_send,
+                               .peer_set = peer_set,
+                               .check_address = check_address,
                                .peer_is_gone = peer_is_gone,
                                .frame_release = frame_release,
                                .post_shard_msg = post_shard_msg,
@@ -458,6 +496,9 @@ enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
                       .on_closed = on_closed,
                       .on_connect_failed = on_trouble}};
     network->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    for (size_t index = 0; index < network->config->cluster_nodes.count; index++) {
+        network->peers[network->config->cluster_nodes.nodes[index].id].state = PEER_CONFIGURED;
+    }
     return transport_create(&options, &network->transport, reterr);
 }
 
@@ -469,13 +510,16 @@ static enum pyr_err peers_add(struct network *network, struct pyr_error *reterr)
     if (!handshake) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the handshake");
     }
+    (void)pthread_mutex_lock(&network->lock);
     for (size_t index = 0; index < nodes->count && err == PYR_OK; index++) {
-        if (nodes->nodes[index].id != network->config->node_id) {
-            struct node_id node = {(int32_t)nodes->nodes[index].id};
+        struct node_id node = {(int32_t)nodes->nodes[index].id};
+        if (node.value != network->config->node_id &&
+            peer_of(network, node)->state == PEER_CONFIGURED) {
             err = transport_peer_add(network->transport, node, nodes->nodes[index].address,
                                      handshake, reterr);
         }
     }
+    (void)pthread_mutex_unlock(&network->lock);
     transport_buffer_release(handshake);
     if (err != PYR_OK) {
         err_wrap(reterr, "node.cluster_nodes");

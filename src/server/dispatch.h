@@ -30,9 +30,17 @@
 #include "server/logger.h"
 #include "server/shard_thread.h"
 
-/* The state for detecting duplicate node ids, for one configured node. */
+enum peer_state {
+    PEER_UNKNOWN,
+    PEER_CONFIGURED,
+    PEER_ADDED, /* This state and the next override the configuration. */
+    PEER_REMOVED,
+};
+
+/* Whether a node is accepted, and the state for detecting duplicates of its id. */
 struct network_peer {
-    uint32_t connection_count; /* Established connections from that node. */
+    _Atomic enum peer_state state; /* May be read without the lock. */
+    uint32_t connection_count;     /* Established connections from that node. */
     /* ID of the data directory used by the peer process that opened the current connections. */
     struct storage_id storage;
     /* First and last time in the latest series of handshakes that this peer rejected because
@@ -59,8 +67,8 @@ struct network {
     void (*failed)(void *ctx); /* Called after a fatal error has been logged. */
     void *failed_ctx;
 
-    pthread_mutex_t lock;                        /* Guards `peers`. */
-    struct network_peer peers[CONFIG_NODES_MAX]; /* In the order of config->cluster_nodes. */
+    pthread_mutex_t lock;                   /* Guards `peers` and the adding of peers. */
+    struct network_peer peers[EPOCH_NODES]; /* By node id. */
     struct network_shard shards[DIR_SHARDS_MAX];
 };
 

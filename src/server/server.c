@@ -60,8 +60,9 @@ struct server {
     struct tls_context *tls; /* NULL without TLS. */
     struct view_publisher views;
     struct server_access access;
-    struct seed_node *seeds; /* This and the next array have an element per configured node. */
-    struct stats_peer *peer_stats;
+    struct seed_node *seeds; /* One element per configured node. */
+    struct stats_peer peer_stats[CONFIG_NODES_MAX];
+    struct transport_peer_counters peer_counters[CONFIG_NODES_MAX];
     struct broker_node node;
     struct stats *stats;
     struct tracer *tracer;
@@ -116,31 +117,31 @@ static const char *get_health(void *ctx)
     return problem;
 }
 
-static void peers_fill(const struct server *server, struct stats_node *info)
+static void peers_fill(struct server *server, struct stats_node *info)
 {
-    const struct config_nodes *nodes = &server->options.config->node.cluster_nodes;
     info->peers = server->peer_stats;
-    for (size_t index = 0; index < nodes->count; index++) {
-        struct transport_peer_counters counters;
-        struct node_id node = {(int32_t)nodes->nodes[index].id};
-        if (!transport_read_peer_counters(server->network.transport, node, &counters)) {
+    for (int32_t id = 1; id < EPOCH_NODES && info->peer_count < CONFIG_NODES_MAX; id++) {
+        struct transport_peer_counters *counters = &server->peer_counters[info->peer_count];
+        if (!transport_read_peer_counters(server->network.transport, (struct node_id){id},
+                                          counters) ||
+            counters->address[0] == '\0') {
             continue;
         }
         struct stats_peer *peer = &server->peer_stats[info->peer_count++];
-        *peer = (struct stats_peer){.node = (uint32_t)node.value,
-                                    .is_up = counters.is_open,
-                                    .address = nodes->nodes[index].address,
-                                    .connects = counters.opens,
-                                    .frames_sent = counters.frames_sent,
-                                    .bytes_sent = counters.bytes_sent,
-                                    .frames_lost = counters.frames_lost,
-                                    .bytes_queued = counters.bytes_queued};
+        *peer = (struct stats_peer){.node = (uint32_t)id,
+                                    .is_up = counters->is_open,
+                                    .address = counters->address,
+                                    .connects = counters->opens,
+                                    .frames_sent = counters->frames_sent,
+                                    .bytes_sent = counters->bytes_sent,
+                                    .frames_lost = counters->frames_lost,
+                                    .bytes_queued = counters->bytes_queued};
     }
 }
 
 static void get_info(void *ctx, struct stats_node *ret_info)
 {
-    const struct server *server = ctx;
+    struct server *server = ctx;
     const struct config_node *config = &server->options.config->node;
     struct transport_counters counters = transport_read_counters(server->network.transport);
     struct socket_server_counters clients = socket_server_read_counters(server->clients);
@@ -719,7 +720,6 @@ static bool server_teardown(struct server *server)
     stats_destroy(server->stats);
     io_free(server->io, server->workers);
     io_free(server->io, server->seeds);
-    io_free(server->io, server->peer_stats);
     io_free(server->io, server->http_hosts);
     if (server->progress >= PROGRESS_DIR) {
         dir_close(&server->dir);
@@ -750,9 +750,7 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
 {
     size_t nodes = server->options.config->node.cluster_nodes.count;
     server->seeds = io_alloc(server->io, nodes * sizeof *server->seeds, _Alignof(struct seed_node));
-    server->peer_stats =
-        io_alloc(server->io, nodes * sizeof *server->peer_stats, _Alignof(struct stats_peer));
-    enum pyr_err err = server->seeds && server->peer_stats
+    enum pyr_err err = server->seeds
                            ? start_tls(server, reterr)
                            : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");
     if (err == PYR_OK) {

@@ -72,10 +72,15 @@ struct link {
          * outgoing connection to it is retried at once. */
         has_peer_connected;
 
-    struct address address;
+    /* In a control link: the peer's latest address, which is zeroed if the peer was removed, and
+     * the number of times that it has changed. The transport's lock guards both. */
+    struct address target;
+    uint32_t target_version;
     struct transport_buffer *handshake;
 
     /* Only the housekeeper uses the fields from here to `dial`. */
+    struct address address; /* A copy of the control link's `target`, as of `address_version`. */
+    uint32_t address_version;
     enum link_state state;
     uint32_t url_next; /* Index of the next URL to try. */
     uint32_t failures; /* Consecutive failures. */

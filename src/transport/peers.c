@@ -16,6 +16,8 @@
  * The connection of a route is open only while the peer's control connection is, so a peer that is
  * down is dialed once and not once per route.
  */
+#include <string.h>
+
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "io/io.h"
@@ -192,14 +194,30 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
 /* Return whether the connection of @link should be open. */
 static bool link_is_wanted(const struct link *link)
 {
-    return !link->control || link->control->state == LINK_OPEN;
+    return link->address.url_count > 0 && (!link->control || link->control->state == LINK_OPEN);
+}
+
+/* Take over the peer's latest address, unless @link is using the old one. Return whether it is. The
+ * caller holds the transport's lock. */
+static bool link_update_address(struct link *link)
+{
+    const struct link *control = link->control ? link->control : link;
+    if (link->state == LINK_WAITING && link->address_version != control->target_version) {
+        link->address = control->target;
+        link->address_version = control->target_version;
+        link->url_next = 0;
+        link->is_reported = false;
+    }
+    return link->address_version != control->target_version;
 }
 
 static void link_step(struct transport *transport, struct link *link, uint64_t now_ns)
 {
     io_mutex_lock(&transport->lock);
     bool is_done = link->dial.is_done;
+    bool has_moved = link_update_address(link);
     io_mutex_unlock(&transport->lock);
+    const char *reason = has_moved ? "the node was removed" : "the control connection was lost";
     uint64_t id = atomic_load(&link->connection);
 
     switch (link->state) {
@@ -228,10 +246,9 @@ static void link_step(struct transport *transport, struct link *link, uint64_t n
             link->failures = was_steady ? 0 : link->failures;
             link->url_next = 0;
             link_back_off(transport, link, now_ns);
-        } else if (!link_is_wanted(link)) {
+        } else if (has_moved || !link_is_wanted(link)) {
             link->is_accepted = false;
-            connection_close(transport_find(transport, id), id, "the control connection was lost",
-                             true);
+            connection_close(transport_find(transport, id), id, reason, true);
         }
         break;
     }
@@ -291,8 +308,8 @@ void links_free(struct transport *transport)
 
 /* -- Peer API -- */
 
-/* Create the link of @route, and start connecting. @control is NULL if it is a control link. Return
- * false if out of memory. */
+/* Create the link of @route, and start connecting. A control link has an @address, and any other
+ * has a @control link. Return false if out of memory. */
 static bool link_add(struct transport *transport,
                      struct transport_route route,
                      struct link *control,
@@ -306,7 +323,6 @@ static bool link_add(struct transport *transport,
     }
     link->route = route;
     link->control = control;
-    link->address = *address;
     link->handshake = transport_buffer_retain(handshake);
     io_mutex_lock(&transport->lock);
     if (control) {
@@ -315,6 +331,8 @@ static bool link_add(struct transport *transport,
         link->sibling = control->sibling;
         control->sibling = link;
     } else {
+        link->target = *address;
+        link->target_version = 1;
         transport->links[route.node.value] = link;
     }
     io_mutex_unlock(&transport->lock);
@@ -337,11 +355,35 @@ enum pyr_err transport_peer_add(struct transport *transport,
     }
     if (link) {
         return err_set(reterr, PYR_ERR_EXISTS, "peer %d was already added, at '%s'", node.value,
-                       link->address.text);
+                       link->target.text);
     }
     return link_add(transport, (struct transport_route){.node = node}, NULL, &parsed, handshake)
                ? PYR_OK
                : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for peer %d", node.value);
+}
+
+enum pyr_err transport_peer_set(struct transport *transport,
+                                struct node_id node,
+                                const char *address,
+                                struct transport_buffer *handshake,
+                                struct pyr_error *reterr)
+{
+    struct link *link = link_of(transport, node);
+    struct address parsed = {.url_count = 0};
+
+    if (!link) {
+        return address[0] ? transport_peer_add(transport, node, address, handshake, reterr)
+                          : PYR_OK;
+    }
+    enum pyr_err err = address[0] ? address_parse(address, &parsed, reterr) : PYR_OK;
+    if (err == PYR_OK && strcmp(parsed.text, link->target.text) != 0) {
+        io_mutex_lock(&transport->lock);
+        link->target = parsed;
+        link->target_version++;
+        io_mutex_unlock(&transport->lock);
+        transport_wake(transport);
+    }
+    return err;
 }
 
 bool transport_route_add(struct transport *transport,
@@ -351,7 +393,7 @@ bool transport_route_add(struct transport *transport,
     ASSERT(route.lane != TRANSPORT_LANE_CONTROL && route.lane < transport->lane_count);
 
     struct link *control = link_of(transport, route.node);
-    return control && link_add(transport, route, control, &control->address, handshake);
+    return control && link_add(transport, route, control, NULL, handshake);
 }
 
 /* Return the link that carries the frames of @route now, or NULL if @route was not added. */
@@ -428,6 +470,9 @@ bool transport_read_peer_counters(struct transport *transport,
     *ret_counters = (struct transport_peer_counters){.is_open = link->connection != 0,
                                                      .opens = link->counters.opens,
                                                      .failures = link->counters.failures};
+    io_mutex_lock(&transport->lock);
+    memcpy(ret_counters->address, link->target.text, sizeof ret_counters->address);
+    io_mutex_unlock(&transport->lock);
     for (; link; link = link->sibling) {
         uint64_t id = atomic_load(&link->connection);
         ret_counters->frames_sent += link->counters.frames_sent;

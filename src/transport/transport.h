@@ -244,9 +244,17 @@ const char *transport_address(const struct transport *transport);
  * @address is copied; a reference to @handshake is held until the transport is destroyed.
  *
  * PYR_ERR_INVALID: the address is malformed. PYR_ERR_EXISTS: the node was already added. Does not
- * block; connection failures go to on_connect_failed. Only one thread may add peers.
+ * block; connection failures go to on_connect_failed. Only one thread at a time may add peers.
  */
 MUST_CHECK enum pyr_err transport_peer_add(struct transport *transport,
+                                           struct node_id node,
+                                           const char *address,
+                                           struct transport_buffer *handshake,
+                                           struct pyr_error *reterr);
+
+/** Like transport_peer_add, but if @node was added before, reconnect to it at @address. If @address
+ * is empty, close the connections to @node and open no new ones. */
+MUST_CHECK enum pyr_err transport_peer_set(struct transport *transport,
                                            struct node_id node,
                                            const char *address,
                                            struct transport_buffer *handshake,
@@ -365,6 +373,7 @@ struct transport_peer_counters {
     uint64_t frames_lost;  /* Queued but dropped when the connection closed. */
     uint64_t refused;      /* Sends rejected with PYR_ERR_BUSY or PYR_ERR_CLOSED. */
     uint64_t bytes_queued; /* Currently unsent. */
+    char address[TRANSPORT_ADDRESS_BYTES_MAX]; /* Empty if the peer was removed. */
 };
 
 /* Totals over all connections. */

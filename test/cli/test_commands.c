@@ -19,7 +19,8 @@
  * cli/data/consume_group.c, cli/data/consume_print.c, cli/data/group.c, load/target_cluster.c and
  * load/target_embedded.c; and with cluster/test_diagnostics.py cli/cluster/why.c,
  * admin/diagnosis.c, admin/diagnosis_nodes.c, admin/rates.c, cli/cluster/check.c,
- * cli/cluster/reassignments.c, cli/cluster/force_elect.c, cli/cluster/transfer.c,
+ * cli/cluster/add.c, cli/cluster/reassignments.c, cli/cluster/force_elect.c,
+ * cli/cluster/transfer.c,
  * cli/cluster/rebalance.c, cli/cluster/remove.c, cli/cluster/top.c, cli/cluster/top_render.c and
  * cli/common/terminal.c, cli/cluster/view.c, admin/describe.c and admin/json.c; and with
  * cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c, protocol/http/records.c and
@@ -456,6 +457,9 @@ TEST(admin, commands_on_a_single_node)
                  "'orders' needs 1 replica\n");
     check_failed(PROGRAM("pyralog", "cluster", "remove", "one", server), 2,
                  "pyralog: cluster remove: NODE: 'one' is not a whole number\n");
+    check_failed(PROGRAM("pyralog", "cluster", "add", "2", "b:9193", server), 1,
+                 "pyralog: cluster add: a cluster of one node needs a restart to grow: list node 2 "
+                 "in node.cluster_nodes, and restart the node\n");
     check_prints(PROGRAM("pyralog", "cluster", "rebalance", server),
                  "nothing to do: the cluster is balanced");
 

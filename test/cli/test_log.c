@@ -569,6 +569,7 @@ TEST(help, matches_golden_files)
         "pyralog top",
         "pyralog cluster",
         "pyralog cluster status",
+        "pyralog cluster add",
         "pyralog cluster rebalance",
         "pyralog cluster remove",
         "pyralog cluster check",

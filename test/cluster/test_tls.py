@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """TLS on every listener and between nodes, with real clients."""
 import contextlib
+import itertools
 import json
 import os
 import random
@@ -291,6 +292,96 @@ class Peers(Case):
     def test_optional_certificate(self):
         """tls: by default, a client needs no certificate"""
         self.succeeds("curl", "-sSf", "--noproxy", "*", "--cacert", self.alice.ca, f"https://{self.node.http}/health")
+
+
+class Growth(Case):
+    AUTH = {"auth.enabled": True, "auth.super_users": "CN=alice,O=test"}
+
+    def pyralog(self, *words, lines=""):
+        return self.succeeds(*self.cluster.command(*words), *self.alice.options(), lines=lines)
+
+    def spawn(self, *words, **pipes):
+        process = self.enterContext(subprocess.Popen([*self.cluster.command(*words), *self.alice.options()], text=True, **pipes))
+        self.addCleanup(process.kill)
+        return process
+
+    def peers_of(self, number):
+        metrics = self.get(self.cluster.nodes[number], "/metrics")
+        return {int(peer) for peer in re.findall(r'^pyralog_peer_up{.*node="(\d+)".*} 1$', metrics, re.M)}
+
+    def prepare(self, config):
+        """Return node 4 with the printed @config, in which only paths, ports and tuning are changed."""
+        directory = self.cluster.directory / f"node4-{self.port.number}"
+        directory.mkdir()
+        node = harness.Node(4, directory)
+        node.peer.holder.close()
+        node.peer = self.port
+        auth = {f"auth.{key}": value for key, value in config["auth"].items()}
+        self.assertEqual((auth, config["tls"]["require_client_cert"]), (self.AUTH, True))
+        node.configure({peer["id"]: peer["address"] for peer in config["node"]["cluster_nodes"]},
+                       {**SMALL, **self.authority.issue("node4", node=4).settings(), "storage.shards": 2,
+                        "tls.require_client_cert": config["tls"]["require_client_cert"], **auth})
+        return node
+
+    def add(self):
+        """Add and start node 4 at a new address."""
+        self.port = harness.Port()
+        adding = self.spawn("cluster", "add", "4", str(self.port), stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        printed = self.cluster.directory / "printed.json"
+        printed.write_text("".join(itertools.takewhile(lambda line: line != "}\n", adding.stdout)) + "}\n")
+        self.assertIn("node 4 of a cluster of 4", self.succeeds(harness.program(), "config", "check", printed))
+        self.cluster.nodes[4] = self.prepare(json.loads(printed.read_text()))
+        self.cluster.launch(4)
+        self.assertEqual(adding.wait(SECONDS_MAX), 0)
+        self.assertIn("node 4 has joined", adding.stderr.read())
+        self.wait_until_served(self.cluster.nodes[4], "/ready")
+
+    def test_add(self):
+        """tls: a node is added under load without restarts, survives a restart of all nodes, and is removed"""
+        cluster = self.cluster = self.configure(3, {"tls.require_client_cert": True, "storage.shards": 1, **self.AUTH,
+                                                    "network.backend": lambda node: "socket" if node.number == 1 else "nng"})
+        cluster.launch()
+        for node in cluster.nodes.values():
+            self.wait_until_served(node, "/ready")
+        unlisted = self.authority.issue("unlisted", node=4).context()
+        with self.logs(cluster.nodes[1], "node 4 is not listed .* pyralog cluster add"), connect(cluster.nodes[1].peer, unlisted) as peer:
+            peer.sendall(peer_hello(4))
+            read_all(peer)
+        self.pyralog("topic", "create", "orders", "--partitions=4")
+        producer = self.spawn("produce", "orders", stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
+        stopping, lines = threading.Event(), []
+        self.addCleanup(stopping.set)
+
+        def feed():
+            while not stopping.wait(0.01):
+                lines.append(str(len(lines)))
+                print(lines[-1], file=producer.stdin, flush=True)
+            producer.stdin.close()
+        threading.Thread(target=feed, daemon=True).start()
+
+        self.add()
+        harness.wait_for("node 4 has replicas", lambda: "nothing to do" in execute(
+            *cluster.command("cluster", "rebalance"), *self.alice.options()).stdout)
+        stopping.set()
+        self.assertEqual(producer.wait(SECONDS_MAX), 0)
+        self.assertTrue(list(cluster.nodes[4].data.glob("orders-*")))
+
+        # Without node 3, the metadata log has a majority only if nodes 1 and 2 accept node 4.
+        cluster.kill(1, 2, 3, 4)
+        cluster.launch(1, 2, 4)
+        self.assertEqual(sorted(self.pyralog("consume", "orders").split()), sorted(lines))
+        cluster.launch(3)
+
+        with self.logs(cluster.nodes[4], "refused_by_peer .*node 4 was removed"):
+            self.pyralog("cluster", "remove", "4")
+        self.wait_until_served(cluster.nodes[3], "/ready")
+        harness.wait_for("node 4 is forgotten", lambda: self.peers_of(1) == {2, 3})
+        removed = cluster.nodes.pop(4)
+        removed.kill()
+        for port in removed.peer, removed.client, removed.http, removed.kafka:
+            self.addCleanup(port.holder.close)
+        self.add()
+        harness.wait_for("all nodes connect to the new address", lambda: all(4 in self.peers_of(number) for number in (1, 2, 3)))
 
 
 class Setup(Case):

@@ -203,8 +203,7 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
     struct topic_op *topic = as_topic_op(op);
 
     if (!topic) {
-        const struct node_op *args = (const struct node_op *)op;
-        return cluster_node_decommission(&ctx, args->node, args->is_undo, &manager->change, reterr);
+        return node_list_evaluate(manager, &ctx, (const struct node_op *)op, reterr);
     }
     if (op->kind == OP_ACCESS_ALTER) {
         return cluster_access_alter(&ctx, &topic->request, topic->access, &manager->change, reterr);
@@ -221,24 +220,29 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
 
 /* -- Periodic tasks -- */
 
-/* Build, in manager->change, the metadata record that registers the configured node @seed with the
+/* Build, in manager->change, the metadata record that registers the node @entry with the
  * details from its handshake. Builds no record if that handshake has not arrived. */
 static enum pyr_err register_node(struct metadata_manager *manager,
                                   const struct controller_ctx *ctx,
-                                  const struct seed_node *seed)
+                                  const struct cluster_peer *entry)
 {
     struct broker_shard *broker = manager->broker;
     const struct broker_node *self = broker->node;
-    const struct peer *peer = broker_find_peer(broker, seed->node);
-    struct cluster_node node = {.id = seed->node};
-    bool is_self = node_id_equal(seed->node, self->self.node);
-    if (!is_self && !peer) {
+    const struct peer *peer = broker_find_peer(broker, entry->id);
+    struct cluster_node node = {.id = entry->id};
+    bool is_self = node_id_equal(entry->id, self->self.node);
+    /* The handshake may be that of a removed node which had the same id, so an added node must
+     * first acknowledge the current node list. */
+    bool is_unconfirmed = peer && entry->version > 0 &&
+                          peer->node_list_version != manager->node_list.version &&
+                          !metadata_image_node(ctx->meta, entry->id, &(struct cluster_node){0});
+    if ((!is_self && !peer) || is_unconfirmed) {
         manager->change.batch.count = 0;
         return PYR_OK;
     }
     node.storage = is_self ? self->self.storage : peer->member.storage;
     node.shard_count = (int32_t)(is_self ? self->dir->shards : peer->shard_count);
-    memcpy(node.peer_address, seed->address, sizeof node.peer_address);
+    memcpy(node.peer_address, entry->address, sizeof node.peer_address);
     (void)snprintf(node.client_address, sizeof node.client_address, "%s",
                    is_self ? self->client_address : peer->client_address);
     (void)snprintf(node.kafka_address, sizeof node.kafka_address, "%s",
@@ -251,11 +255,10 @@ static enum pyr_err register_node(struct metadata_manager *manager,
 static void register_changed_node(struct metadata_manager *manager,
                                   const struct controller_ctx *ctx)
 {
-    const struct broker_node *node = manager->broker->node;
-
     manager->change.batch.count = 0;
-    for (uint32_t seed = 0; seed < node->seed_count && manager->change.batch.count == 0; seed++) {
-        if (register_node(manager, ctx, &node->seeds[seed]) != PYR_OK) {
+    for (int32_t id = 1; id < EPOCH_NODES && manager->change.batch.count == 0; id++) {
+        const struct cluster_peer *entry = &manager->node_list.nodes[id];
+        if (entry->address[0] && register_node(manager, ctx, entry) != PYR_OK) {
             manager->change.batch.count = 0; /* Skip this node. */
         }
     }
@@ -296,20 +299,12 @@ static enum pyr_err allocate_producer_ids(struct metadata_manager *manager,
 /* Move replicas off decommissioned or lost nodes, and unregister nodes that have left. */
 static enum pyr_err drain_nodes(struct metadata_manager *manager, struct pyr_error *reterr)
 {
-    const struct broker_node *self = manager->broker->node;
     const struct controller_ctx ctx = make_context(manager);
-    struct node_id seeds[CONFIG_NODES_MAX];
-    ASSERT(self->seed_count <= CONFIG_NODES_MAX);
 
     update_lost_nodes(manager);
     cluster_drain_nodes(&ctx, manager->is_lost, &manager->change);
-    if (manager->change.batch.count > 0) {
-        return PYR_OK;
-    }
-    for (uint32_t seed = 0; seed < self->seed_count; seed++) {
-        seeds[seed] = self->seeds[seed].node;
-    }
-    return cluster_remove_drained_nodes(&ctx, seeds, self->seed_count, &manager->change, reterr);
+    return manager->change.batch.count > 0 ? PYR_OK
+                                           : node_list_remove_drained(manager, &ctx, reterr);
 }
 
 /* Run the controller's periodic tasks in order until one produces records for the metadata log.
@@ -507,7 +502,6 @@ static bool run_periodic_task(struct metadata_manager *manager)
 
 void controller_step(struct metadata_manager *manager)
 {
-    struct broker_shard *broker = manager->broker;
     int32_t epoch = 0;
     if (!poll_pending_change(manager)) {
         return;
@@ -520,9 +514,10 @@ void controller_step(struct metadata_manager *manager)
         reject_not_controller(manager);
         return;
     }
-    /* Until all nodes are registered, a new topic would get too few replicas. */
-    bool has_all_nodes = metadata_image_counts(manager->meta).nodes >= broker->node->seed_count &&
-                         !(manager->admin_requests.first && append_registrations(manager));
+    /* Until all configured nodes are registered, a new topic would get too few replicas. */
+    bool has_all_nodes =
+        metadata_image_counts(manager->meta).nodes >= manager->node_list.configured_count &&
+        !(manager->admin_requests.first && append_registrations(manager));
     if (!has_all_nodes) {
         expire_requests(manager);
     }

@@ -515,6 +515,7 @@ bool manager_step(struct metadata_manager *manager)
     if (manager->has_partial_change) {
         return false;
     }
+    node_list_step(manager);
     /* Compaction removes intermediate records, so the in-memory metadata is inconsistent until the
      * whole compacted part of the log has been applied. */
     int64_t cleaned_end = segment_log_cleaned_end(manager->log->partition->segments);
@@ -553,7 +554,8 @@ enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr)
     if (!manager->memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");
     }
-    return metadata_image_create(io, prng_next(&broker->prng), &manager->meta, reterr);
+    enum pyr_err err = metadata_image_create(io, prng_next(&broker->prng), &manager->meta, reterr);
+    return err == PYR_OK ? node_list_open(manager, reterr) : err;
 }
 
 void manager_close(struct metadata_manager *manager)

@@ -24,6 +24,7 @@
 #include "node/applier.h"
 #include "node/controller/bootstrap.h"
 #include "node/controller/forwarder.h"
+#include "node/controller/node_list.h"
 #include "node/shard_msg.h"
 
 #define METADATA_LOG_NAME "__meta-0"
@@ -82,6 +83,7 @@ struct metadata_manager {
 
     struct producer_ids producer_ids;
     struct forwarder forwarder;
+    struct node_list node_list;
 
     /* Controller state. */
     struct op_queue admin_requests; /* Admin requests in arrival order. */

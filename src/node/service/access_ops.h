@@ -37,6 +37,7 @@ struct quota_slot {
 struct access_control {
     bool is_enabled;         /* Clients must log in, and ACLs apply. */
     bool has_tls;            /* Clients may send a password or a token as it is. */
+    bool requires_cert;      /* The listeners refuse a client that has no certificate. */
     const char *super_users; /* Separated by semicolons. */
     bool has_admin;
     struct credential admin[2]; /* For SCRAM-SHA-256 and SCRAM-SHA-512. */

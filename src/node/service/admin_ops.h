@@ -73,7 +73,9 @@ struct replicas_op {
 struct node_op {
     struct op op;
     struct node_id node;
-    bool is_undo; /* Cancel the decommissioning of the node. */
+    bool is_undo;     /* Cancel the decommissioning of the node. */
+    bool is_addition; /* OP_DECOMMISSION instead adds `node` at the peer `address`. */
+    struct bytes address;
 };
 
 struct log_usage {

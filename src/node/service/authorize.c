@@ -331,7 +331,10 @@ static void put_subject(const struct op *op, struct strbuf *text)
     if (op->kind == OP_DECOMMISSION) {
         const struct node_op *node = (const struct node_op *)op;
         strbuf_format(text, " node %" PRId32 "%s", node->node.value,
-                      node->is_undo ? " (undo)" : "");
+                      node->is_undo       ? " (undo)"
+                      : node->is_addition ? " (added instead) at "
+                                          : "");
+        strbuf_put_bytes(text, node->address);
         return;
     }
     struct bytes name =

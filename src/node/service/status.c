@@ -116,10 +116,10 @@ static bool is_joining(const struct hosted_partition *hosted)
 {
     const struct broker_shard *broker = hosted->broker;
     const struct metadata_manager *manager = broker->manager;
-    /* If the cluster has more seed nodes than the metadata log has voters, some of that log's
+    /* If the cluster has more nodes than the metadata log has voters, some of that log's
      * replicas stay learners permanently. */
-    bool may_learn =
-        manager && manager->log == hosted && broker->node->seed_count > METADATA_VOTERS_MAX;
+    bool may_learn = manager && manager->log == hosted &&
+                     broker->node->identity->node_count > METADATA_VOTERS_MAX;
     return !may_learn && replica_consensus(hosted->replica)->number == QUORUM_NO_MEMBER;
 }
 

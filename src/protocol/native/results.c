@@ -251,6 +251,32 @@ static void access_out(const struct native_request *request, struct wire_message
 
 /* -- Responses -- */
 
+static struct wire_node_add_response node_add_out(const struct op *op)
+{
+    struct wire_node_add_response out = {OUTCOME(op), .controller = op->leader};
+    if (op->status != STATUS_OK) { /* The client may have no permission to see the rest. */
+        return out;
+    }
+    const struct access_control *access = op->origin->node->access;
+    const struct metadata_view *view = service_metadata(op->origin);
+    struct wire_peer *rows = (void *)op->origin->rows;
+
+    for (; out.node_count < view->node_count; out.node_count++) {
+        const struct cluster_node *node = &view->nodes[out.node_count];
+        rows[out.node_count] = (struct wire_peer){node->id, 0, bytes_of_text(node->peer_address)};
+    }
+    out.nodes = rows;
+    out.cluster_name = bytes_of_text(op->origin->node->cluster_name);
+    if (access) {
+        out.has_tls = access->has_tls;
+        out.requires_cert = access->requires_cert;
+        out.has_auth = access->is_enabled;
+        out.has_admin_file = access->has_admin;
+        out.super_users = bytes_of_text(access->super_users ? access->super_users : "");
+    }
+    return out;
+}
+
 static void result_out(const struct native_request *request, struct wire_message *response)
 {
     const struct op *op = &request->as.op;
@@ -294,6 +320,9 @@ static void result_out(const struct native_request *request, struct wire_message
     case WIRE_NODE_STATUS:
         response->as.node_status_response =
             (struct wire_node_status_response){OUTCOME(op), .json = request->as.status.json};
+        break;
+    case WIRE_NODE_ADD:
+        response->as.node_add_response = node_add_out(op);
         break;
     case WIRE_TOPIC_CREATE:
     case WIRE_TOPIC_ALTER:

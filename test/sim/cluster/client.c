@@ -19,6 +19,9 @@ static enum pyr_err topic_try(struct cluster_sim *cluster,
     struct wire_message response;
     bool is_answered = cluster_sim_is_up(cluster, number) &&
                        cluster_sim_request(cluster, number, message, 6 * NS_PER_S, &response);
+    if (is_answered && message->kind == WIRE_NODE_ADD) {
+        return response.as.node_add_response.error;
+    }
     return is_answered ? response.as.topic_response.error : PYR_ERR_BUSY;
 }
 

@@ -51,6 +51,29 @@ static void peer_send(void *ctx,
     links_send(cluster, from->node->number, to.value - 1, space->handle, space->bytes.count);
 }
 
+static enum pyr_err peer_set(void *ctx,
+                             struct node_id peer,
+                             const char *address,
+                             struct pyr_error *reterr)
+{
+    struct cluster_sim_node *node = ((const struct cluster_sim_broker *)ctx)->node;
+    int32_t other = peer.value - 1;
+    (void)reterr;
+    ASSERT(other < node->cluster->options.nodes);
+    bool is_new = address[0] && !node->knows[other];
+    node->knows[other] = address[0] != '\0';
+    if (is_new) {
+        links_handshake(node->cluster, node->number, other);
+        links_handshake(node->cluster, other, node->number);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err check_address(const char *address, struct pyr_error *reterr)
+{
+    return strchr(address, ':') ? PYR_OK : err_set(reterr, PYR_ERR_INVALID, "no port");
+}
+
 static void frame_release(void *ctx, void *handle)
 {
     (void)ctx;
@@ -156,6 +179,9 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
                              .requests_max = cluster->options.requests_max};
     memcpy(node->node.self.storage.value, node->dir.storage_id, STORAGE_ID_BYTES);
+    for (uint32_t other = 0; other < CLUSTER_SIM_NODES_MAX; other++) {
+        node->knows[other] = other < cluster->seed_count;
+    }
     return err;
 }
 
@@ -172,6 +198,8 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
                 .buffer_acquire = buffer_acquire,
                 .buffer_release = buffer_release,
                 .peer_send = peer_send,
+                .peer_set = peer_set,
+                .check_address = check_address,
                 .frame_release = frame_release,
                 .post_shard_msg = shard_msg_post,
                 .log_event = cluster_sim_log},

@@ -50,6 +50,9 @@ struct cluster_sim_options {
     uint64_t scrub_interval_ns;    /* Time between two scrub passes; 0: no scrub. */
     struct access_control *access; /* Shared by all nodes; may be NULL. */
     bool is_verbose;               /* Print the nodes' log messages. */
+    /* Like real nodes, two nodes are connected only while each has the other in its configuration
+     * or has learned that it was added. */
+    bool refuses_unknown_nodes;
 
     /** Receives the response to a cluster_sim_post() request, valid only during the call. Must not
      * run the simulation. */

@@ -76,7 +76,8 @@ struct cluster_sim_node {
     struct cluster_sim_connection *connection; /* For cluster_sim_request() and its like. */
     char address[32];
     char kafka_address[32];
-    uint64_t slow_ns; /* Extra network latency. */
+    uint64_t slow_ns;                  /* Extra network latency. */
+    bool knows[CLUSTER_SIM_NODES_MAX]; /* See `refuses_unknown_nodes`. */
 
     /* The shard with the earliest event, and its time. Recomputed when is_stale is set. */
     bool is_stale;

@@ -114,8 +114,10 @@ void links_send_on(struct cluster_sim *cluster,
                    int32_t to,
                    struct bytes_mut data)
 {
-    bool is_lost =
-        from != CLUSTER_SIM_CLIENT && to != CLUSTER_SIM_CLIENT && cluster->is_cut[from][to];
+    bool is_peer = from != CLUSTER_SIM_CLIENT && to != CLUSTER_SIM_CLIENT;
+    bool is_lost = is_peer && cluster->is_cut[from][to];
+    is_lost |= is_peer && cluster->options.refuses_unknown_nodes &&
+               !(cluster->nodes[from].knows[to] && cluster->nodes[to].knows[from]);
     is_lost |= from != CLUSTER_SIM_CLIENT && cluster->nodes[from].is_crashed && data.count > 0;
     if (is_lost || cluster->frame_count == CLUSTER_SIM_FRAMES_MAX) {
         free(data.data);

@@ -1,0 +1,225 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog cluster add`: records a new node with the controller (node/controller/node_list.h),
+ * prints the node's configuration, and waits until the node has joined.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "admin/json.h"
+#include "cli/commands.h"
+#include "cli/common/connect.h"
+#include "config/validate.h"
+#include "transport/address.h"
+
+#define POLL_NS 300000000
+
+struct add_options {
+    struct connect_options reach;
+    bool is_async;
+    struct node_id node;
+    struct address address;
+};
+
+static void print_peer(struct node_id node, struct bytes address, const char *end)
+{
+    (void)printf("      {\"id\": %" PRId32 ", \"address\": ", node.value);
+    json_string_to(stdout, address);
+    (void)printf("}%s\n", end);
+}
+
+/* Print the network section. The ports keep their default distances from the peer port. */
+static void print_network(const struct address *peer, bool is_protected)
+{
+    bool is_local = config_is_local(peer->text);
+    int host_bytes = (int)peer->host_bytes;
+    long shift = strtol(peer->text + host_bytes + 1, NULL, 10) - PORT_PEERS;
+
+    (void)printf("  \"network\": {\n    \"client_address\": \"%.*s:%ld\",\n"
+                 "    \"advertised_address\": \"%.*s:%ld\",\n",
+                 is_local ? host_bytes : 7, is_local ? peer->text : "0.0.0.0", PORT_CLIENTS + shift,
+                 host_bytes, peer->text, PORT_CLIENTS + shift);
+    (void)printf("    \"kafka_address\": \"%.*s:%ld\",\n"
+                 "    \"kafka_advertised_address\": \"%.*s:%ld\",\n",
+                 is_local ? host_bytes : 7, is_local ? peer->text : "0.0.0.0", PORT_KAFKA + shift,
+                 host_bytes, peer->text, PORT_KAFKA + shift);
+    (void)printf("    \"http_address\": \"127.0.0.1:%ld\"%s\n  }", PORT_HTTP + shift,
+                 is_local || is_protected ? "" : ",\n    \"allow_insecure\": true");
+}
+
+/* Print the sections that make node @id as strict with clients as the controller is. */
+static void print_security(int32_t id, const struct wire_node_add_response *cluster)
+{
+    if (cluster->has_tls) {
+        (void)printf(",\n  \"tls\": {\n    \"ca_file\": \"/etc/pyralog/ca.crt\",\n"
+                     "    \"cert_file\": \"/etc/pyralog/node%" PRId32 ".crt\",\n"
+                     "    \"key_file\": \"/etc/pyralog/node%" PRId32 ".key\",\n"
+                     "    \"require_client_cert\": %s\n  }",
+                     id, id, cluster->requires_cert ? "true" : "false");
+    }
+    if (cluster->has_auth) {
+        (void)printf(",\n  \"auth\": {\n    \"enabled\": true,\n    \"super_users\": ");
+        json_string_to(stdout, cluster->super_users);
+        (void)printf("%s\n  }",
+                     cluster->has_admin_file
+                         ? ",\n    \"admin_password_file\": \"/etc/pyralog/admin.password\""
+                         : "");
+    }
+}
+
+static void print_config(const struct add_options *options,
+                         const struct wire_node_add_response *cluster)
+{
+    int32_t id = options->node.value;
+
+    (void)printf("{\n  \"node\": {\n    \"node_id\": %" PRId32 ",\n    \"data_dir\": ", id);
+    if (config_is_local(options->address.text)) {
+        (void)printf("\"pyralog-data-%" PRId32 "\"", id);
+    } else {
+        (void)printf("\"/var/lib/pyralog/data\"");
+    }
+    (void)printf(",\n    \"cluster_name\": ");
+    json_string_to(stdout, cluster->cluster_name);
+    (void)printf(",\n    \"cluster_nodes\": [\n");
+    for (uint32_t index = 0; index < cluster->node_count; index++) {
+        if (cluster->nodes[index].node.value != id) {
+            print_peer(cluster->nodes[index].node, cluster->nodes[index].address, ",");
+        }
+    }
+    print_peer(options->node, bytes_of_text(options->address.text), "\n    ]\n  },");
+    print_network(&options->address,
+                  cluster->requires_cert || (cluster->has_auth && cluster->has_tls));
+    print_security(id, cluster);
+    (void)printf("\n}\n");
+    (void)fflush(stdout);
+}
+
+static enum pyr_err await_join(struct cli_session *reach,
+                               struct node_id node,
+                               struct pyr_error *reterr)
+{
+    const struct timespec pause = {.tv_nsec = POLL_NS};
+    enum pyr_err err = PYR_OK;
+    bool has_joined = false;
+
+    while (err == PYR_OK && !has_joined) {
+        struct client_call call;
+        const struct wire_metadata_response *response = &call.response.as.metadata_response;
+        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        err = connect_get_metadata(reach, NULL, &call, reterr);
+        for (uint32_t index = 0; err == PYR_OK && index < response->node_count; index++) {
+            has_joined |= node_id_equal(response->nodes[index].node, node);
+        }
+        client_call_release(reach->client, &call);
+    }
+    return err;
+}
+
+static enum pyr_err node_add(struct cli_session *reach,
+                             const struct add_options *options,
+                             struct pyr_error *reterr)
+{
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
+    struct wire_message message = {.kind = WIRE_NODE_ADD,
+                                   .as.node_add = {.node = options->node,
+                                                   .address = bytes_of_text(options->address.text),
+                                                   .timeout_ms = reach->timeout_ms}};
+    enum pyr_err err = client_call_sync(reach->client, &call, &message, NULL, reterr);
+    if (err == PYR_OK) {
+        print_config(options, &call.response.as.node_add_response);
+    }
+    client_call_release(reach->client, &call);
+    if (err == PYR_OK && !options->reach.is_json) {
+        (void)fprintf(stderr, "node %" PRId32 " was added: start it with this configuration\n%s",
+                      options->node.value, options->is_async ? "" : "waiting for it to join\n");
+    }
+    if (err != PYR_OK || options->is_async) {
+        return err;
+    }
+    err = await_join(reach, options->node, reterr);
+    if (err == PYR_OK && !options->reach.is_json) {
+        (void)fprintf(stderr,
+                      "node %" PRId32
+                      " has joined; run pyralog cluster rebalance to move replicas to it\n",
+                      options->node.value);
+    }
+    return err;
+}
+
+static enum pyr_err parse_operands(const struct args_found *found,
+                                   struct add_options *options,
+                                   struct pyr_error *reterr)
+{
+    static const struct parse_range nodes = {1, EPOCH_NODES - 1};
+    /* The configuration must have valid ports for the other listeners too. */
+    static const struct parse_range ports = {PORT_PEERS - PORT_KAFKA + 1, UINT16_MAX - 1};
+    int64_t number = 0;
+
+    if (parse_number(found->operands[0], nodes, &number, reterr) != PYR_OK) {
+        err_wrap(reterr, "NODE");
+        return PYR_ERR_INVALID;
+    }
+    options->node.value = (int32_t)number;
+    if (address_parse(found->operands[1], &options->address, NULL) != PYR_OK ||
+        options->address.host_bytes == 0 ||
+        parse_number(options->address.text + options->address.host_bytes + 1, ports, &number,
+                     NULL) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "ADDRESS: '%s' is not a host and a peer port, such as d.example:9193",
+                       found->operands[1]);
+    }
+    return PYR_OK;
+}
+
+static int add_run(const struct args_command *command, int argc, char **argv)
+{
+    struct add_options options = {.is_async = false};
+    struct args_found found;
+    struct cli_session reach;
+    struct pyr_error error;
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
+    if (status < 0 && parse_operands(&found, &options, &error) != PYR_OK) {
+        status = args_fail(command, &error);
+    }
+    if (status < 0) {
+        status = connect_open(command, &options.reach, &reach);
+    }
+    if (status >= 0) {
+        return status;
+    }
+    enum pyr_err err = node_add(&reach, &options, &error);
+    connect_close(&reach);
+    return err == PYR_OK ? 0 : args_fail(command, &error);
+}
+
+static const struct args_option add_table[] = {
+    {.name = "no-wait",
+     .kind = ARGS_FLAG,
+     .field = offsetof(struct add_options, is_async),
+     .help = "do not wait until the node has joined"},
+    CONNECT_ROWS(offsetof(struct add_options, reach), "print only the configuration, no progress"),
+};
+
+static const char *const add_usage[] = {"pyralog cluster add [--no-wait] NODE ADDRESS", NULL};
+static const char *const add_about[] = {
+    "Adds the node with the id NODE and the peer address ADDRESS to a running cluster.",
+    "No other node has to restart. Prints a configuration for the new node, and waits",
+    "until you have started it. Until the node has joined, you can run the command",
+    "again, or undo it with pyralog cluster remove.", NULL};
+static const char *const add_examples[] = {"pyralog cluster add 4 d.example:9193 > node4.json",
+                                           NULL};
+
+const struct args_command cluster_add_command = {
+    .words = "pyralog cluster add",
+    .summary = "add a node to a running cluster",
+    .usage = add_usage,
+    .about = add_about,
+    .options = add_table,
+    .option_count = sizeof add_table / sizeof *add_table,
+    .operand = "NODE ADDRESS",
+    .operands_min = 2,
+    .operands_max = 2,
+    .examples = add_examples,
+    .run = add_run,
+};

@@ -1,0 +1,317 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/controller/node_list.h"
+
+#include <errno.h>
+#include <inttypes.h>
+
+#include "io/full_io.h"
+#include "node/controller/metadata_manager.h"
+#include "segment/writer.h"
+
+#define FILE_NAME "pyralog.peers"
+#define REPEAT_NS UINT64_C(500000000)
+
+static void count_nodes(struct metadata_manager *manager)
+{
+    const struct broker_node *self = manager->broker->node;
+    struct node_list *list = &manager->node_list;
+    uint32_t count = 1;
+
+    list->configured_count = 0;
+    for (int32_t id = 1; id < EPOCH_NODES; id++) {
+        count += list->nodes[id].address[0] && id != self->self.node.value;
+        list->configured_count += list->nodes[id].address[0] && list->nodes[id].version == 0;
+    }
+    self->identity->node_count = count;
+}
+
+/* Adopt the committed @record if it is newer than the list's entry. */
+static void merge_record(struct metadata_manager *manager, const struct cluster_peer *record)
+{
+    struct node_list *list = &manager->node_list;
+    struct cluster_peer *entry = &list->nodes[record->id.value];
+
+    if (record->version <= entry->version) {
+        return;
+    }
+    list->version += record->version - entry->version;
+    list->next_ns = 0;
+    *entry = *record;
+    count_nodes(manager);
+    if (manager->log) { /* Otherwise the node is starting. */
+        broker_log(manager->broker, entry->address[0] ? "node_added" : "node_removed",
+                   "node %" PRId32 " was %s%s", entry->id.value,
+                   entry->address[0] ? "added at " : "removed from the cluster", entry->address);
+    }
+}
+
+static void merge_rows(struct metadata_manager *manager, const struct wire_added_nodes *body)
+{
+    for (uint32_t index = 0; index < body->node_count; index++) {
+        const struct wire_peer *row = &body->nodes[index];
+        struct cluster_peer record = {.id = row->node, .version = row->version};
+        string_copy(row->address, record.address, sizeof record.address);
+        if (epoch_node_is_valid(record.id)) {
+            merge_record(manager, &record);
+        }
+    }
+}
+
+enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *reterr)
+{
+    struct broker_shard *broker = manager->broker;
+    const struct broker_node *self = broker->node;
+    char path[PATH_BYTES_MAX];
+    struct io_file *file = NULL;
+    size_t count = 0;
+
+    for (uint32_t seed = 0; seed < self->seed_count; seed++) {
+        struct cluster_peer *entry = &manager->node_list.nodes[self->seeds[seed].node.value];
+        entry->id = self->seeds[seed].node;
+        memcpy(entry->address, self->seeds[seed].address, sizeof entry->address);
+    }
+    count_nodes(manager);
+    dir_path(self->dir, FILE_NAME, path);
+    int error = io_open(broker->io, path, IO_OPEN_READ, &file);
+    if (error == 0) {
+        error = io_read_whole(broker->io, file, (struct bytes_mut){broker->rows, BROKER_ROWS_BYTES},
+                              0, &count);
+        io_close(broker->io, file);
+    }
+    if (error != 0) {
+        return error == ENOENT ? PYR_OK : err_set_errno(reterr, error, "read '%s'", path);
+    }
+    struct wire_message message;
+    const struct broker_frame frame = {.bytes = {broker->rows, count}};
+    if (!broker_decode(broker, &frame, &message) || message.kind != WIRE_ADDED_NODES) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s' is corrupt: delete it, and the node will get its contents from the "
+                       "nodes in node.cluster_nodes",
+                       path);
+    }
+    merge_rows(manager, &message.as.added_nodes);
+    return PYR_OK;
+}
+
+/* Tell the host about the nodes in @message, and write it to the file. */
+static enum pyr_err save(struct broker_shard *broker,
+                         const struct wire_message *message,
+                         struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    size_t bytes = 0;
+
+    for (uint32_t index = 0; index < message->as.added_nodes.node_count; index++) {
+        struct node_id node = message->as.added_nodes.nodes[index].node;
+        const char *address = broker->manager->node_list.nodes[node.value].address;
+        if (!node_id_equal(node, broker->node->self.node)) {
+            enum pyr_err one = broker->env.peer_set(broker->env.ctx, node, address, reterr);
+            err = err == PYR_OK ? one : err;
+        }
+    }
+    if (err == PYR_OK) {
+        err = wire_encode(message, (struct bytes_mut){broker->scratch, BROKER_SCRATCH_BYTES},
+                          &bytes, reterr);
+    }
+    return err != PYR_OK ? err
+                         : segment_file_replace(broker->io, broker->node->dir->path, FILE_NAME,
+                                                (struct bytes){broker->scratch, bytes}, reterr);
+}
+
+/* Return an ADDED_NODES message with the list's records. Its rows are in broker->rows. */
+static struct wire_message make_message(const struct metadata_manager *manager)
+{
+    struct wire_peer *rows = (struct wire_peer *)(void *)manager->broker->rows;
+    uint32_t count = 0;
+
+    for (int32_t id = 1; id < EPOCH_NODES; id++) {
+        const struct cluster_peer *entry = &manager->node_list.nodes[id];
+        if (entry->version > 0) {
+            rows[count++] =
+                (struct wire_peer){entry->id, entry->version, string_bytes(entry->address)};
+        }
+    }
+    return (struct wire_message){.kind = WIRE_ADDED_NODES,
+                                 .version = WIRE_VERSION_MIN,
+                                 .correlation = manager->node_list.version,
+                                 .sender.node = manager->broker->node->self.node,
+                                 .as.added_nodes = {.nodes = rows, .node_count = count}};
+}
+
+void node_list_step(struct metadata_manager *manager)
+{
+    struct broker_shard *broker = manager->broker;
+    struct node_list *list = &manager->node_list;
+    uint32_t image_version = metadata_image_counts(manager->meta).peer_versions;
+    struct cluster_peer record;
+    struct pyr_error error;
+
+    for (int32_t id = 1; image_version != list->image_version && id < EPOCH_NODES; id++) {
+        if (metadata_image_peer(manager->meta, (struct node_id){id}, &record)) {
+            merge_record(manager, &record);
+        }
+    }
+    list->image_version = image_version;
+    if (list->version == 0 || list->next_ns > broker->now_ns) {
+        return;
+    }
+    list->next_ns = broker->now_ns + REPEAT_NS;
+    struct wire_message message = make_message(manager);
+    if (list->saved_version == list->version || save(broker, &message, &error) == PYR_OK) {
+        list->saved_version = list->version;
+    } else {
+        broker_log(broker, "node_list_error", "%s; will retry", error.message);
+    }
+    for (uint32_t index = 0; index < broker->peer_count; index++) {
+        const struct peer *peer = &broker->peers[index];
+        if (peer->node_list_version != list->version &&
+            list->nodes[peer->member.node.value].address[0]) {
+            broker_send(broker, peer->member.node, BROKER_PRIORITY_DATA, &message);
+        }
+    }
+}
+
+void node_list_on_message(struct metadata_manager *manager, const struct wire_message *message)
+{
+    const struct identity *identity = manager->broker->node->identity;
+    struct peer *peer = broker_find_peer(manager->broker, message->sender.node);
+
+    if (!peer || identity->state != IDENTITY_FORMED ||
+        memcmp(identity->cluster.value, message->sender.cluster.value, CLUSTER_ID_BYTES) != 0) {
+        return;
+    }
+    if (message->kind == WIRE_ADDED_NODES_RESPONSE) {
+        peer->node_list_version = message->correlation;
+        return;
+    }
+    struct wire_message response = {.kind = WIRE_ADDED_NODES_RESPONSE,
+                                    .correlation = message->correlation};
+    merge_rows(manager, &message->as.added_nodes);
+    broker_send(manager->broker, message->sender.node, BROKER_PRIORITY_DATA, &response);
+}
+
+/* -- The controller's decisions -- */
+
+/* Build the records that give node @id the peer @address, or remove the node if that is empty. */
+static enum pyr_err build_change(struct metadata_manager *manager,
+                                 const struct controller_ctx *ctx,
+                                 struct node_id id,
+                                 struct bytes address,
+                                 struct pyr_error *reterr)
+{
+    struct metadata_record record = {
+        .kind = METADATA_RECORD_PEER,
+        .as.peer = {.id = id, .version = manager->node_list.nodes[id.value].version + 1}};
+
+    string_copy(address, record.as.peer.address, sizeof record.as.peer.address);
+    controller_result_init(&manager->change, ctx->meta, ctx->now_ms, ctx->memory);
+    enum pyr_err err = controller_result_add(&manager->change, &record, reterr);
+    record = (struct metadata_record){.kind = METADATA_RECORD_NODE, .is_tombstone = true};
+    if (err == PYR_OK && metadata_image_node(ctx->meta, id, &record.as.node)) {
+        err = controller_result_add(&manager->change, &record, reterr);
+    }
+    if (err == PYR_OK) {
+        controller_result_finish(&manager->change);
+    }
+    return err;
+}
+
+/* Check that the new node @id can be added at @address. */
+static enum pyr_err check_addition(const struct metadata_manager *manager,
+                                   struct node_id id,
+                                   struct bytes address,
+                                   struct pyr_error *reterr)
+{
+    uint32_t count = manager->broker->node->identity->node_count;
+    char text[WIRE_ADDRESS_BYTES_MAX + 1];
+
+    /* If the node were restored from a backup, it would not know that it has peers (FRM-3). */
+    if (count == 1) {
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       "a cluster of one node needs a restart to grow: list node %" PRId32
+                       " in node.cluster_nodes, and restart the node",
+                       id.value);
+    }
+    if (count >= CONFIG_NODES_MAX) {
+        return err_set(reterr, PYR_ERR_CONDITION, "the cluster already has the maximum of %d nodes",
+                       CONFIG_NODES_MAX);
+    }
+    string_copy(address, text, sizeof text);
+    if (address.count == 0 || strlen(text) != address.count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "an address must not be empty or contain a NUL byte");
+    }
+    for (int32_t other = 1; other < EPOCH_NODES; other++) {
+        if (strcmp(text, manager->node_list.nodes[other].address) == 0) {
+            return err_set(reterr, PYR_ERR_EXISTS, "node %" PRId32 " already has the address '%s'",
+                           other, text);
+        }
+    }
+    return manager->broker->env.check_address(text, reterr);
+}
+
+enum pyr_err node_list_evaluate(struct metadata_manager *manager,
+                                const struct controller_ctx *ctx,
+                                const struct node_op *op,
+                                struct pyr_error *reterr)
+{
+    bool is_valid = epoch_node_is_valid(op->node);
+    const struct cluster_peer *entry = &manager->node_list.nodes[is_valid ? op->node.value : 0];
+    struct cluster_node node;
+    bool has_joined = metadata_image_node(ctx->meta, op->node, &node);
+    bool is_expected = entry->version > 0 && entry->address[0] && !has_joined;
+
+    if (!op->is_addition) {
+        return is_expected && !op->is_undo
+                   ? build_change(manager, ctx, op->node, (struct bytes){0}, reterr)
+                   : cluster_node_decommission(ctx, op->node, op->is_undo, &manager->change,
+                                               reterr);
+    }
+    if (!is_valid) {
+        return err_set(reterr, PYR_ERR_INVALID, "a node id must be between 1 and %d",
+                       EPOCH_NODES - 1);
+    }
+    bool is_retry = is_expected && bytes_equal(op->address, string_bytes(entry->address));
+    if (!is_retry && (has_joined || entry->address[0])) {
+        return err_set(reterr, PYR_ERR_EXISTS,
+                       "node %" PRId32 " is already in the cluster, at '%s'; choose another id",
+                       op->node.value, has_joined ? node.peer_address : entry->address);
+    }
+    /* A retry writes the record again, because only an append proves that the list is current. */
+    enum pyr_err err = is_retry ? PYR_OK : check_addition(manager, op->node, op->address, reterr);
+    return err == PYR_OK ? build_change(manager, ctx, op->node, op->address, reterr) : err;
+}
+
+/* Return whether the added node @id can be disconnected without weakening a quorum. */
+static bool is_drained(const struct metadata_manager *manager, struct node_id id)
+{
+    const struct quorum_set *voters = &replica_consensus(manager->log->replica)->set;
+    struct cluster_node node;
+    bool is_needed = !metadata_image_node(manager->meta, id, &node) || !node.is_decommissioning ||
+                     metadata_image_node_load(manager->meta, id).hosted > 0 ||
+                     node_id_equal(id, manager->broker->node->self.node);
+
+    for (int32_t index = 0; index < voters->member_count; index++) {
+        is_needed |= node_id_equal(voters->members[index].node, id);
+    }
+    return !is_needed;
+}
+
+enum pyr_err node_list_remove_drained(struct metadata_manager *manager,
+                                      const struct controller_ctx *ctx,
+                                      struct pyr_error *reterr)
+{
+    struct node_id listed[EPOCH_NODES];
+    uint32_t count = 0;
+
+    for (int32_t id = 1; id < EPOCH_NODES; id++) {
+        const struct cluster_peer *entry = &manager->node_list.nodes[id];
+        if (entry->version > 0 && is_drained(manager, entry->id)) {
+            return build_change(manager, ctx, entry->id, (struct bytes){0}, reterr);
+        }
+        if (entry->address[0]) {
+            listed[count++] = entry->id;
+        }
+    }
+    return cluster_remove_drained_nodes(ctx, listed, count, &manager->change, reterr);
+}

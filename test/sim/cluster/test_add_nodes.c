@@ -1,0 +1,255 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests adding nodes to a running cluster, and removing them. Covers node/controller/node_list.c.
+ *
+ * The configuration of the first three nodes lists only those three. That of a further node lists
+ * the nodes up to itself. PYRALOG_SIM_SEED varies the first test.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "node/controller/metadata_manager.h"
+#include "sim/cluster/client.h"
+
+enum { FOUNDERS = 3, SETTLE_SECONDS_MAX = 60 };
+
+struct growing {
+    struct cluster_sim *cluster;
+    int32_t nodes;
+    uint8_t topic_count;
+};
+
+static void start(const struct growing *growing, int32_t number)
+{
+    cluster_sim_configure(growing->cluster, number < FOUNDERS ? FOUNDERS : number + 1);
+    cluster_sim_start(growing->cluster, number);
+}
+
+static struct growing growing_start(int32_t nodes, uint64_t seed)
+{
+    const struct cluster_sim_options options = {.nodes = nodes,
+                                                .seed = seed,
+                                                .link_ns = NS_PER_MS / 5,
+                                                .shards = {1, 2, 1, 2},
+                                                .metadata_segment_bytes = 16 * KIB,
+                                                .refuses_unknown_nodes = true,
+                                                .is_verbose =
+                                                    getenv("PYRALOG_SIM_VERBOSE") != NULL};
+    struct growing growing = {.cluster = cluster_sim_create(&options), .nodes = nodes};
+    for (int32_t number = 0; number < FOUNDERS; number++) {
+        start(&growing, number);
+    }
+    cluster_sim_run(growing.cluster, 3 * NS_PER_S);
+    return growing;
+}
+
+static enum pyr_err add_at(const struct growing *growing, int32_t id, struct bytes address)
+{
+    struct wire_message request = {.kind = WIRE_NODE_ADD,
+                                   .as.node_add = {{id}, address, .timeout_ms = 2000}};
+    return ask_topic_change(growing->cluster, growing->nodes, &request);
+}
+
+static void add(const struct growing *growing, int32_t number)
+{
+    char address[32];
+    (void)snprintf(address, sizeof address, "node%d:9193", number + 1);
+    CHECK_INT(add_at(growing, number + 1, ask_text(address)), PYR_OK);
+}
+
+static void decommission(const struct growing *growing, int32_t number)
+{
+    struct wire_message request = {.kind = WIRE_NODE_LEAVE,
+                                   .as.node_leave = {.node = {number + 1}, .timeout_ms = 2000}};
+    CHECK_INT(ask_topic_change(growing->cluster, growing->nodes, &request), PYR_OK);
+}
+
+static void create_topic(struct growing *growing, uint32_t partitions)
+{
+    char name[16];
+    (void)snprintf(name, sizeof name, "topic%d", growing->topic_count++);
+    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
+                                  .as.topic_create = {.request = {{0, growing->topic_count}},
+                                                      .name = ask_text(name),
+                                                      .partition_count = partitions,
+                                                      .timeout_ms = 5000}};
+    CHECK_INT(ask_topic_change(growing->cluster, growing->nodes, &create), PYR_OK);
+}
+
+static const struct metadata_view *view_of(const struct growing *growing, int32_t number)
+{
+    return service_metadata(cluster_sim_broker(growing->cluster, number, 0));
+}
+
+static const struct metadata_manager *manager_of(const struct growing *growing, int32_t number)
+{
+    return cluster_sim_broker(growing->cluster, number, 0)->manager;
+}
+
+/* Return whether every running node has current metadata with @joined nodes and all topics. */
+static bool is_settled(const struct growing *growing, uint32_t joined)
+{
+    bool is_same = true;
+    for (int32_t number = 0; number < growing->nodes && is_same; number++) {
+        if (cluster_sim_is_up(growing->cluster, number)) {
+            const struct metadata_view *view = view_of(growing, number);
+            is_same = view->is_current && view->node_count == joined &&
+                      view->topic_count == growing->topic_count;
+        }
+    }
+    return is_same;
+}
+
+static bool settle(const struct growing *growing, uint32_t joined)
+{
+    for (int32_t second = 0; second < SETTLE_SECONDS_MAX && !is_settled(growing, joined);
+         second++) {
+        cluster_sim_run(growing->cluster, NS_PER_S);
+    }
+    return is_settled(growing, joined);
+}
+
+static void grow(const struct growing *growing, int32_t from, int32_t to)
+{
+    for (int32_t number = from; number < to; number++) {
+        add(growing, number);
+        start(growing, number);
+    }
+}
+
+TEST(add_nodes, grows_to_50_nodes_under_faults)
+{
+    static const int32_t sizes[] = {FOUNDERS, 5, 9, 20, 50};
+    const char *text = getenv("PYRALOG_SIM_SEED");
+    const uint64_t seed = text ? strtoull(text, NULL, 10) : 1;
+    struct prng prng = prng_of(seed, 0);
+    struct growing growing = growing_start(50, seed);
+    struct log_id log;
+    int32_t leader = 0;
+    char values[256];
+
+    create_topic(&growing, 1);
+    CHECK(settle(&growing, FOUNDERS));
+    CHECK(ask_partition(growing.cluster, 0, "topic0", &log, &leader));
+    /* In each round, a node is down while others are added. Every second one is the controller. */
+    for (size_t round = 1; round < sizeof sizes / sizeof *sizes; round++) {
+        int32_t victim = round % 2 == 1 ? view_of(&growing, 0)->controller.value - 1
+                                        : (int32_t)prng_below(&prng, (uint64_t)sizes[round - 1]);
+        cluster_sim_crash(growing.cluster, victim);
+        grow(&growing, sizes[round - 1], sizes[round]);
+        CHECK(ask_append(growing.cluster, growing.nodes, &log, "x") >= 0);
+        if (prng_below(&prng, 2) == 0) {
+            cluster_sim_disk_replace(growing.cluster, victim);
+        }
+        start(&growing, victim);
+        CHECK(settle(&growing, (uint32_t)sizes[round]));
+        cluster_sim_run(growing.cluster, 3 * NS_PER_S); /* The victim gets its replicas back. */
+    }
+
+    create_topic(&growing, 25);
+    CHECK(settle(&growing, 50));
+    cluster_sim_run(growing.cluster, 3 * NS_PER_S);
+    const char *reason = cluster_sim_views_differ(growing.cluster);
+    CHECK_TEXT(reason ? reason : "", "");
+    CHECK(view_of(&growing, 0)->replica_counts[49] > 0);
+    CHECK(ask_partition(growing.cluster, 49, "topic0", &log, &leader));
+    ask_read(growing.cluster, leader, &log, values);
+    CHECK(strlen(values) >= 4); /* An append that timed out may have been applied twice. */
+    cluster_sim_destroy(growing.cluster);
+}
+
+TEST(add_nodes, restarts_with_a_majority_that_needs_added_nodes)
+{
+    struct growing growing = growing_start(5, 2);
+    grow(&growing, FOUNDERS, 5);
+    CHECK(settle(&growing, 5));
+    cluster_sim_run(growing.cluster, 5 * NS_PER_S);
+
+    for (int32_t number = 0; number < 5; number++) {
+        cluster_sim_crash(growing.cluster, number);
+    }
+    for (int32_t number = 2; number < 5; number++) {
+        start(&growing, number);
+    }
+    /* Node 3 has no running node in its configuration, and its metadata log has no leader. */
+    cluster_sim_run(growing.cluster, NS_PER_MS);
+    CHECK_INT(manager_of(&growing, 2)->broker->node->identity->node_count, 5);
+
+    create_topic(&growing, 1);
+    CHECK(settle(&growing, 5));
+    cluster_sim_destroy(growing.cluster);
+}
+
+TEST(add_nodes, node_that_was_down_follows_an_added_controller)
+{
+    struct growing growing = growing_start(6, 3);
+    cluster_sim_crash(growing.cluster, 2);
+    grow(&growing, FOUNDERS, 6);
+    CHECK(settle(&growing, 6));
+    decommission(&growing, 0);
+    decommission(&growing, 1);
+    cluster_sim_run(growing.cluster, 10 * NS_PER_S);
+    CHECK(view_of(&growing, 0)->controller.value > FOUNDERS);
+    create_topic(&growing, 1);
+
+    start(&growing, 2);
+
+    CHECK(settle(&growing, 6));
+    cluster_sim_destroy(growing.cluster);
+}
+
+TEST(add_nodes, forgets_a_removed_node_even_if_a_configuration_lists_it)
+{
+    struct growing growing = growing_start(7, 4);
+    grow(&growing, FOUNDERS, 7);
+    CHECK(settle(&growing, 7));
+    create_topic(&growing, 7);
+    /* Only nodes that have node 4 in their configuration can become the controller. */
+    for (int32_t number = 0; number <= FOUNDERS; number++) {
+        decommission(&growing, number);
+    }
+    cluster_sim_run(growing.cluster, 20 * NS_PER_S);
+    CHECK(!view_node_is_alive(view_of(&growing, 6), (struct node_id){4}));
+    cluster_sim_crash(growing.cluster, 3);
+    create_topic(&growing, 1);
+    CHECK(settle(&growing, 6));
+
+    /* The id can be used again, and the old node's handshake does not count as the new node. */
+    add(&growing, 3);
+    cluster_sim_run(growing.cluster, 3 * NS_PER_S);
+    CHECK(is_settled(&growing, 6));
+    cluster_sim_disk_replace(growing.cluster, 3);
+    start(&growing, 3);
+    CHECK(settle(&growing, 7));
+    cluster_sim_destroy(growing.cluster);
+}
+
+TEST(add_nodes, checks_requests_and_does_not_wait_for_a_node_that_never_starts)
+{
+    struct growing growing = growing_start(5, 5);
+    add(&growing, 3);
+    add(&growing, 3); /* A retry. */
+
+    CHECK_INT(add_at(&growing, 4, ask_text("other:1")), PYR_ERR_EXISTS);
+    CHECK_INT(add_at(&growing, 2, ask_text("node2:9193")), PYR_ERR_EXISTS);
+    CHECK_INT(add_at(&growing, 5, ask_text("node2:9193")), PYR_ERR_EXISTS);
+    CHECK_INT(add_at(&growing, 5, ask_text("node4:9193")), PYR_ERR_EXISTS);
+    CHECK_INT(add_at(&growing, 5, ask_text("other")), PYR_ERR_INVALID);
+    CHECK_INT(add_at(&growing, 5, ask_text("")), PYR_ERR_INVALID);
+    CHECK_INT(add_at(&growing, 5, (struct bytes){(const uint8_t *)"a:1\0b", 5}), PYR_ERR_INVALID);
+    CHECK_INT(add_at(&growing, EPOCH_NODES, ask_text("other:1")), PYR_ERR_INVALID);
+    create_topic(&growing, 1);
+    grow(&growing, 4, 5);
+    CHECK(settle(&growing, 4));
+    cluster_sim_run(growing.cluster, 3 * NS_PER_S);
+    CHECK_INT(replica_consensus(manager_of(&growing, 4)->log->replica)->set.member_count, 4);
+
+    decommission(&growing, 3);
+    cluster_sim_run(growing.cluster, NS_PER_S);
+    start(&growing, 3);
+    cluster_sim_run(growing.cluster, 3 * NS_PER_S);
+    CHECK(!cluster_sim_has_formed(growing.cluster, 3));
+    cluster_sim_destroy(growing.cluster);
+}
