@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Three nodes without authentication, for Kubernetes 1.31 or later. Set `image` to the image that you
-# built from packaging/Dockerfile and pushed to your own registry. See docs/guides/install.md.
+# Three nodes with TLS and authentication, for Kubernetes 1.31 or later. Set `image` to the image that
+# you built from packaging/Dockerfile and pushed to your own registry, and create the secrets pyralog-1
+# to pyralog-3 with `pyralog cluster init`. See docs/guides/install.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -56,26 +57,11 @@ spec:
       containers:
         - name: pyralog
           image: localhost/pyralog
+          args: [serve, "--config=/cluster/node$(NODE)/node.json"]
           env:
-            - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: POD_NAMESPACE
-              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            - name: PYRALOG_NODE_NODE_ID
+            - name: NODE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-            - name: DOMAIN
-              value: pyralog.$(POD_NAMESPACE).svc
-            - name: PYRALOG_NODE_CLUSTER_NODES
-              value: 1=pyralog-1.$(DOMAIN):9193,2=pyralog-2.$(DOMAIN):9193,3=pyralog-3.$(DOMAIN):9193
-            - name: PYRALOG_NETWORK_ADVERTISED_ADDRESS
-              value: $(POD_NAME).$(DOMAIN):9192
-            - name: PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS
-              value: $(POD_NAME).$(DOMAIN):9092
-            - {name: PYRALOG_NETWORK_PEER_ADDRESS, value: "0.0.0.0:9193"}
-            - {name: PYRALOG_NETWORK_CLIENT_ADDRESS, value: "0.0.0.0:9192"}
-            - {name: PYRALOG_NETWORK_KAFKA_ADDRESS, value: "0.0.0.0:9092"}
-            - {name: PYRALOG_NETWORK_HTTP_ADDRESS, value: "0.0.0.0:9194"}
-            - {name: PYRALOG_NETWORK_ALLOW_INSECURE, value: "true"}
+            - {name: PYRALOG_PROFILE, value: "/cluster/node$(NODE)/profile.json"}
             # The defaults follow the cores of the host, and not the resources of the pod.
             - {name: PYRALOG_STORAGE_SHARDS, value: "1"}
             - {name: PYRALOG_STORAGE_CACHE_CONFIG_MAX_SIZE, value: 256MiB}
@@ -86,7 +72,7 @@ spec:
             - {name: http, containerPort: 9194}
           # There is no liveness probe: /health also fails under overload, which a restart makes worse.
           readinessProbe:
-            httpGet: {path: /ready, port: http}
+            httpGet: {path: /ready, port: http, scheme: HTTPS}
             periodSeconds: 5
           resources:
             requests: {cpu: "1", memory: 2Gi}
@@ -97,6 +83,14 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/pyralog}
+            - {name: node1, mountPath: /cluster/node1, readOnly: true}
+            - {name: node2, mountPath: /cluster/node2, readOnly: true}
+            - {name: node3, mountPath: /cluster/node3, readOnly: true}
+      # A node refuses a key or a password that other users can read. The mode is 0440.
+      volumes:
+        - {name: node1, secret: {secretName: pyralog-1, defaultMode: 288}}
+        - {name: node2, secret: {secretName: pyralog-2, defaultMode: 288}}
+        - {name: node3, secret: {secretName: pyralog-3, defaultMode: 288}}
   volumeClaimTemplates:
     - metadata:
         name: data

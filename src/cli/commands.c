@@ -48,6 +48,7 @@ static const struct args_command *const commands[] = {
     &top_command,
     &slow_command,
     &profile_command,
+    &cluster_init_command,
     &cluster_status_command,
     &cluster_check_command,
     &cluster_transfer_command,

@@ -42,6 +42,7 @@ extern const struct args_command doctor_command;
 extern const struct args_command top_command;
 extern const struct args_command slow_command;
 extern const struct args_command profile_command;
+extern const struct args_command cluster_init_command;
 extern const struct args_command cluster_status_command;
 extern const struct args_command cluster_check_command;
 extern const struct args_command cluster_transfer_command;

@@ -45,13 +45,21 @@ static void print_verbs(FILE *out)
 
 const char *complete_operands(const struct args_command *command)
 {
-    static const char *const kinds[][2] = {{"DIR", "-d"},          {"FILE", "-f"},
-                                           {"GROUP", "group"},     {"GROUP TOPIC", "group topic"},
-                                           {"TOPIC", "topic"},     {"TABLE", "kv"},
-                                           {"TABLE KEY", "kv ''"}, {"TABLE KEY VERSION", "kv ''"},
-                                           {"NODE", ""},           {"NODE ADDRESS", ""},
-                                           {"KIND", ""},           {"STATEMENTS", ""},
-                                           {"USER", ""},           {"ACTION USER NAME", ""}};
+    static const char *const kinds[][2] = {{"DIR", "-d"},
+                                           {"FILE", "-f"},
+                                           {"GROUP", "group"},
+                                           {"GROUP TOPIC", "group topic"},
+                                           {"TOPIC", "topic"},
+                                           {"TABLE", "kv"},
+                                           {"TABLE KEY", "kv ''"},
+                                           {"TABLE KEY VERSION", "kv ''"},
+                                           {"NODE", ""},
+                                           {"NODE ADDRESS", ""},
+                                           {"HOST", ""},
+                                           {"KIND", ""},
+                                           {"STATEMENTS", ""},
+                                           {"USER", ""},
+                                           {"ACTION USER NAME", ""}};
     size_t kind = 0;
     if (command->operands_max == 0) {
         return "";

@@ -5,12 +5,15 @@
  * It prints the nodes' addresses and some example commands, and runs until Ctrl-C. Data persists
  * across restarts.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "admin/format.h"
+#include "cli/cluster/setup.h"
 #include "cli/commands.h"
 #include "cli/common/config_args.h"
 #include "cli/common/connect.h"
@@ -24,6 +27,8 @@ struct dev_options {
     const char *dir;
     int64_t nodes;
     int64_t port;
+    bool is_secure;
+    char secure_dir[PATH_BYTES_MAX];
     struct args_list assignments;
 };
 
@@ -39,6 +44,41 @@ static void dev_failed(void *ctx)
     signals_wake(&dev->signals);
 }
 
+/* Write the files for --secure. While @dev_cluster is NULL, those are the certificates. The files
+ * for clients follow once the nodes run, because the ports can differ from run to run. */
+static enum pyr_err write_secure(const struct dev_options *options,
+                                 const struct dev_cluster *dev_cluster,
+                                 struct pyr_error *reterr)
+{
+    static const char *const clients[] = {"profile.json", "kafka.properties", "kcat.conf"};
+    const char *hosts[DEV_CLUSTER_NODES_MAX];
+    struct setup setup = {.dir = options->secure_dir,
+                          .name = DEV_CLUSTER_SECURE_NAME,
+                          .hosts = hosts,
+                          .host_count = (size_t)options->nodes,
+                          .days = SETUP_DAYS};
+    for (size_t index = 0; index < setup.host_count; index++) {
+        hosts[index] = "127.0.0.1";
+    }
+    if (!options->is_secure) {
+        return PYR_OK;
+    }
+    if (!dev_cluster) {
+        if ((mkdir(options->dir, S_IRWXU) != 0 && errno != EEXIST) ||
+            (mkdir(setup.dir, S_IRWXU) != 0 && errno != EEXIST)) {
+            return err_set_errno(reterr, errno, "cannot create '%s'", setup.dir);
+        }
+        return setup_write(&setup, SETUP_AUTHORITY | SETUP_CERTIFICATES, reterr);
+    }
+    for (size_t index = 0; index < sizeof clients / sizeof *clients; index++) {
+        char path[2 * PATH_BYTES_MAX];
+        (void)snprintf(path, sizeof path, "%s/%s", setup.dir, clients[index]);
+        (void)unlink(path);
+    }
+    setup.port = dev_cluster_port(dev_cluster);
+    return setup_write(&setup, SETUP_CLIENTS, reterr);
+}
+
 static void print_welcome(const struct dev_options *options, const struct dev_cluster *dev_cluster)
 {
     const char *first = dev_cluster_client_address(dev_cluster, 0);
@@ -46,17 +86,24 @@ static void print_welcome(const struct dev_options *options, const struct dev_cl
                  "  node  clients           Kafka clients     console\n",
                  plural((uint64_t)options->nodes, "node").text, options->dir);
     for (int64_t index = 0; index < options->nodes; index++) {
-        (void)printf("  %-4" PRId64 "  %-16s  %-16s  http://%s/\n", index + 1,
+        (void)printf("  %-4" PRId64 "  %-16s  %-16s  http%s://%s/\n", index + 1,
                      dev_cluster_client_address(dev_cluster, index),
-                     dev_cluster_kafka_address(dev_cluster, index),
+                     dev_cluster_kafka_address(dev_cluster, index), options->is_secure ? "s" : "",
                      dev_cluster_http_address(dev_cluster, index));
     }
     if (options->file) {
         (void)printf("\n");
         config_args_describe(dev_cluster_config(dev_cluster));
     }
+    if (options->is_secure) {
+        (void)printf("\nTLS and authentication are on. %s/ has the password of the user admin,\n"
+                     "ca.crt, kcat.conf (kcat -F) and kafka.properties (for Kafka's tools).\n",
+                     options->secure_dir);
+    }
     (void)printf("\nTry, in another terminal:\n\n");
-    if (strcmp(first, "127.0.0.1:9192") != 0) {
+    if (options->is_secure) {
+        (void)printf("  export PYRALOG_PROFILE=%s/profile.json\n", options->secure_dir);
+    } else if (strcmp(first, "127.0.0.1:9192") != 0) {
         (void)printf("  export " CONNECT_VARIABLE "=%s\n", first);
     }
     (void)printf("  pyralog topic create orders\n"
@@ -123,12 +170,15 @@ static int dev_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    if (signals_open(&dev.signals, &error) != PYR_OK) {
+    (void)snprintf(options.secure_dir, sizeof options.secure_dir, "%s/secure", options.dir);
+    if (write_secure(&options, NULL, &error) != PYR_OK ||
+        signals_open(&dev.signals, &error) != PYR_OK) {
         return args_fail(command, &error);
     }
     const struct dev_cluster_options dev_cluster_options = {
         .dir = options.dir,
         .file = options.file,
+        .secure_dir = options.is_secure ? options.secure_dir : NULL,
         .nodes = options.nodes,
         .port = options.port,
         .assignments = options.assignments.texts,
@@ -136,6 +186,9 @@ static int dev_run(const struct args_command *command, int argc, char **argv)
         .ctx = &dev,
         .failed = dev_failed};
     if (dev_cluster_start(&dev_cluster_options, &dev_cluster, &error) == PYR_OK) {
+        if (write_secure(&options, dev_cluster, &error) != PYR_OK) {
+            _exit(args_fail(command, &error));
+        }
         print_welcome(&options, dev_cluster);
         status = dev_serve(&dev, dev_cluster);
     } else {
@@ -170,6 +223,10 @@ static const struct args_option dev_table[] = {
      .field = offsetof(struct dev_options, port),
      .range = {.min = 1024, .max = 65000},
      .help = "client port of the first node (default: 9192, or the next free range)"},
+    {.name = "secure",
+     .kind = ARGS_FLAG,
+     .field = offsetof(struct dev_options, is_secure),
+     .help = "turn on TLS and authentication, with files like those of pyralog cluster init"},
     {.name = "set",
      .value = "KEY=VALUE",
      .kind = ARGS_LIST,

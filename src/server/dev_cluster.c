@@ -20,7 +20,7 @@
 #include "server/server.h"
 
 /* Maximum settings per node: those that this file generates, and the total. */
-enum { OWN_MAX = 12, ASSIGNMENTS_MAX = 128 };
+enum { OWN_MAX = 16, ASSIGNMENTS_MAX = 128 };
 
 /* Range searched for free ports, below the kernel's ephemeral range. */
 enum { PORT_ANY = 10000, PORT_LAST = 32000, PORT_TRIES = 100 };
@@ -165,6 +165,20 @@ static struct strbuf add_setting(struct node_settings *node_settings)
     return text;
 }
 
+static void add_security(const char *dir, int64_t id, struct node_settings *node_settings)
+{
+    static const char *const files[][2] = {{"tls.ca_file", "ca.crt"},
+                                           {"tls.cert_file", "node.crt"},
+                                           {"tls.key_file", "node.key"},
+                                           {"auth.admin_password_file", "admin.password"}};
+    for (size_t index = 0; index < sizeof files / sizeof *files; index++) {
+        struct strbuf text = add_setting(node_settings);
+        strbuf_format(&text, "%s=%s/node%" PRId64 "/%s", files[index][0], dir, id, files[index][1]);
+    }
+    node_settings->all[node_settings->count++] = "auth.enabled=true";
+    node_settings->all[node_settings->count++] = "node.cluster_name=" DEV_CLUSTER_SECURE_NAME;
+}
+
 static void fill_settings(const struct dev_cluster *dev_cluster,
                           int64_t index,
                           struct node_settings *node_settings)
@@ -197,6 +211,9 @@ static void fill_settings(const struct dev_cluster *dev_cluster,
     strbuf_put(&text, "network.peer_address=");
     text = add_setting(node_settings);
     strbuf_put(&text, "network.advertised_address=");
+    if (options->secure_dir) {
+        add_security(options->secure_dir, index + 1, node_settings);
+    }
     for (size_t row = 0; row < options->assignment_count && node_settings->count < ASSIGNMENTS_MAX;
          row++) {
         node_settings->all[node_settings->count++] = options->assignments[row];
@@ -374,6 +391,11 @@ enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
 const struct config *dev_cluster_config(const struct dev_cluster *dev_cluster)
 {
     return &dev_cluster->nodes[0].settings->loaded.config;
+}
+
+int64_t dev_cluster_port(const struct dev_cluster *dev_cluster)
+{
+    return dev_cluster->port;
 }
 
 const char *dev_cluster_client_address(const struct dev_cluster *dev_cluster, int64_t index)

@@ -18,12 +18,18 @@
 /* Enough nodes for any replication factor. */
 #define DEV_CLUSTER_NODES_MAX REPLICATION_FACTOR_MAX
 
+/* The cluster name that the certificates in `secure_dir` must have. */
+#define DEV_CLUSTER_SECURE_NAME "pyralog"
+
 struct dev_cluster;
 
 struct dev_cluster_options {
     const char *dir; /* Created if missing. */
     /* Configuration file for all nodes; may be NULL. Its ids, paths and addresses are ignored. */
     const char *file;
+    /* If not NULL, TLS and authentication are on. Its directory nodeN has ca.crt, node.crt,
+     * node.key and admin.password. */
+    const char *secure_dir;
     int64_t nodes; /* 1 to DEV_CLUSTER_NODES_MAX. */
     /* First of the ports that the nodes listen on. If 0, the ports start at PORT_CLIENTS when those
      * are free, and otherwise a free range of ports is chosen. */
@@ -47,6 +53,9 @@ MUST_CHECK bool dev_cluster_stop(struct dev_cluster *dev_cluster);
 
 /** Return the configuration of the first node. */
 const struct config *dev_cluster_config(const struct dev_cluster *dev_cluster);
+
+/** Return the first port of the first node. */
+int64_t dev_cluster_port(const struct dev_cluster *dev_cluster);
 
 /** Return the client address of node @index (zero-based). */
 const char *dev_cluster_client_address(const struct dev_cluster *dev_cluster, int64_t index);

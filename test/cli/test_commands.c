@@ -8,7 +8,8 @@
  * cli/cluster/bundle.c.
  *
  * cluster/test_backup.py covers cli/backup/backup.c, cli/backup/create.c, cli/backup/directory.c
- * and cli/backup/restore.c.
+ * and cli/backup/restore.c, and also cli/backup/access.c. cluster/test_init.py covers
+ * cli/cluster/init.c, cli/cluster/setup.c and security/certificate.c.
  *
  * cluster/test_users_cli.py covers admin/users.c, cli/access/acl.c, cli/access/user.c,
  * client/admin/access.c, client/login.c and client/profile.c.

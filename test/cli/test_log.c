@@ -568,6 +568,7 @@ TEST(help, matches_golden_files)
         "pyralog profile",
         "pyralog top",
         "pyralog cluster",
+        "pyralog cluster init",
         "pyralog cluster status",
         "pyralog cluster add",
         "pyralog cluster rebalance",

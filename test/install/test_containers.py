@@ -3,7 +3,7 @@
 
 The last stage of the Dockerfile is executed in a clean Debian 12 chroot, with the package that
 tools/package.sh has built. Each container is then a process in that chroot, with its own network
-namespace, and with the command, user, environment and volume that the files give it. A hosts file
+namespace, and with the command, user, environment and volumes that the files give it. A hosts file
 stands in for DNS.
 """
 import json
@@ -37,15 +37,27 @@ def build_image(chroot):
     return image
 
 
-def pod_environment(container, name, ordinal):
-    """Return the environment of a pod in the namespace "shop", as the kubelet computes it."""
-    fields = {"metadata.name": name, "metadata.namespace": "shop",
-              "metadata.labels['apps.kubernetes.io/pod-index']": str(ordinal)}
+def pod_of(container, ordinal):
+    """Return the arguments and the environment of a pod, as the kubelet computes them."""
+    fields = {"metadata.labels['apps.kubernetes.io/pod-index']": str(ordinal)}
     environment = {}
+
+    def expand(text):
+        return re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], text)
+
     for item in container["env"]:
-        environment[item["name"]] = (fields[item["valueFrom"]["fieldRef"]["fieldPath"]] if "valueFrom" in item else
-                                     re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], item["value"]))
-    return environment
+        environment[item["name"]] = fields[item["valueFrom"]["fieldRef"]["fieldPath"]] if "valueFrom" in item else expand(item["value"])
+    return {"arguments": [expand(word) for word in container["args"]], "environment": environment}
+
+
+def mount_secret(secrets, source, group):
+    """Give the files of a secret the owner and mode that the kubelet gives them, and return their directory."""
+    directory = secrets[source["secretName"]]
+    directory.chmod(0o755)
+    for path in directory.iterdir():
+        os.chown(path, 0, group)
+        path.chmod(source["defaultMode"] | 0o440)
+    return directory
 
 
 class Containers(Case):
@@ -62,7 +74,14 @@ class Containers(Case):
         self.hosts.touch(0o644)
         self.launch_count = 0
 
-    def launch(self, name, environment):
+    def volume(self, name):
+        """Return the directory of the volume @name, which belongs to the image's user."""
+        volume = self.directory / name
+        (volume / "lost+found").mkdir(parents=True, exist_ok=True)
+        os.chown(volume, *map(int, self.image["USER"].split(":")))
+        return volume
+
+    def launch(self, name, arguments=None, environment=None, mounts=None):
         """Start the container @name at a new IP address. Its name resolves only from now on."""
         self.launch_count += 1
         network, number = Network(self.addCleanup), 1 + self.launch_count
@@ -71,42 +90,43 @@ class Containers(Case):
         network.ip(f"address add 10.0.0.{number}/24 dev eth0", "link set eth0 up")
         self.addresses[name] = f"10.0.0.{number}"
         self.hosts.write_text("".join(f"{address} {host}\n" for host, address in self.addresses.items()))
-        volume = self.directory / name
-        (volume / "lost+found").mkdir(parents=True, exist_ok=True)
-        os.chown(volume, *map(int, self.image["USER"].split(":")))
+        for target in mounts or {}:
+            os.makedirs(f"{self.chroot.root}{target}", exist_ok=True)
         self.options[name] = {"network": network, "user": self.image["USER"], "environment": environment,
                               "directory": self.image["WORKDIR"],
-                              "mounts": {self.image["VOLUME"]: volume, "/etc/hosts": self.hosts}}
-        words = json.loads(self.image["ENTRYPOINT"]) + json.loads(self.image["CMD"])
+                              "mounts": {self.image["VOLUME"]: self.volume(name), "/etc/hosts": self.hosts, **(mounts or {})}}
+        words = json.loads(self.image["ENTRYPOINT"]) + (arguments or json.loads(self.image["CMD"]))
         self.servers[name] = Server(self.addCleanup, self.chroot.command(words, **self.options[name]))
 
     def execute(self, name, script):
         return self.chroot.shell(script, **self.options[name])
 
-    def wait_ready(self, path="/ready", port=9194):
+    def wait_ready(self, path="/ready", port=9194, scheme="https"):
         for name, server in self.servers.items():
-            probe = [*self.host.enter, "curl", "--noproxy", "*", "-fsm5", f"http://{self.addresses[name]}:{port}{path}"]
+            probe = [*self.host.enter, "curl", "--noproxy", "*", "-kfsm5", f"{scheme}://{self.addresses[name]}:{port}{path}"]
             server.wait_for(name, lambda: subprocess.run(probe, capture_output=True, check=False).returncode == 0)
 
-    def check_cluster(self, environments, **probe):
-        """Form a cluster, replace each container in turn, and return the brokers that Kafka clients see."""
-        for name, environment in environments.items():
-            self.launch(name, environment)
+    def check_cluster(self, containers, files, **probe):
+        """Form a cluster, replace each container in turn, and return the brokers that kcat sees with @files."""
+        for name, container in containers.items():
+            self.launch(name, **container)
         self.wait_ready(**probe)
-        first, *_, last = environments
+        first, *_, last = containers
         self.execute(first, "pyralog topic create orders -p 3 -r 3; echo hello | pyralog produce orders")
-        for name, environment in environments.items():
+        for name, container in containers.items():
             self.execute(first, "timeout 120 sh -c 'until pyralog cluster check; do sleep 0.2; done'")
             self.servers[name].stop()
-            self.launch(name, environment)
+            self.launch(name, **container)
             self.wait_ready(**probe)
         self.assertIn("hello\n", self.execute(last, "pyralog consume orders"))
-        listing = json.loads(run(*self.host.enter, "kcat", "-LJ", "-m60", "-Xlog_level=0", "-b", self.addresses[first]))
+        self.assertIn("requires a login", self.execute(last, "! env -u PYRALOG_PROFILE pyralog topic list --tls-ca=/cluster/node1/ca.crt"))
+        listing = json.loads(run(*self.options[first]["network"].enter, "kcat", "-qLJ", "-m60", "-F", files / "kcat.conf", "-Xlog_level=0",
+                                 f"-Xssl.ca.location={files}/ca.crt", "-b", "127.0.0.1:9092").splitlines()[-1])
         return sorted(broker["name"] for broker in listing["brokers"])
 
     def test_image(self):
         """containers: the image runs a single node by default"""
-        self.launch("single", {})
+        self.launch("single")
         self.execute("single", "timeout 120 sh -c 'until pyralog topic create orders; do sleep 0.2; done'")
         self.servers["single"].stop()
 
@@ -116,13 +136,30 @@ class Containers(Case):
         services = compose["services"]
         for service in services.values():
             self.assertTrue((PACKAGING / service["build"]["context"] / service["build"]["dockerfile"]).exists())
-            self.assertFalse({"command", "entrypoint", "user"} & set(service))
-            self.assertTrue(all(port.startswith("127.0.0.1:") for port in service["ports"]))
-        self.assertEqual([service["volumes"] for service in services.values()],
-                         [[f"{volume}:{self.image['VOLUME']}"] for volume in compose["volumes"]])
-        brokers = self.check_cluster({name: service["environment"] for name, service in services.items()})
+            self.assertNotIn("user", service)
+            self.assertTrue(all(port.startswith("127.0.0.1:") for port in service.get("ports", [])))
+            volumes = [volume.split(":") for volume in service["volumes"]]
+            self.assertLessEqual({volume[0] for volume in volumes}, set(compose["volumes"]))
+            service["mounts"] = {target: self.volume(name) for name, target, *_ in volumes}
+            self.assertIn(self.image["VOLUME"], service["mounts"])
+        init = services.pop("init")
+        for _ in range(2):  # Compose runs it at every start.
+            run(*self.chroot.command(init["entrypoint"] + init["command"], user=self.image["USER"],
+                                     directory=self.image["WORKDIR"], mounts=init["mounts"]))
+        for service in services.values():
+            self.assertNotIn("entrypoint", service)
+            self.assertEqual(service["depends_on"], {"init": {"condition": "service_completed_successfully"}})
+        brokers = self.check_cluster({name: {"arguments": service["command"], "environment": service["environment"], "mounts": service["mounts"]}
+                                      for name, service in services.items()}, init["mounts"][self.image["VOLUME"]])
         self.assertEqual(brokers, [port.removesuffix(":9092") for service in services.values()
                                    for port in service["ports"] if port.endswith(":9092")])
+
+    def create_secrets(self):
+        """Run the guide's commands for the secrets. Return the directory that they write, and {secret: its directory}."""
+        script = re.search(r"pyralog cluster init .*\.svc\n.*kubectl create secret.*", (ROOT / "docs/guides/install.md").read_text())[0]
+        home = self.volume("operator")
+        output = self.chroot.shell(f'kubectl() {{ echo "$@"; }}; {script}', directory="/mnt", mounts={"/mnt": home})
+        return home / "pyralog-cluster", {name: home / path for name, path in re.findall(r"secret generic (\S+) --from-file=(\S+)", output)}
 
     def test_kubernetes(self):
         """containers: the StatefulSet forms a cluster, passes its probe, and survives new pod addresses"""
@@ -134,16 +171,20 @@ class Containers(Case):
                                         objects["PodDisruptionBudget"]["spec"]["selector"]["matchLabels"],
                                         objects["NetworkPolicy"]["spec"]["podSelector"]["matchLabels"]])
         self.assertEqual(spec["serviceName"], service["metadata"]["name"])
-        self.assertFalse({"command", "args"} & set(container))
+        self.assertNotIn("command", container)
         self.assertEqual("{runAsUser}:{runAsGroup}".format(**pod["securityContext"]), self.image["USER"])
-        self.assertEqual(container["volumeMounts"], [{"name": claim["metadata"]["name"], "mountPath": self.image["VOLUME"]}
-                                                     for claim in spec["volumeClaimTemplates"]])
+        paths = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
+        self.assertEqual([paths.pop(claim["metadata"]["name"]) for claim in spec["volumeClaimTemplates"]], [self.image["VOLUME"]])
+        files, secrets = self.create_secrets()
+        mounts = {paths.pop(volume["name"]): mount_secret(secrets, volume["secret"], pod["securityContext"]["fsGroup"])
+                  for volume in pod["volumes"]}
+        self.assertEqual(paths, {})
         ports = {port["name"]: port["containerPort"] for port in container["ports"]}
         self.assertEqual(ports, {port["name"]: port["port"] for port in service["spec"]["ports"]})
-        environments = {}
+        pods = {}
         for ordinal in range(spec["ordinals"]["start"], spec["ordinals"]["start"] + spec["replicas"]):
             name = f"{objects['StatefulSet']['metadata']['name']}-{ordinal}"
-            environments[f"{name}.{spec['serviceName']}.shop.svc"] = pod_environment(container, name, ordinal)
+            pods[f"{name}.{spec['serviceName']}.shop.svc"] = {**pod_of(container, ordinal), "mounts": mounts}
         probe = container["readinessProbe"]["httpGet"]
-        brokers = self.check_cluster(environments, path=probe["path"], port=ports[probe["port"]])
-        self.assertEqual(brokers, [f"{name}:{ports['kafka']}" for name in environments])
+        brokers = self.check_cluster(pods, files, path=probe["path"], port=ports[probe["port"]], scheme=probe["scheme"].lower())
+        self.assertEqual(brokers, [f"{name}:{ports['kafka']}" for name in pods])
