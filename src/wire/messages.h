@@ -12,7 +12,7 @@
  *
  * Each frame states its protocol version, and two parties use the highest that both support
  * (wire_version_common). Newer fields are omitted and decode as zero. Handshakes always use version
- * 1. Only version 1 exists so far; until the first release, changes go into it.
+ * 1. Versions 1 to 4 are frozen since release 0.1.0: a new field needs a new version.
  *
  * Invariants:
  *   WIR-3  Decoding a message and encoding it again with the same protocol version yields the
@@ -53,7 +53,7 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 
 /* Supported protocol versions. */
 #define WIRE_VERSION_MIN 1
-#define WIRE_VERSION     3
+#define WIRE_VERSION     4
 
 /* Until the cluster is formed, nodes reject requests with PYR_ERR_BUSY and a message that starts
  * with this text. */

@@ -16,7 +16,9 @@ from pathlib import Path
 
 import clients
 import harness
+import rdkafka
 import wire
+from test_kafka_admin import Admin
 
 SECONDS_MAX = 120
 RESTORE = 3  # The value of `acks` for a restored batch.
@@ -171,6 +173,60 @@ class Backup(unittest.TestCase):
         run(source, "topic", "delete", "users")
         run(source, "backup", "restore", self.directory)
         self.assertEqual(objects(source, "kv", "scan", "users"), expected)
+
+    def test_kafka_configs(self):
+        """backup: the configurations that only Kafka clients can set come back, and do not limit the restored records"""
+        configs = {"max.message.bytes": "100", "segment.ms": "3600000", "message.timestamp.type": "LogAppendTime",
+                   "message.timestamp.after.max.ms": "5", "flush.ms": "7", "cleanup.policy": "compact", "pyralog.table": "true"}
+        run(self.source, "topic", "create", "configured")
+        self.write("configured", [(b"key", bytes(500))], 1000)
+        with Admin(self.source.kafka_bootstrap) as admin:
+            admin.alter("configured", configs)
+        self.create("configured")
+        self.restore("configured")
+        self.assertEqual(records(self.target, "configured"), records(self.source, "configured"))
+        with Admin(self.target.kafka_bootstrap) as admin:
+            def is_restored():
+                with contextlib.suppress(rdkafka.KafkaError):
+                    return configs.items() <= {name: value for name, (value, _) in admin.describe("configured").items()}.items()
+                return False
+            harness.wait_for("the configurations are back", is_restored, SECONDS_MAX)
+
+    def test_users(self):
+        """backup: a superuser's backup has users, quotas and ACLs, and only a whole restore brings them back"""
+        password = self.directory.with_name("password")
+        password.touch(0o600)
+        password.write_text("secret\n")
+        admin, alice = ([f"--user={user}", f"--password-file={password}"] for user in ("admin", "alice"))
+        settings = {"auth.enabled": True, "auth.admin_password_file": str(password)}
+        source, target = (self.enterContext(harness.Cluster(1, settings)) for _ in range(2))
+        for cluster in (source, target):
+            cluster.start()
+        run(source, "topic", "create", "orders", *admin)
+        run(source, "user", "create", "alice", f"--new-password-file={password}", *admin)
+        run(source, "user", "quota", "alice", "--produce-bytes=1MiB", *admin)
+        run(source, "backup", "create", self.directory, *admin)
+        run(source, "acl", "add", "alice", "--operation=read", "--topic=orders", *admin)
+        self.assertIn("1 quota and 1 ACL", run(source, "backup", "create", self.directory, *admin))
+        done = source.type("backup", "create", self.directory, *alice)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertIn("users, quotas and ACLs are left out", done.stderr)
+
+        (file,) = (self.directory / "data").iterdir()
+        self.assertEqual(file.stat().st_mode & 0o777, 0o600)
+        intact = file.read_bytes()
+        file.write_bytes(intact.replace(b"alice", b"mallo"))
+        self.check_fails(self.verify(), file.name, "users, quotas and ACLs")
+        self.check_fails(target.type("backup", "restore", self.directory, *admin), file.name)
+        file.write_bytes(intact)
+        self.assertIn("1 quota and 1 ACL", self.verify().stdout)
+
+        run(target, "backup", "restore", "-t", "orders", self.directory, *admin)
+        self.assertEqual(objects(target, "acl", "list", *admin), [{"acls": []}])
+        run(target, "backup", "restore", "--resume", self.directory, *admin)
+        for noun in ("user", "acl"):
+            self.assertEqual(objects(target, noun, "list", *admin), objects(source, noun, "list", *admin))
+        run(target, "consume", "orders", *alice)
 
     def test_point_in_time(self):
         """backup: --until ends a log and limits its group offsets, and --include-deleted undoes a trim"""

@@ -164,7 +164,8 @@ static const char *const create_usage[] = {"pyralog backup create [options] DIR"
 static const char *const create_about[] = {
     "Copies the records, settings and group offsets of all topics and tables to a directory,",
     "while the cluster keeps running. If the directory already holds a backup, or an",
-    "interrupted one, only the missing records are copied.", NULL};
+    "interrupted one, only the missing records are copied. Without --topic, a superuser's",
+    "backup also has the users, quotas and ACLs.", NULL};
 static const char *const create_examples[] = {
     "pyralog backup create /mnt/backup", "pyralog backup create --topic=orders /mnt/orders", NULL};
 
@@ -236,7 +237,8 @@ static const struct args_option restore_table[] = {
 static const char *const restore_usage[] = {"pyralog backup restore [options] DIR", NULL};
 static const char *const restore_about[] = {
     "Verifies a backup, and then creates its topics and tables in a cluster of any size.",
-    "Records keep their offsets, and keys their versions. The topics must not exist yet.", NULL};
+    "Records keep their offsets, and keys their versions. The topics must not exist yet.",
+    "Without --topic, it also restores the users, quotas and ACLs.", NULL};
 static const char *const restore_examples[] = {
     "pyralog backup restore /mnt/backup",
     "pyralog backup restore -t orders --until=2026-12-22T17:00:00Z /mnt/backup", NULL};

@@ -4,7 +4,8 @@
  *
  *      manifest.json      the last complete run: topics, settings, group offsets and data files
  *      manifest.partial   the progress of a run that has not completed
- *      data/N.batches     consecutive record batches of one partition, as a consumer receives them
+ *      data/N.batches     consecutive record batches of one partition, as a consumer receives them;
+ *                         one of these files has the users, quotas and ACLs instead
  *
  * A data file is synced before a manifest names it, and never changes afterward. A manifest is
  * replaced by a rename. A crash at any point therefore leaves the last complete backup intact.
@@ -76,6 +77,21 @@ MUST_CHECK enum pyr_err backup_fetch(struct backup *backup,
                                      struct client_call *ret_call,
                                      struct pyr_error *reterr);
 
+/* -- Users, quotas and ACLs -- */
+
+/** Return the manifest's entry for their data file, or NULL if the backup has none. */
+const cJSON *backup_access_file(const struct backup *backup);
+
+/** Copy them from the cluster. If the caller is not a superuser, only print a warning. */
+MUST_CHECK enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr);
+
+/** Read and check them, unless --topic is given. If @restores, also store them in the cluster. If
+ * @reports, print how many there are. */
+MUST_CHECK enum pyr_err backup_access_load(struct backup *backup,
+                                           bool restores,
+                                           bool reports,
+                                           struct pyr_error *reterr);
+
 /* -- Output -- */
 
 /** Return whether the command line selects the topic @name. */
@@ -110,6 +126,9 @@ cJSON *manifest_set(cJSON *parent, const char *name, cJSON *item);
 
 /** Set the field @name of @object to @value. */
 void manifest_set_number(cJSON *object, const char *name, int64_t value);
+
+/** Return the `configs` of @topic as a new JSON object. */
+cJSON *manifest_of_configs(const struct wire_topic *topic);
 
 /** Return @settings as a new JSON object. */
 cJSON *manifest_of_settings(const struct wire_settings *settings);

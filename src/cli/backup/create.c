@@ -270,6 +270,7 @@ static enum pyr_err copy_topic(struct creation *creation,
         cJSON *groups = cJSON_DetachItemFromObjectCaseSensitive(creation->group_offsets, name);
         manifest_set(topic, "groups", groups ? groups : cJSON_CreateArray());
         manifest_set(topic, "settings", manifest_of_settings(&row->settings));
+        manifest_set(topic, "configs", manifest_of_configs(row));
         manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->reach.io));
         cJSON_DeleteItemFromObjectCaseSensitive(topic, "is_partial");
         backup_report(backup, "copied", topic);
@@ -359,8 +360,6 @@ static enum pyr_err manifest_begin(struct backup *backup,
     manifest_set_number(backup->manifest, "format", BACKUP_FORMAT);
     manifest_set(backup->manifest, "cluster", hex_of(cluster));
     manifest_set_number(backup->manifest, "next_file", 0);
-    manifest_set(backup->manifest, "users", cJSON_CreateArray());
-    manifest_set(backup->manifest, "acls", cJSON_CreateArray());
     manifest_set(backup->manifest, "topics", cJSON_CreateObject());
     enum pyr_err err = manifest_save(backup, false, reterr);
     error = err == PYR_OK ? io_sync_dir(backup->reach.io, backup_path(backup, "..").text) : 0;
@@ -460,6 +459,9 @@ static enum pyr_err copy_cluster(struct backup *backup,
         if (backup_is_selected(backup, topic->string)) {
             err = update_topic(&creation, topic->string, &cluster->topics[topic->valueint], reterr);
         }
+    }
+    if (err == PYR_OK && backup->options.topics.count == 0) {
+        err = backup_access_copy(backup, reterr);
     }
     err = err == PYR_OK ? manifest_complete(backup, previous, live, reterr) : err;
     free(creation.pending.data);

@@ -158,6 +158,21 @@ cJSON *manifest_of_settings(const struct wire_settings *settings)
     return object;
 }
 
+cJSON *manifest_of_configs(const struct wire_topic *topic)
+{
+    cJSON *object = cJSON_CreateObject();
+    for (uint32_t index = 0; index < topic->config_count; index++) {
+        char name[TOPIC_OVERRIDES_BYTES_MAX];
+        char value[TOPIC_OVERRIDES_BYTES_MAX];
+        struct strbuf text = strbuf_of(name, sizeof name);
+        strbuf_put_bytes(&text, topic->configs[index].name);
+        text = strbuf_of(value, sizeof value);
+        strbuf_put_bytes(&text, topic->configs[index].value);
+        manifest_set(object, name, cJSON_CreateString(value));
+    }
+    return object;
+}
+
 struct wire_settings manifest_settings(const cJSON *topic)
 {
     const cJSON *object = manifest_get(topic, "settings");
@@ -338,6 +353,8 @@ enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error 
          topic = topic->next) {
         mark_used(topic, is_used, count);
     }
+    int64_t access = manifest_number(backup_access_file(backup), "number");
+    is_used[backup_access_file(backup) && access >= 0 && access < count ? access : count] = true;
     int error = io_list(io, backup_path(backup, "data").text, &entries);
     for (size_t index = 0; error == 0 && index < entries.count; index++) {
         char name[NAME_BYTES];
@@ -440,6 +457,10 @@ enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error
             backup_report(backup, "verified", topic);
         }
         backup->records = backup->bytes = 0;
+    }
+    if (backup_access_load(backup, false, reports, reterr) != PYR_OK) {
+        backup_warn(backup, reterr, false);
+        damaged_count++;
     }
     return damaged_count == 0
                ? PYR_OK

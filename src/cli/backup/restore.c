@@ -24,6 +24,7 @@
 enum {
     WIRE_ACKS_RESTORE = 3,
     WIRE_COMPRESSION_NONE = 1,
+    CONFIGS_MAX = 64, /* More than a topic can have. */
     WINDOW_BATCHES_MAX = 128,
     WINDOW_BYTES_MAX = 4 << 20,
     RETRY_PAUSE_NS = 20000000,
@@ -348,14 +349,27 @@ static enum pyr_err create_plain(struct backup *backup,
 
 static enum pyr_err apply_settings(struct client *client,
                                    struct client_topic *open,
+                                   const cJSON *topic,
                                    const struct wire_settings *settings,
                                    struct pyr_error *reterr)
 {
     const struct log_id log = client_partition_log(client, client_topic_partition(client, open, 0));
+    struct wire_config_change configs[CONFIGS_MAX];
+    uint32_t count = 0;
+    for (const cJSON *item = manifest_first(topic, "configs"); item && count < CONFIGS_MAX;
+         item = item->next) {
+        if (item->string && cJSON_IsString(item)) {
+            configs[count++] =
+                (struct wire_config_change){.name = bytes_of_text(item->string),
+                                            .value = bytes_of_text(item->valuestring)};
+        }
+    }
     struct wire_message message = {
         .kind = WIRE_TOPIC_ALTER,
         .as.topic_alter = {.request = client_request_id(client),
                            .settings = *settings,
+                           .configs = configs,
+                           .config_count = count,
                            .timeout_ms = client_request_timeout_ms(client)}};
     memcpy(message.as.topic_alter.topic.value, log.value, LOG_ID_TOPIC_BYTES);
     return client_call_controller(client, &message, reterr);
@@ -387,7 +401,7 @@ static enum pyr_err restore_topic(struct writer *writer,
             err_wrap(reterr, "partition %" PRIu32, number);
         }
     }
-    err = err == PYR_OK ? apply_settings(client, open, &settings, reterr) : err;
+    err = err == PYR_OK ? apply_settings(client, open, topic, &settings, reterr) : err;
     if (err == PYR_OK) {
         restore_groups(backup, topic, open);
         backup_report(backup, "restored", topic);
@@ -449,5 +463,6 @@ enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)
         err = is_wanted(backup, topic) ? restore_topic(writer, topic, node_count, reterr) : PYR_OK;
     }
     free(writer);
-    return err;
+    /* They come last, because they can limit or lock out the user who is restoring. */
+    return err == PYR_OK ? backup_access_load(backup, true, true, reterr) : err;
 }

@@ -300,6 +300,24 @@ static void settings_in(struct topic_op *topic, const struct wire_settings *sett
     }
 }
 
+/* Add the `configs` of @alter to the changes that its table options have produced. */
+static void configs_in(struct topic_op *topic, const struct wire_topic_alter *alter)
+{
+    uint32_t first = topic->configs.count;
+    uint32_t count = first + alter->config_count;
+    struct topic_config_change *items = region_alloc(&topic->op.results, count, sizeof *items);
+
+    for (uint32_t index = 0; items && index < first; index++) {
+        items[index] = topic->configs.items[index];
+    }
+    for (uint32_t index = first; items && index < count; index++) {
+        const struct wire_config_change *row = &alter->configs[index - first];
+        items[index] = (struct topic_config_change){row->name, row->value,
+                                                    (enum topic_config_action)row->action};
+    }
+    topic->configs = (struct topic_config_changes){items, items ? count : 0, false};
+}
+
 static void topic_in(struct topic_op *topic, const struct wire_message *message)
 {
     const struct wire_topic_create *create = &message->as.topic_create;
@@ -323,6 +341,7 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
         topic->version = alter->version;
         topic->partition_count = (int32_t)alter->partition_count;
         settings_in(topic, &alter->settings);
+        configs_in(topic, alter);
     } else {
         address(&topic->op, message->kind == WIRE_TOPIC_DELETE ? OP_TOPIC_DELETE : OP_TOPIC_RESTORE,
                 NULL, selector->timeout_ms);

@@ -33,6 +33,34 @@ static struct wire_settings settings_out(const struct cluster_topic *topic)
                                   .table_indexes = bytes_of_text(table.indexes)};
 }
 
+/* Add the overrides of @topic that struct wire_settings cannot express to @row. The write quorum
+ * stands for min.insync.replicas. */
+static void configs_out(struct region *rows,
+                        const struct cluster_topic *topic,
+                        struct wire_topic *row)
+{
+    struct wire_config_change found[TOPIC_CONFIG_COUNT];
+    uint32_t count = 0;
+
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT && topic->overrides.bytes > 0; key++) {
+        const struct topic_config_info *info = topic_config_info(key);
+        bool is_extra =
+            info->use != TOPIC_CONFIG_USE_EFFECTIVE || key == TOPIC_CONFIG_SEGMENT_MS ||
+            (key >= TOPIC_CONFIG_MAX_MESSAGE_BYTES && key <= TOPIC_CONFIG_TIMESTAMP_AFTER_MS);
+        const char *value = is_extra ? topic_config_override(topic, key) : NULL;
+        if (value) {
+            found[count++] = (struct wire_config_change){.name = bytes_of_text(info->name),
+                                                         .value = bytes_of_text(value)};
+        }
+    }
+    struct wire_config_change *configs =
+        count > 0 ? region_alloc(rows, count, sizeof *configs) : NULL;
+    if (configs) {
+        row->configs = memcpy(configs, found, count * sizeof *configs);
+        row->config_count = count;
+    }
+}
+
 static void topic_fill(struct region *rows, const struct view_topic *topic, struct wire_topic *row)
 {
     uint32_t count = (uint32_t)topic->topic.partition_count;
@@ -44,6 +72,7 @@ static void topic_fill(struct region *rows, const struct view_topic *topic, stru
                                .partitions = partitions,
                                .partition_count = count};
     memcpy(row->topic.value, topic->topic.id.value, TOPIC_ID_BYTES);
+    configs_out(rows, &topic->topic, row);
     for (uint32_t number = 0; partitions && number < count; number++) {
         const struct view_partition *partition = &topic->partitions[number];
         const struct wire_replica_node *replicas = (const void *)partition->replicas;
