@@ -88,6 +88,10 @@ class Init(unittest.TestCase):
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
         opener.open(re.search(r"https://\S+/", output)[0], timeout=SECONDS_MAX).close()
 
+        self.follow(self.succeeds("pyralog cluster init --update localhost"))
+        harness.wait_for("node 4 serves Kafka clients", lambda: "4 brokers" in self.execute(
+            f"kcat -F pyralog-cluster/kcat.conf -b localhost:{port + 33} -L").stdout)
+
     def test_hosts(self):
         """init: the files for other machines are private, suit the package, and are never overwritten"""
         self.succeeds("umask 0; pyralog cluster init --days=30 a.example 192.0.2.7 2001:db8::7")
