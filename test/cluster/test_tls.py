@@ -305,9 +305,9 @@ class Growth(Case):
         self.addCleanup(process.kill)
         return process
 
-    def peers_of(self, number):
-        metrics = self.get(self.cluster.nodes[number], "/metrics")
-        return {int(peer) for peer in re.findall(r'^pyralog_peer_up{.*node="(\d+)".*} 1$', metrics, re.M)}
+    def await_log(self, text):
+        for number in 1, 2, 3:
+            harness.wait_for(f"node {number} logs {text}", lambda number=number: text in self.cluster.nodes[number].log.read_text())
 
     def prepare(self, config):
         """Return node 4 with the printed @config, in which only paths, ports and tuning are changed."""
@@ -375,13 +375,13 @@ class Growth(Case):
         with self.logs(cluster.nodes[4], "refused_by_peer .*node 4 was removed"):
             self.pyralog("cluster", "remove", "4")
         self.wait_until_served(cluster.nodes[3], "/ready")
-        harness.wait_for("node 4 is forgotten", lambda: self.peers_of(1) == {2, 3})
+        self.await_log("node 4 was removed from the cluster")
         removed = cluster.nodes.pop(4)
         removed.kill()
         for port in removed.peer, removed.client, removed.http, removed.kafka:
             self.addCleanup(port.holder.close)
         self.add()
-        harness.wait_for("all nodes connect to the new address", lambda: all(4 in self.peers_of(number) for number in (1, 2, 3)))
+        self.await_log(f"peer_connected peer=4 address={self.port}")
 
 
 class Setup(Case):
