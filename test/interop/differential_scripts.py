@@ -71,6 +71,33 @@ def only(field, key, prefix):
 # -- The connection and the cluster --
 
 
+@script("CreateAcls", "DeleteAcls", "AlterUserScramCredentials", "DescribeUserScramCredentials", "AlterClientQuotas", "DescribeClientQuotas")
+def users(c):
+    """ACLs without an authorizer, SCRAM credentials and quotas"""
+    user = c.prefix + "ann"
+    acl = {"Operation": 3, "PermissionType": 3}
+    c.ask("no authorizer", "CreateAcls", Creations=[acl | {"ResourceType": 2, "ResourceName": "t", "ResourcePatternType": 3,
+                                                           "Principal": "User:ann", "Host": "*"}])
+    c.ask("no authorizer", "DeleteAcls", Filters=[acl | {"ResourceTypeFilter": 1, "PatternTypeFilter": 1}])
+
+    password = {"Name": user, "Mechanism": 1, "Iterations": 4096, "Salt": b"salt", "SaltedPassword": bytes(32)}
+    named = {"Users": [{"Name": user}]}
+    c.ask("missing", "DescribeUserScramCredentials", **named)
+    c.ask("missing", "AlterUserScramCredentials", Deletions=[{"Name": user, "Mechanism": 1}])
+    for label, change in {"too few iterations": {"Iterations": 1}, "unknown mechanism": {"Mechanism": 9}, "valid": {}}.items():
+        c.ask(label, "AlterUserScramCredentials", Upsertions=[password | change])
+    c.wait("the password is known", lambda: not c.call("DescribeUserScramCredentials", **named)["Results"][0]["ErrorCode"])
+    c.ask("valid", "DescribeUserScramCredentials", **named)
+
+    entity, components = [{"EntityType": "user", "EntityName": user}], [{"EntityType": "user", "MatchType": 0, "Match": user}]
+    c.ask("none", "DescribeClientQuotas", Components=components)
+    for label, key, value in ("unknown key", "speed", 1), ("negative", "consumer_byte_rate", -1), ("valid", "producer_byte_rate", 1e6):
+        c.ask(label, "AlterClientQuotas", Entries=[{"Entity": entity, "Ops": [{"Key": key, "Value": value}]}])
+    c.wait("the quota is known", lambda: c.call("DescribeClientQuotas", Components=components)["Entries"])
+    c.ask("one user", "DescribeClientQuotas", Components=components)
+    c.ask("remove", "AlterClientQuotas", Entries=[{"Entity": entity, "Ops": [{"Key": "producer_byte_rate", "Value": 0, "Remove": True}]}])
+
+
 @script("ApiVersions", "SaslHandshake", "SaslAuthenticate", "DescribeAcls")
 def connection(c):
     """version negotiation, SASL, ACLs and malformed requests"""

@@ -155,7 +155,9 @@ def tool_security(kafka):
         assert "Created topic" in as_user(admin, "topics --create --topic payroll")
         assert "SaslAuthenticationException" in as_user(ann, "topics --list")
         as_user(admin, "configs --user ann --alter --add-config SCRAM-SHA-512=[iterations=8192,password=ann-password]")
-        assert "SCRAM-SHA-512=iterations=8192" in as_user(admin, "configs --user ann --describe")
+        as_user(admin, "configs --user ann --alter --add-config producer_byte_rate=1000000")
+        listed = as_user(admin, "configs --user ann --describe")
+        assert "SCRAM-SHA-512=iterations=8192" in listed and "producer_byte_rate=1000000" in listed, listed
         grant = "--allow-principal User:ann --topic shop. --resource-pattern-type prefixed --producer --consumer --group shop."
         as_user(admin, f"acls --add {grant}")
         listed = as_user(admin, "acls --list --topic shop.orders --resource-pattern-type match")

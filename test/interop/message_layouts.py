@@ -33,7 +33,7 @@ def their_fields(fields, version, depth=1):
         if not covers(field["versions"], version) or covers(field.get("taggedVersions", ""), version):
             continue
         name = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", field["name"]).lower()
-        kind = "[]struct" if "fields" in field else field["type"].replace("records", "bytes")
+        kind = "[]struct" if "fields" in field else field["type"].replace("records", "bytes").replace("float64", "int64")
         default = str(field.get("default", 0)).lower()
         default = {"true": 1, "false": 0, "null": 0, "": 0}[default] if not re.search(r"\d", default) else int(default, 0)
         yield depth, name, kind, covers(field.get("nullableVersions", ""), version), default

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * DescribeAcls, CreateAcls, DeleteAcls, DescribeUserScramCredentials and AlterUserScramCredentials.
- * The valid changes of a request are made together, by one operation.
+ * The APIs that describe and change ACLs, SCRAM credentials and client quotas. The valid changes of
+ * a request are made together, by one operation.
  */
 #include "node/broker_shard.h"
 #include "protocol/kafka/admin.h"
@@ -27,11 +27,6 @@ static bool may_start(struct kafka_call *call,
                       uint32_t count,
                       struct kafka_outcome outcome)
 {
-    if (!*session_mechanisms(call->session)) {
-        /* This error makes MirrorMaker skip copying ACLs; it treats any other as a failure. */
-        return kafka_reject(outcome, KAFKA_SECURITY_DISABLED,
-                            "this node does not use authentication; see auth.enabled");
-    }
     if (!kafka_check(call, (struct acl_action){operation, ACL_CLUSTER, {0}}, outcome)) {
         return false;
     }
@@ -97,6 +92,14 @@ static void changes_submit(struct kafka_call *call, struct changes *changes)
 
 /* -- ACLs -- */
 
+/* This error makes MirrorMaker skip copying ACLs; it treats any other as a failure. */
+static bool has_acls(struct kafka_call *call, struct kafka_outcome outcome)
+{
+    return *session_mechanisms(call->session) ||
+           kafka_reject(outcome, KAFKA_SECURITY_DISABLED,
+                        "this node does not use authentication; see auth.enabled");
+}
+
 /* Return the user in @principal, or nothing if it is of another type. */
 static struct bytes user_of(struct bytes principal)
 {
@@ -155,7 +158,8 @@ static struct access_table find_acls(struct kafka_call *call,
 static void describe_acls(struct kafka_call *call)
 {
     struct kafka_describe_acls_response *response = &call->response.describe_acls;
-    if (!may_start(call, ACL_DESCRIBE, 0, KAFKA_OUTCOME(response))) {
+    if (!has_acls(call, KAFKA_OUTCOME(response)) ||
+        !may_start(call, ACL_DESCRIBE, 0, KAFKA_OUTCOME(response))) {
         return;
     }
     const struct access_table found = find_acls(call, &call->request.describe_acls);
@@ -193,7 +197,8 @@ void kafka_handle_create_acls(struct kafka_call *call)
                                         .permission = (uint8_t)wanted->permission_type,
                                         .host = wanted->host};
         struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);
-        if (may_start(call, ACL_ALTER, request->creations_count, outcome) &&
+        if (has_acls(call, outcome) &&
+            may_start(call, ACL_ALTER, request->creations_count, outcome) &&
             (acl.user.data || kafka_reject(outcome, KAFKA_INVALID_REQUEST,
                                            "a principal must have the form User:NAME"))) {
             changes_add(call, changes, acl, outcome, KAFKA_INVALID_REQUEST);
@@ -241,7 +246,9 @@ static void delete_acls(struct kafka_call *call)
     struct changes *changes = NULL;
 
     for (uint32_t index = 0; index < request->filters_count; index++) {
-        if (may_start(call, ACL_ALTER, request->filters_count, KAFKA_OUTCOME(&rows[index]))) {
+        struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);
+        if (has_acls(call, outcome) &&
+            may_start(call, ACL_ALTER, request->filters_count, outcome)) {
             changes = changes ? changes : changes_create(call, WIRE_ACCESS_CHANGES_MAX);
             delete_matching(call, &request->filters[index], &rows[index], changes);
         }
@@ -387,4 +394,124 @@ static void alter_users(struct kafka_call *call)
 void kafka_handle_alter_scram(struct kafka_call *call)
 {
     kafka_await_metadata(call, alter_users);
+}
+
+/* -- Quotas. Only users have them, and Kafka's default user is ACCESS_ANY. -- */
+
+enum { MATCH_NAME, MATCH_DEFAULT, MATCH_ALL };
+
+#define USER_ENTITY "user"
+
+/* Kafka has no rate of requests. It limits the time that they take instead. */
+static const char *const quota_keys[QUOTA_TYPE_COUNT] = {"producer_byte_rate", "consumer_byte_rate",
+                                                         "request_rate"};
+
+union quota_bits {
+    int64_t bits;
+    double rate;
+};
+
+static bool matches_quota(const struct kafka_describe_quotas_request *filter,
+                          const struct wire_access *quota)
+{
+    bool is_match =
+        quota->kind == ACCESS_QUOTA && (filter->components_count > 0 || !filter->strict);
+    for (uint32_t index = 0; index < filter->components_count && is_match; index++) {
+        const struct kafka_quota_component *wanted = &filter->components[index];
+        struct bytes user =
+            wanted->match_type == MATCH_DEFAULT ? bytes_of_text(ACCESS_ANY) : wanted->match;
+        is_match = bytes_equal(wanted->entity_type, bytes_of_text(USER_ENTITY)) &&
+                   (wanted->match_type == MATCH_ALL || bytes_equal(user, quota->user));
+    }
+    return is_match;
+}
+
+static void describe_quotas(struct kafka_call *call)
+{
+    const struct kafka_describe_quotas_request *request = &call->request.describe_quotas;
+    struct kafka_describe_quotas_response *response = &call->response.describe_quotas;
+    const struct access_table all = service_metadata(call->broker)->access;
+    if (!may_start(call, ACL_DESCRIBE_CONFIGS, request->components_count,
+                   KAFKA_OUTCOME(response))) {
+        return;
+    }
+    struct kafka_quota_entry *rows = KAFKA_ROWS(call, response, entries, all.count);
+    struct kafka_quota_value *values = NULL;
+    struct bytes user = {0};
+    response->entries_count = 0;
+    for (uint32_t index = 0; index < all.count; index++) {
+        const struct wire_access *quota = &all.entries[index];
+        if (!matches_quota(request, quota)) {
+            continue;
+        }
+        if (!values || !bytes_equal(user, quota->user)) {
+            struct kafka_quota_entry *row = &rows[response->entries_count++];
+            bool is_default = bytes_equal(quota->user, bytes_of_text(ACCESS_ANY));
+            user = kafka_copy(call, quota->user);
+            *KAFKA_ROWS(call, row, entity, 1) = (struct kafka_quota_entity){
+                bytes_of_text(USER_ENTITY), is_default ? (struct bytes){0} : user};
+            values = KAFKA_ROWS(call, row, values, QUOTA_TYPE_COUNT);
+            row->values_count = 0;
+        }
+        const union quota_bits value = {.rate = (double)quota->number};
+        values[rows[response->entries_count - 1].values_count++] =
+            (struct kafka_quota_value){bytes_of_text(quota_keys[quota->type]), value.bits};
+    }
+}
+
+void kafka_handle_describe_quotas(struct kafka_call *call)
+{
+    kafka_await_metadata(call, describe_quotas);
+}
+
+static void add_quotas(struct kafka_call *call,
+                       const struct kafka_quota_alteration *wanted,
+                       struct changes *changes,
+                       struct kafka_outcome outcome)
+{
+    bool is_valid = wanted->entity_count == 1 && wanted->ops_count <= QUOTA_TYPE_COUNT &&
+                    bytes_equal(wanted->entity[0].entity_type, bytes_of_text(USER_ENTITY));
+    for (uint32_t index = 0; index < wanted->ops_count && is_valid; index++) {
+        const struct kafka_quota_change *change = &wanted->ops[index];
+        const union quota_bits value = {.bits = change->value};
+        struct bytes user = wanted->entity[0].entity_name;
+        struct wire_access quota = {.kind = ACCESS_QUOTA,
+                                    .is_deletion = change->remove,
+                                    .user = user.data ? user : bytes_of_text(ACCESS_ANY)};
+        while (quota.type < QUOTA_TYPE_COUNT &&
+               !bytes_equal(change->key, bytes_of_text(quota_keys[quota.type]))) {
+            quota.type++;
+        }
+        is_valid = quota.type < QUOTA_TYPE_COUNT &&
+                   (change->remove || (value.rate >= 1 && value.rate < (double)INT64_MAX));
+        quota.number = is_valid && !change->remove ? (uint64_t)value.rate : 0;
+        changes_add(call, changes, quota, outcome, KAFKA_INVALID_REQUEST);
+    }
+    if (!is_valid) {
+        kafka_reject(outcome, KAFKA_INVALID_REQUEST,
+                     "only users have quotas: producer_byte_rate, consumer_byte_rate and "
+                     "request_rate, each at least 1");
+    }
+}
+
+void kafka_handle_alter_quotas(struct kafka_call *call)
+{
+    const struct kafka_alter_quotas_request *request = &call->request.alter_quotas;
+    struct kafka_quota_result *rows =
+        KAFKA_ROWS(call, &call->response.alter_quotas, entries, request->entries_count);
+    struct changes *changes = NULL;
+
+    for (uint32_t index = 0; index < request->entries_count; index++) {
+        struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);
+        rows[index].entity = request->entries[index].entity;
+        rows[index].entity_count = request->entries[index].entity_count;
+        if (may_start(call, ACL_ALTER_CONFIGS, request->entries_count, outcome)) {
+            changes =
+                changes ? changes : changes_create(call, request->entries_count * QUOTA_TYPE_COUNT);
+            add_quotas(call, &request->entries[index], changes, outcome);
+        }
+    }
+    if (changes && !request->validate_only) {
+        changes_submit(call, changes);
+    }
 }

@@ -371,7 +371,8 @@ static bool has_no_null_array(const struct kafka_api *api,
     kafka_walk_start(&walk, api->request, version, request);
     while (kafka_walk_next(&walk)) {
         is_full &= !walk.field || !walk.field->is_array || kafka_array_get(walk.value).count > 0;
-        is_full &= !walk.field || !is_one_of(walk.field->name, " records value ") ||
+        is_full &= !walk.field || walk.field->type <= KAFKA_TYPE_UUID ||
+                   !is_one_of(walk.field->name, " records value ") ||
                    ((const struct bytes *)walk.value)->data;
     }
     return is_full;

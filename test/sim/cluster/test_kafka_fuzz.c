@@ -445,7 +445,8 @@ TEST(kafka_fuzz, responds_to_every_request_in_order)
         const char *name = kafka_handler_of(key) ? kafka_api_of(key)->name : NULL;
         if (name &&
             !is_one_of(name,
-                       " SaslHandshake SaslAuthenticate DescribeAcls ConsumerGroupHeartbeat ")) {
+                       " SaslHandshake SaslAuthenticate DescribeAcls CreateAcls DeleteAcls "
+                       "AlterUserScramCredentials AlterClientQuotas ConsumerGroupHeartbeat ")) {
             print_message("# %s succeeded %llu times\n", name, (unsigned long long)successes[key]);
             have_all_succeeded = have_all_succeeded && successes[key] > 0;
         }
