@@ -28,6 +28,11 @@ enum pyr_err diagnosis_open(struct client *client,
     const struct timespec pause = {.tv_sec = PAUSE_S};
     struct diagnosis diagnosis = {.first = 0};
     enum pyr_err err = view_open(client, NULL, &diagnosis.before, reterr);
+    if (err == PYR_OK && diagnosis.before->is_filtered) {
+        err = err_set(reterr, PYR_ERR_DENIED,
+                      "permission denied: a diagnosis must see all topics, which takes an ACL that "
+                      "allows 'describe' on the cluster");
+    }
     if (err == PYR_OK) {
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
         err = view_open(client, NULL, &diagnosis.now, reterr);

@@ -190,6 +190,7 @@ uint32_t view_merge_status(struct view *view,
     if (shards > 0 && shards <= DIR_SHARDS_MAX) {
         copy_string(shard, "next", ret_next, WIRE_NAME_BYTES_MAX);
         if (!is_later) {
+            view->is_filtered |= flag_of(shard, "is_filtered");
             node->is_stopping = flag_of(shard, "is_stopping");
             node->work.now_ns = max_of(node->work.now_ns, number_of(shard, "now_ns"));
             copy_string(shard, "http_address", node->http_address, sizeof node->http_address);

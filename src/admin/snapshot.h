@@ -115,6 +115,7 @@ struct view {
     const struct wire_metadata_response *response;
     bool hides_internal;     /* The caller may set this to omit internal topics from listings. */
     bool has_controller;     /* The metadata came from the controller. */
+    bool is_filtered;        /* The user may not describe the cluster, so topics may be missing. */
     uint64_t time_ns;        /* Local time of the snapshot. */
     struct view_node *nodes; /* Has response->node_count entries. */
     struct view_partition *partitions;

@@ -104,27 +104,24 @@ bool access_allows(struct access_table table,
                    const char *address,
                    struct acl_action action)
 {
-    const struct access_table parts[] = {access_of_user(table, user),
-                                         access_of_user(table, bytes_of_text(ACCESS_ANY))};
+    const struct access_table own = access_of_user(table, user);
+    const struct access_table common = access_of_user(table, bytes_of_text(ACCESS_ANY));
     struct bytes name =
         action.resource == ACL_CLUSTER ? bytes_of_text(ACCESS_CLUSTER_NAME) : action.name;
     bool is_allowed = false;
 
-    for (size_t part = 0; part < 2; part++) {
-        for (uint32_t index = 0; index < parts[part].count; index++) {
-            const struct wire_access *acl = &parts[part].entries[index];
-            bool is_allow = acl->permission == ACL_ALLOW;
-            if (acl->kind != ACCESS_ACL || acl->type != action.resource ||
-                !covers_operation(acl, action.operation) ||
-                !(acl_covers(acl, name) || (!name.data && is_allow)) ||
-                !covers_address(acl, address)) {
-                continue;
-            }
-            if (!is_allow) {
-                return false;
-            }
-            is_allowed = true;
+    for (uint32_t index = 0; index < own.count + common.count; index++) {
+        const struct wire_access *acl =
+            index < own.count ? &own.entries[index] : &common.entries[index - own.count];
+        bool is_allow = acl->permission == ACL_ALLOW;
+        bool applies = acl->kind == ACCESS_ACL && acl->type == action.resource &&
+                       covers_operation(acl, action.operation) &&
+                       (acl_covers(acl, name) || (!name.data && is_allow)) &&
+                       covers_address(acl, address);
+        if (applies && !is_allow) {
+            return false;
         }
+        is_allowed |= applies;
     }
     return is_allowed;
 }
@@ -241,9 +238,9 @@ size_t access_text_bytes(struct wire_access entry)
 
 struct wire_access access_copy(struct wire_access entry, uint8_t **memory)
 {
-    struct bytes *texts[] = {&entry.user, &entry.name,       &entry.host,
-                             &entry.salt, &entry.stored_key, &entry.server_key};
-    for (size_t index = 0; index < sizeof texts / sizeof *texts; index++) {
+    struct bytes *texts[] = {&entry.user,       &entry.name,       &entry.host, &entry.salt,
+                             &entry.stored_key, &entry.server_key, NULL};
+    for (size_t index = 0; texts[index]; index++) {
         if (texts[index]->count > 0) {
             memcpy(*memory, texts[index]->data, texts[index]->count);
         }

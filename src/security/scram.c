@@ -44,12 +44,12 @@ static struct bytes take_field(struct bytes *rest)
     return field;
 }
 
-/* Remove the next field of @rest. Return its value if it is "@name=value", or else nothing. */
+/* Remove the next field of @rest. Return its value if it is "@name=value", or else "". */
 static struct bytes take_value(struct bytes *rest, char name)
 {
     struct bytes field = take_field(rest);
     bool is_named = field.count > 2 && field.data[0] == (uint8_t)name && field.data[1] == '=';
-    return is_named ? (struct bytes){field.data + 2, field.count - 2} : (struct bytes){0};
+    return is_named ? (struct bytes){field.data + 2, field.count - 2} : bytes_of_text("");
 }
 
 static bool is_message(struct bytes message)
@@ -101,17 +101,13 @@ static bool unescape_user(struct scram *scram, struct bytes name)
 {
     struct strbuf user = TEXT_IN(scram->user);
     for (size_t at = 0; at < name.count; at++) {
-        struct bytes piece = {name.data + at, 1};
-        if (name.data[at] == '=') {
-            struct bytes code = {name.data + at, name.count - at < 3 ? 1 : 3};
-            if (bytes_equal(code, bytes_of_text("=2C"))) {
-                piece = bytes_of_text(",");
-            } else if (!bytes_equal(code, bytes_of_text("=3D"))) {
-                return false;
-            }
-            at += 2;
+        struct bytes code = {name.data + at, name.data[at] == '=' && name.count - at >= 3 ? 3 : 1};
+        bool is_comma = bytes_equal(code, bytes_of_text("=2C"));
+        if (name.data[at] == '=' && !is_comma && !bytes_equal(code, bytes_of_text("=3D"))) {
+            return false;
         }
-        strbuf_put_bytes(&user, piece);
+        strbuf_put_bytes(&user, is_comma ? bytes_of_text(",") : (struct bytes){code.data, 1});
+        at += code.count - 1;
     }
     return user.count > 0 && !user.is_truncated;
 }
@@ -161,7 +157,7 @@ bool scram_server_finish(struct scram *scram, struct bytes message)
     /* librdkafka before 2.6.1 repeats its own part in front of the nonce, so check only its end. */
     size_t nonce_bytes = strlen(scram->nonce);
     size_t key_bytes = credential_key_bytes(credential->type);
-    uint8_t proof[WIRE_HASH_BYTES_MAX];
+    uint8_t proof[WIRE_HASH_BYTES_MAX] = {0};
     uint8_t key[WIRE_HASH_BYTES_MAX];
     bool is_proven =
         bytes_equal(header, bytes_of_text(scram->header)) && nonce.count >= nonce_bytes &&

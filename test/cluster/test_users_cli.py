@@ -110,6 +110,7 @@ class Users(unittest.TestCase):
         """user: passwords, tokens and quotas are created, used, listed and deleted"""
         ann = self.create("ann")
         self.ok(f"topic list {ann} --mechanism=SCRAM-SHA-512")
+        self.fails(f"cluster check {ann}", "must see all topics")
         self.fails(f"user list {ann}", "user 'ann' needs .*'describe' on the cluster")
         self.fails("user create ann", "already has a password")
         self.fails("user passwd nobody", "user 'nobody' not found")

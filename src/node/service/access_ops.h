@@ -109,6 +109,12 @@ bool session_may(const struct session *session,
                  struct broker_shard *broker,
                  struct acl_action action);
 
+/** Return whether the native protocol shows the partitions of @topic to @session. A user who may
+ * describe the cluster sees all topics, because the tools of an operator must not overlook one. */
+bool session_sees_topic(const struct session *session,
+                        struct broker_shard *broker,
+                        struct bytes topic);
+
 /** Return STATUS_OK if @session may perform @action. Otherwise record the refusal in the audit log,
  * and explain it in @reterr, which may be NULL. */
 MUST_CHECK enum status session_check(const struct session *session,

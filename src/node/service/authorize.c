@@ -38,6 +38,14 @@ bool session_may(const struct session *session,
                                            bytes_of_text(session->user), session->address, action));
 }
 
+bool session_sees_topic(const struct session *session,
+                        struct broker_shard *broker,
+                        struct bytes topic)
+{
+    return session_may(session, broker, (struct acl_action){ACL_DESCRIBE, ACL_TOPIC, topic}) ||
+           session_may(session, broker, ON_CLUSTER(ACL_DESCRIBE));
+}
+
 static enum status deny(const struct session *session,
                         enum acl_resource resource,
                         const char *needed,

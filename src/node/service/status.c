@@ -181,8 +181,7 @@ static bool is_visible(const struct session *session, const struct hosted_partit
     const char *dash = strrchr(name, '-');
     const struct bytes topic = {(const uint8_t *)name, dash ? (size_t)(dash - name) : 0};
 
-    return hosted->is_internal || session_may(session, hosted->broker,
-                                              (struct acl_action){ACL_DESCRIBE, ACL_TOPIC, topic});
+    return hosted->is_internal || session_sees_topic(session, hosted->broker, topic);
 }
 
 /* Append the JSON status of this shard's replicas to @text, starting at hash bucket @bucket, until
@@ -246,8 +245,9 @@ void node_status_start(struct broker_shard *broker, struct op *op)
         strbuf_format(&text, ",\"anonymous_bytes\":%" PRIu64 ",\"cache_bytes_held\":%" PRIu64,
                       broker->node->anonymous_bytes(), broker->counters->cache_bytes);
     }
-    if (broker->counters &&
-        session_may(op->session, broker, (struct acl_action){ACL_DESCRIBE, ACL_CLUSTER, {0}})) {
+    if (!session_may(op->session, broker, (struct acl_action){ACL_DESCRIBE, ACL_CLUSTER, {0}})) {
+        strbuf_put(&text, ",\"is_filtered\":true");
+    } else if (broker->counters) {
         put_wal(broker, &text);
         put_requests(broker, &text);
     }

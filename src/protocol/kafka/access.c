@@ -116,7 +116,7 @@ static struct bytes principal_of(struct kafka_call *call, const struct wire_acce
 
 static bool is_any_or(int8_t wanted, uint8_t value)
 {
-    return wanted == FILTER_ANY || wanted == value;
+    return wanted == FILTER_ANY || (uint8_t)wanted == value;
 }
 
 static bool matches(const struct kafka_describe_acls_request *filter, const struct wire_access *acl)
@@ -266,7 +266,7 @@ void kafka_handle_delete_acls(struct kafka_call *call)
 /* -- SCRAM credentials -- */
 
 /* Return the iterations of the password of @type of @user, or 0 if there is none. */
-static int32_t iterations_of(struct kafka_call *call, struct bytes user, int8_t type)
+static int32_t iterations_of(struct kafka_call *call, struct bytes user, uint32_t type)
 {
     const struct access_table own = access_of_user(service_metadata(call->broker)->access, user);
     for (uint32_t index = 0; index < own.count; index++) {
@@ -283,9 +283,9 @@ static bool describe_user(struct kafka_call *call, struct bytes user, struct kaf
     struct kafka_scram_info *infos = KAFKA_ROWS(call, row, credential_infos, CREDENTIAL_SHA_512);
     row->user = kafka_copy(call, user);
     row->credential_infos_count = 0;
-    for (int8_t type = CREDENTIAL_SHA_256; type <= CREDENTIAL_SHA_512; type++) {
+    for (uint32_t type = CREDENTIAL_SHA_256; type <= CREDENTIAL_SHA_512; type++) {
         int32_t iterations = iterations_of(call, user, type);
-        infos[row->credential_infos_count] = (struct kafka_scram_info){type, iterations};
+        infos[row->credential_infos_count] = (struct kafka_scram_info){(int8_t)type, iterations};
         row->credential_infos_count += iterations > 0;
     }
     return row->credential_infos_count > 0;
@@ -354,7 +354,7 @@ static bool may_change(struct kafka_call *call,
         return kafka_reject(*ret_outcome, KAFKA_UNSUPPORTED_SASL_MECHANISM,
                             "the mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512");
     }
-    return !entry.is_deletion || iterations_of(call, entry.user, (int8_t)entry.type) > 0 ||
+    return !entry.is_deletion || iterations_of(call, entry.user, entry.type) > 0 ||
            kafka_reject(*ret_outcome, KAFKA_RESOURCE_NOT_FOUND, "the user has no such credential");
 }
 

@@ -60,7 +60,7 @@ static void on_committed(struct kafka_call *call, struct op *op, void *ctx)
     }
     if (error != KAFKA_NONE) {
         fail_commit(call, error,
-                    error == KAFKA_GROUP_AUTHORIZATION_FAILED ? error
+                    error == KAFKA_GROUP_AUTHORIZATION_FAILED ? KAFKA_GROUP_AUTHORIZATION_FAILED
                                                               : KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
     }
 }

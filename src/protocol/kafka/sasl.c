@@ -4,8 +4,8 @@
  */
 #include "protocol/kafka/session.h"
 
-#define NO_SASL                                                                                \
-    "this node does not use authentication; set security.protocol to PLAINTEXT or SSL in the " \
+#define NO_SASL                                                                      \
+    "this node does not use SASL; set security.protocol to PLAINTEXT or SSL in the " \
     "client"
 
 void kafka_handle_sasl_handshake(struct kafka_call *call)

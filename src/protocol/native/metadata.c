@@ -91,16 +91,11 @@ static void topic_fill(struct region *rows, const struct view_topic *topic, stru
     }
 }
 
-static struct acl_action describe(struct bytes topic)
-{
-    return (struct acl_action){ACL_DESCRIBE, ACL_TOPIC, topic};
-}
-
 /* Every consumer needs to find its group's coordinator, which leads a part of `__offsets`. */
 static bool is_visible(const struct op *op, struct broker_shard *broker, struct bytes name)
 {
     return bytes_equal(name, bytes_of_text(OFFSETS_TOPIC)) ||
-           session_may(op->session, broker, describe(name));
+           session_sees_topic(op->session, broker, name);
 }
 
 /* Return the topic called @name. If it is missing or hidden, describe that in @row. */
@@ -147,8 +142,7 @@ static void response_fill(struct region *rows,
         const struct view_topic *topic = NULL;
         if (args->topic_count > 0) {
             topic = find_topic(&request->op.op, broker, args->topics[index].name, row);
-        } else if (session_may(request->op.op.session, broker,
-                               describe(view->topics[index]->name))) {
+        } else if (session_sees_topic(request->op.op.session, broker, view->topics[index]->name)) {
             topic = view->topics[index];
         }
         if (topic) {
