@@ -36,7 +36,9 @@ import harness  # noqa: E402
 import wire  # noqa: E402
 
 TABLES = wire.TABLES
-KINDS = [kind for kind in TABLES.kinds.values() if kind.number >= TABLES.kinds["CLIENT_HELLO"].number and kind.number % 2 == 0]
+# A failed LOGIN closes its connection. test/fuzz/fuzz_login.c and test/sim/cluster/test_access.c fuzz that request.
+KINDS = [kind for kind in TABLES.kinds.values()
+         if kind.number >= TABLES.kinds["CLIENT_HELLO"].number and kind.number % 2 == 0 and kind.name != "LOGIN"]
 WEIGHTS = {"PRODUCE": 10, "FETCH": 3, "GROUP_JOIN": 4, "GROUP_SYNC": 3, "OFFSETS_COMMIT": 3, "TOPIC_CREATE": 2, "TOPIC_ALTER": 2,
            "TABLE_WRITE": 8, "TABLE_READ": 2, "TABLE_SCAN": 4}
 DESTRUCTIVE = {"TOPIC_DELETE", "TOPIC_ALTER", "LOG_TRIM", "FORCE_RECONFIGURE", "RAISE_TOKEN"}

@@ -184,6 +184,19 @@ static bool is_visible(const struct session *session, const struct hosted_partit
     return hosted->is_internal || session_sees_topic(session, hosted->broker, topic);
 }
 
+static bool put_if_visible(const struct session *session,
+                           struct hosted_partition *hosted,
+                           bool is_first,
+                           struct strbuf *text)
+{
+    bool is_shown = is_visible(session, hosted);
+    if (is_shown) {
+        strbuf_put(text, is_first ? "" : ",");
+        put_partition(hosted, text);
+    }
+    return is_shown;
+}
+
 /* Append the JSON status of this shard's replicas to @text, starting at hash bucket @bucket, until
  * this page of the status response is full. */
 static void put_partitions(struct broker_shard *broker,
@@ -198,10 +211,7 @@ static void put_partitions(struct broker_shard *broker,
            text->count < WIRE_STATUS_BYTES_MAX / 2) {
         for (struct hosted_partition *one = broker->hosted_partitions[bucket]; one;
              one = one->next) {
-            if (is_visible(session, one)) {
-                strbuf_put(text, rows++ > 0 ? "," : "");
-                put_partition(one, text);
-            }
+            rows += put_if_visible(session, one, rows == 0, text);
         }
         bucket++;
     }
