@@ -116,7 +116,7 @@ key("auth.admin_password_file", "missing.txt", beside={"auth.enabled": True})(sa
 
 @key("auth.enabled", True)
 def asks_for_a_login(cluster):
-    return cluster.launch() or (lambda: "log in" in cluster.type("topic", "list", "--timeout=1s").stderr)
+    return cluster.launch() or (lambda: "requires a login" in cluster.type("topic", "list", "--timeout=1s").stderr)
 
 
 @key("auth.super_users", "root", beside={"auth.enabled": True, "auth.admin_password_file": "admin.txt"})

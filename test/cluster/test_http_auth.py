@@ -10,6 +10,7 @@ import contextlib
 import gzip
 import http.client
 import json
+import random
 import re
 import socket
 import ssl
@@ -257,6 +258,21 @@ class HttpAuth(Secured):
         for value in ("Basic", "Basic !", "Basic YQ==", "Basic YTo=", "Basic YQA6Yg==", "Basic " + "QUFB" * 300, "Bearer ", "Bearer " + "x" * 512,
                       "Bearer " + "x" * 9000, "Digest a", basic("u" * 256, "p")["Authorization"], basic("u", "p" * 512)["Authorization"]):
             self.assertEqual(self.status({"Authorization": value}), 401, value)
+
+    def test_damaged_headers(self):
+        """http: randomly damaged credentials and cookies never log in, and never stop the node"""
+        generator = random.Random(1)
+        cookie = self.send("POST", API + "/session", ADMIN).headers["Set-Cookie"].partition("=")[0]
+        samples = [("Authorization", basic("nobody", "wrong")["Authorization"]), ("Authorization", "Bearer x"), ("Cookie", f"{cookie}=x")]
+
+        def attempt(header):
+            return self.status(dict([header]), source="127.0.0.9")
+
+        def damage(name, text):
+            start, end = sorted(generator.choices(range(len(text) + 1), k=2))
+            return name, text[:start] + "".join(generator.choices("Az09+/=:; %\xff", k=generator.choice((0, 1, 4, 700)))) + text[end:]
+        with ThreadPoolExecutor(6) as pool:
+            self.assertEqual(set(pool.map(attempt, [damage(*generator.choice(samples)) for _ in range(300)])) - {429}, {401})
 
     def test_cache_is_bounded(self):
         """http: more tokens than the cache holds all work, and the clients of the oldest are closed"""
