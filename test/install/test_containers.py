@@ -124,6 +124,15 @@ class Containers(Case):
                                  f"-Xssl.ca.location={files}/ca.crt", "-b", "127.0.0.1:9092").splitlines()[-1])
         return sorted(broker["name"] for broker in listing["brokers"])
 
+    def test_build_stage(self):
+        """containers: the build stage runs only tools/package.sh, and gets every file that the repository has"""
+        text = re.sub(r"^#.*\n", "", (PACKAGING / "Dockerfile").read_text(), flags=re.M)
+        self.assertEqual(text[:text.rindex("FROM ")].strip().splitlines(),
+                         ["FROM debian:12-slim AS build", "COPY . /src", "RUN apt-get update && /src/tools/package.sh"])
+        self.assertTrue(os.access(ROOT / "tools" / "package.sh", os.X_OK))
+        ignored = (PACKAGING / "Dockerfile.dockerignore").read_text().split()
+        self.assertEqual(run("git", "-C", ROOT, "ls-files", "--", *ignored), "")
+
     def test_image(self):
         """containers: the image runs a single node by default"""
         self.launch("single")
