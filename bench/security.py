@@ -22,7 +22,7 @@ import harness  # noqa: E402
 import wire  # noqa: E402
 
 BULK = "--size=1000B --batch=100 --async=8"
-VICTIM = "--topic=victim --rate=500 --threads=2"
+VICTIM = "--topic=victim --rate=500 --async=16"
 QUOTA = "--produce-bytes=2MiB --fetch-bytes=2MiB --requests=500"
 GUESSERS = 32
 
@@ -70,7 +70,8 @@ def tls(options):
 def guess_passwords(cluster):
     def guess(number):
         while True:
-            with contextlib.suppress(OSError, wire.WireError), wire.Client(str(cluster.nodes[number].client), context=context) as client:
+            with contextlib.suppress(OSError, wire.WireError), wire.Client(str(cluster.nodes[number].client), 60, context=context,
+                                                                           source="127.0.0.2") as client:
                 client.ask("LOGIN", mechanism="PLAIN", message="\0victim\0a wrong password")
     context = ssl.create_default_context(cafile=cluster.security.native.ca)
     for index in range(GUESSERS):
@@ -86,7 +87,7 @@ def abusing(cluster, words):
         process = multiprocessing.Process(target=guess_passwords, args=[cluster])
         process.start()
     try:
-        time.sleep(1)
+        time.sleep(3)  # Quotas and failed logins are allowed a burst.
         yield
         if (process.poll() if words else process.exitcode) is not None:
             raise harness.ClusterError("the abusive client has ended")

@@ -72,6 +72,8 @@ static void schedule_read(struct channel *channel)
     bool is_due = channel->stream.is_readable && !channel->has_input_ended;
     if (channel->state == CHANNEL_OPEN && needs_buffer(channel)) {
         is_due = !is_throttled(channel);
+    } else if (channel->state == CHANNEL_OPEN && channel->stream.is_handshaking) {
+        is_due = is_due && !channel->resume.is_started;
     }
     bool may_read = channel->state == CHANNEL_OPEN || channel->state == CHANNEL_REJECTING;
     if (is_due && may_read && !list_is_linked(&channel->read_link)) {
@@ -676,6 +678,8 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
         host_disconnect(channel, "the node is out of memory");
     } else if (channel->protocol->service_session) {
         channel->service = channel->protocol->service_session(channel->session);
+        session_pace(channel->service);
+        apply_quota(channel);
     }
 }
 

@@ -9,6 +9,7 @@ import os
 import socket
 import struct
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import harness
 import test_tls
@@ -145,6 +146,25 @@ class WithTls(Case):
             done = execute(*self.kcat(user, mechanism, "-C", "-t", "orders", password="the-password-is-wrong"))
             self.assertIn("wrong user name, password or token", done.stderr)
         self.audited(event="login_failed", text="for user 'admin'")
+
+    def test_guessing(self):
+        """auth: after many failed logins, an address gets only two handshakes per second, and other addresses are not slowed"""
+        def connect_from(source):
+            return wire.Client(str(self.node.client), 60, context=self.context, source=source)
+
+        def guess(_):
+            with connect_from("127.0.0.2") as client:
+                client.ask("LOGIN", mechanism="TOKEN", message="wrong")
+        with ThreadPoolExecutor(15) as pool:
+            list(pool.map(guess, range(30)))
+
+        def is_paced(source):
+            started = time.monotonic()
+            for _ in range(3):
+                connect_from(source).close()
+            return time.monotonic() - started >= 0.5
+        self.assertTrue(is_paced("127.0.0.2"))
+        self.assertFalse(all(is_paced("127.0.0.3") for _ in range(5)))
 
     def test_replay(self):
         """auth: a recorded login cannot be replayed"""

@@ -270,9 +270,9 @@ def records_of(batches):
 class Client:
     """A blocking connection to one node. Methods raise WireError or OSError on failure."""
 
-    def __init__(self, address, timeout_s=10, version_max=None, context=None):
+    def __init__(self, address, timeout_s=10, version_max=None, context=None, source=""):
         host, port = address.rsplit(":", 1)
-        self.socket = socket.create_connection((host.strip("[]"), int(port)), timeout_s)
+        self.socket = socket.create_connection((host.strip("[]"), int(port)), timeout_s, (source, 0) if source else None)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if context:
             self.socket = context.wrap_socket(self.socket, server_hostname=host)

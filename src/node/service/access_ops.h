@@ -90,6 +90,10 @@ struct access_list_op {
  * is empty if authentication is off. */
 const char *const *session_mechanisms(const struct session *session);
 
+/** If many logins from the address of the new @session have just failed, set session->resume_ns to
+ * its turn. Each guess costs the node a TLS handshake, so guesses must not come in bursts. */
+void session_pace(struct session *session);
+
 /** Log the new @session in as @subject, whom the client's certificate names. A SASL login may
  * replace that user later. */
 void session_set_certificate(struct session *session, const char *subject);
