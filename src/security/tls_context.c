@@ -15,6 +15,8 @@
 
 /* The ciphers of TLS 1.2: only those with forward secrecy and authenticated encryption. */
 #define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20"
+/* Those of TLS 1.3. OpenSSL would prefer AES-256, which is slower. */
+#define CIPHER_SUITES "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 
 struct tls_context {
     struct tls_options options;
@@ -156,7 +158,7 @@ enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *r
     SSL_CTX *ssl = SSL_CTX_new(TLS_method());
     /* Keep the minimum version from the system's OpenSSL configuration if it is higher. */
     if (!ssl || SSL_CTX_set_cipher_list(ssl, CIPHERS) != 1 ||
-        SSL_CTX_set_num_tickets(ssl, 0) != 1 ||
+        SSL_CTX_set_ciphersuites(ssl, CIPHER_SUITES) != 1 || SSL_CTX_set_num_tickets(ssl, 0) != 1 ||
         (SSL_CTX_get_min_proto_version(ssl) < TLS1_2_VERSION &&
          SSL_CTX_set_min_proto_version(ssl, TLS1_2_VERSION) != 1)) {
         SSL_CTX_free(ssl);
@@ -168,6 +170,8 @@ enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *r
                               SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
     (void)SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
     (void)SSL_CTX_set_read_ahead(ssl, 1);
+    /* Receive several records with one system call. */
+    SSL_CTX_set_default_read_buffer_len(ssl, (size_t)4 * SSL3_RT_MAX_PACKET_SIZE);
     enum pyr_err err = load_files(context, ssl, &expiry_s, reterr);
     if (err == PYR_OK) {
         (void)pthread_mutex_lock(&context->lock);

@@ -50,7 +50,7 @@ FOREIGN_NAMES = {
     "st_blksize", "si_size", "ss_size", "contentSize", "msg_iovlen", "compact_size",
     "malloc_usable_size", "cq_off", "resp_len", "ring_sz", "getpagesize", "stat_size",
 }
-FOREIGN_PREFIXES = ("rocksdb_", "rd_kafka_", "mdb_", "io_uring_", "nng_", "LZ4", "ZSTD_", "EVP_")
+FOREIGN_PREFIXES = ("rocksdb_", "rd_kafka_", "mdb_", "io_uring_", "nng_", "LZ4", "ZSTD_", "EVP_", "SSL_")
 NOLINT_MAX = 20
 
 
