@@ -345,7 +345,11 @@ static enum pyr_err login_acquire(struct http_logins *logins,
         (void)pthread_cond_wait(&logins->changed, &logins->lock);
     }
     if (!login->user[0]) {
+        /* Free the slot now, because the client can make the rest of its request take long. */
         *reterr = login->error;
+        login->references--;
+        request->login = NULL;
+        (void)pthread_cond_broadcast(&logins->changed);
         return reterr->code;
     }
     if (is_new && paid_ns) {
