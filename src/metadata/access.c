@@ -28,7 +28,8 @@ enum pyr_err cluster_access_alter(const struct controller_ctx *ctx,
                                           .is_tombstone = entry->is_deletion,
                                           .as.access = *entry};
         err = access_check(entry, reterr);
-        if (err == PYR_OK && !entry->is_deletion && ++count > WIRE_ACCESS_ENTRIES_MAX) {
+        if (err == PYR_OK && !entry->is_deletion && !metadata_image_has_access(ctx->meta, entry) &&
+            ++count > WIRE_ACCESS_ENTRIES_MAX) {
             err = err_set(reterr, PYR_ERR_TOO_LARGE,
                           "a cluster can have at most %d credentials, quotas and ACLs; delete some",
                           WIRE_ACCESS_ENTRIES_MAX);

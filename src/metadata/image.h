@@ -160,6 +160,9 @@ bool metadata_image_next_node(const struct metadata_image *meta, struct cluster_
 bool metadata_image_next_request(const struct metadata_image *meta,
                                  struct cluster_request *request);
 
+/** Return whether @meta has a credential, quota or ACL that @entry would replace. */
+bool metadata_image_has_access(const struct metadata_image *meta, const struct wire_access *entry);
+
 /** Advance @entry to the next credential, quota or ACL, sorted by user. Start with a zeroed struct.
  * The entry points into @meta, and is valid until the next record is applied. */
 bool metadata_image_next_access(const struct metadata_image *meta, struct wire_access *entry);

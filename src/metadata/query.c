@@ -211,6 +211,12 @@ bool metadata_image_next_node(const struct metadata_image *meta, struct cluster_
     return next.kind == METADATA_RECORD_NODE;
 }
 
+bool metadata_image_has_access(const struct metadata_image *meta, const struct wire_access *entry)
+{
+    struct metadata_record record = {.kind = METADATA_RECORD_ACCESS, .as.access = *entry};
+    return find(meta, record, &record);
+}
+
 bool metadata_image_next_access(const struct metadata_image *meta, struct wire_access *entry)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_ACCESS,

@@ -48,15 +48,15 @@ static void print_network(const struct address *peer, bool is_protected)
                  is_local || is_protected ? "" : ",\n    \"allow_insecure\": true");
 }
 
-/* Print the sections that make node @id as strict with clients as the controller is. */
-static void print_security(int32_t id, const struct wire_node_add_response *cluster)
+/* Print the sections that make the new node as strict with clients as the controller is. */
+static void print_security(const struct wire_node_add_response *cluster)
 {
     if (cluster->has_tls) {
         (void)printf(",\n  \"tls\": {\n    \"ca_file\": \"/etc/pyralog/ca.crt\",\n"
-                     "    \"cert_file\": \"/etc/pyralog/node%" PRId32 ".crt\",\n"
-                     "    \"key_file\": \"/etc/pyralog/node%" PRId32 ".key\",\n"
+                     "    \"cert_file\": \"/etc/pyralog/node.crt\",\n"
+                     "    \"key_file\": \"/etc/pyralog/node.key\",\n"
                      "    \"require_client_cert\": %s\n  }",
-                     id, id, cluster->requires_cert ? "true" : "false");
+                     cluster->requires_cert ? "true" : "false");
     }
     if (cluster->has_auth) {
         (void)printf(",\n  \"auth\": {\n    \"enabled\": true,\n    \"super_users\": ");
@@ -90,7 +90,7 @@ static void print_config(const struct add_options *options,
     print_peer(options->node, bytes_of_text(options->address.text), "\n    ]\n  },");
     print_network(&options->address,
                   cluster->requires_cert || (cluster->has_auth && cluster->has_tls));
-    print_security(id, cluster);
+    print_security(cluster);
     (void)printf("\n}\n");
     (void)fflush(stdout);
 }
