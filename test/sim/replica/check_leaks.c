@@ -59,6 +59,17 @@ static bool is_working(const struct shard *shard)
     return is_busy;
 }
 
+/* Return the bytes of the logs that are small enough to have no segment. */
+static uint64_t inline_bytes(const struct shard *shard)
+{
+    uint64_t bytes = 0;
+    for (const struct partition *log = shard->partitions; log; log = log->next) {
+        bool is_settled = log->is_inline && !log->wants_dir && log->cached.bytes <= BLOCK_BYTES;
+        bytes += is_settled ? log->cached.bytes_unwritten : 0;
+    }
+    return bytes;
+}
+
 const char *find_unreleased(const struct world *world, const struct world_node *node)
 {
     const struct shard *shard = node->shard;
@@ -77,7 +88,7 @@ const char *find_unreleased(const struct world *world, const struct world_node *
     if (shard->pending_count > 0) {
         return "appends not yet written to the WAL";
     }
-    if (shard->cache.bytes_unwritten > 0 || shard->dirty_first) {
+    if (shard->cache.bytes_unwritten > inline_bytes(shard) || shard->dirty_first) {
         return "appends not yet written to a segment";
     }
     if (shard->cache.bytes_max > shard->options.cache_bytes_max) {

@@ -146,18 +146,24 @@ TEST(log_read, loads_missing_ranges_on_the_loop)
     int blocked_count = 0;
     fill(log, 1500);
 
-    for (int64_t offset = 0; offset < cache_first(&log->cached); offset += 7) {
+    for (int64_t round = 0; round < 200; round++) {
+        int64_t offset = round * 67 % cache_first(&log->cached);
         struct log_read read = {.reader.buffer_bytes_min = BLOCK_BYTES,
                                 .want = {.offset = offset, .offset_end = INT64_MAX, .bytes_max = 1},
                                 .done = note_done};
         assert_int_equal(segment_log_view(log->segments, offset, &read.view, NULL), PYR_OK);
-        if (!log_read_try_inline(&read)) {
-            log_read_start(&read, life.loop);
-            while (!read.ctx) {
-                io_loop_wait(life.loop, IO_TIME_NEVER);
-                (void)io_loop_dispatch(life.loop);
-            }
+        bool is_done = log_read_try_inline(&read);
+        if (!is_done && round > 150) {
+            sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_READ});
         }
+        if (!is_done) {
+            log_read_start(&read, life.loop);
+        }
+        while (!is_done && !read.ctx) {
+            io_loop_wait(life.loop, IO_TIME_NEVER);
+            (void)io_loop_dispatch(life.loop);
+        }
+        sim_faults_clear(life.sim);
         assert_int_equal(read.err, PYR_OK);
         assert_in_range(read.reader.run.offset_next - offset, 1, 4);
         loaded_count += read.load_count > 0 && !read.may_block;
@@ -167,7 +173,7 @@ TEST(log_read, loads_missing_ranges_on_the_loop)
     }
 
     CHECK(loaded_count > 10);
-    CHECK(blocked_count > 0); /* A read that needs two missing ranges of one file still ends. */
+    CHECK(blocked_count > 0); /* After a load has failed, a job thread reads again. */
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
