@@ -95,6 +95,9 @@ def select_targets(options):
         extra = r"canary|canary_fuzz|fuzz_\w+" if "fuzz" in suites else "canary"
         files |= {target["filename"][0] for target in targets
                   if target["type"] == "executable" and re.fullmatch(extra, target["name"])}
+    elif options.tests_in:
+        names = {words[1] for line in options.tests_in.read_text().splitlines() if (words := line.partition("#")[0].split())}
+        files = files_for_tests(targets, [test for test in introspect(options.kind, "tests") if test["name"] in names])
     elif options.target:
         files = {directory / target for target in options.target}
     elif options.test:
@@ -113,6 +116,7 @@ def main():
     subset.add_argument("--without", metavar="DIR", help="leave out one source directory")
     subset.add_argument("--suites", metavar="A,B", help="build only what these meson suites need")
     subset.add_argument("--test", metavar="NAME", help="build only what this meson test needs")
+    subset.add_argument("--tests-in", metavar="FILE", type=Path, help="build only the meson tests in the second column of this file")
     subset.add_argument("--target", metavar="PATH", action="append", help="build only this ninja target; may be repeated")
     options = parser.parse_args()
     try:

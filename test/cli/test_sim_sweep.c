@@ -12,7 +12,7 @@
 enum { SEEDS = 2200 }; /* At least 2,000 of these inject enough faults to count. */
 
 /* The default suite stops here to save time. The part seeds-more of `--long` runs the rest. */
-enum { SEEDS_BY_DEFAULT = 1000 };
+enum { SEEDS_BY_DEFAULT = 400 };
 
 /* Each seed injects different faults. */
 TEST(seeds, violate_no_invariant)

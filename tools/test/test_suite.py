@@ -121,7 +121,7 @@ class Targets(unittest.TestCase):
                  {"name": "b", "suite": ["p:cluster"], "cmd": ["sh"], "depends": ["src/server"]}]
         with mock.patch("build.introspect", lambda _, topic: tests if topic == "tests" else targets):
             return build.select_targets(argparse.Namespace(
-                **{"kind": "release", "without": None, "suites": None, "test": None, "target": None, **options}))
+                **{"kind": "release", "without": None, "suites": None, "test": None, "target": None, "tests_in": None, **options}))
 
     def test_subsets(self):
         """a partial build compiles only what was asked for"""
