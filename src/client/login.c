@@ -48,11 +48,12 @@ struct client_login client_login_of(const struct client *client)
     if (client->login_type == CREDENTIAL_TOKEN) {
         return (struct client_login){.token = client->secret};
     }
-    return client->login_type == 0
-               ? (struct client_login){0}
-               : (struct client_login){.user = client->user,
-                                       .password = client->secret,
-                                       .mechanism = credential_names[client->login_type]};
+    if (client->login_type == 0) {
+        return (struct client_login){0};
+    }
+    return (struct client_login){.user = client->user,
+                                 .password = client->secret,
+                                 .mechanism = credential_names[client->login_type]};
 }
 
 static enum pyr_err send_message(struct client *client,

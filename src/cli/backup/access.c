@@ -97,7 +97,7 @@ enum pyr_err backup_access_load(struct backup *backup,
     ASSERT(arena.data);
     err = err ? err : wire_decode((struct bytes){data.data, data.count}, &arena, &message, reterr);
     if (err == PYR_OK && message.kind != WIRE_ACCESS_LIST_RESPONSE) {
-        err = err_set(reterr, PYR_ERR_CORRUPT, "the manifest names a file with other contents");
+        err = err_set(reterr, PYR_ERR_CORRUPT, "the file is not a list of users and ACLs");
     }
     if (err == PYR_OK && restores) {
         err = client_access_alter(backup->reach.client, list->rows, list->row_count, reterr);

@@ -240,7 +240,7 @@ static void write_node_secrets(struct writer *writer, size_t index)
 
 struct setup_text setup_path(const char *pattern, size_t id)
 {
-    struct setup_text path;
+    struct setup_text path = {.text = ""};
     struct strbuf text = strbuf_of(path.text, sizeof path.text);
     for (const char *mark = NULL; (mark = strstr(pattern, "%n")); pattern = mark + 2) {
         strbuf_format(&text, "%.*s%zu", (int)(mark - pattern), pattern, id);

@@ -350,7 +350,7 @@ static enum pyr_err login_acquire(struct http_logins *logins,
         login->references--;
         request->login = NULL;
         (void)pthread_cond_broadcast(&logins->changed);
-        return reterr->code;
+        return reterr->code != PYR_OK ? reterr->code : PYR_ERR_UNAUTHENTICATED;
     }
     if (is_new && paid_ns) {
         *paid_ns -= NS_PER_S;
@@ -396,6 +396,7 @@ enum pyr_err http_login_begin(struct http_logins *logins,
               : login_acquire(logins, request, &secret, session ? NULL : &logins->paid_ns[host],
                               reterr);
     if (err == PYR_OK) {
+        ASSERT(request->login);
         request->client = request->login->client;
         if (request->login->host != host) {
             audit(logins, request, "login",

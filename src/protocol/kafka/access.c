@@ -437,7 +437,8 @@ static void describe_quotas(struct kafka_call *call)
     }
     struct kafka_quota_entry *rows = KAFKA_ROWS(call, response, entries, all.count);
     struct kafka_quota_value *values = NULL;
-    struct bytes user = {0};
+    const struct bytes none = {0};
+    struct bytes user = none;
     response->entries_count = 0;
     for (uint32_t index = 0; index < all.count; index++) {
         const struct wire_access *quota = &all.entries[index];
@@ -448,8 +449,8 @@ static void describe_quotas(struct kafka_call *call)
             struct kafka_quota_entry *row = &rows[response->entries_count++];
             bool is_default = bytes_equal(quota->user, bytes_of_text(ACCESS_ANY));
             user = kafka_copy(call, quota->user);
-            *KAFKA_ROWS(call, row, entity, 1) = (struct kafka_quota_entity){
-                bytes_of_text(USER_ENTITY), is_default ? (struct bytes){0} : user};
+            *KAFKA_ROWS(call, row, entity, 1) =
+                (struct kafka_quota_entity){bytes_of_text(USER_ENTITY), is_default ? none : user};
             values = KAFKA_ROWS(call, row, values, QUOTA_TYPE_COUNT);
             row->values_count = 0;
         }

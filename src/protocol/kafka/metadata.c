@@ -206,7 +206,8 @@ static int16_t missing_error(const struct metadata_view *view, const struct want
     }
     /* Clients cannot create Kafka's internal topics, such as __consumer_offsets. But tools ask
      * whether they exist, so report a missing "__" topic as unknown, not as an invalid name. */
-    bool is_reserved = wanted->name.count >= 2 && memcmp(wanted->name.data, "__", 2) == 0;
+    bool is_reserved =
+        wanted->name.data && wanted->name.count >= 2 && memcmp(wanted->name.data, "__", 2) == 0;
     if (wanted->name.data && !is_reserved && !is_creatable(wanted->name)) {
         return KAFKA_INVALID_TOPIC_EXCEPTION;
     }

@@ -395,11 +395,29 @@ static void set_password(const char *user)
     alter(credential_entry(&world.access.admin[0], bytes_of_text(user)), 0);
 }
 
+static void check_refused(struct kafka_peer *peer,
+                          struct kafka_peer *ann,
+                          const struct kafka_api *api,
+                          int16_t version)
+{
+    /* These are open to every user. ListGroups shows only what the user may see. */
+    static const char after_login[] = " DescribeCluster ListGroups ConsumerGroupHeartbeat ";
+    kafka_connect_as(peer, 0, NULL);
+    call_generated(peer, api, version);
+    CHECK(peer->is_closed && !peer->has_response);
+    /* The oldest versions of these have no place for the error, or no usable batches. */
+    bool is_mute = (api->key == KAFKA_API_Produce && version < 3) ||
+                   (api->key == KAFKA_API_ElectLeaders && version < 1) ||
+                   (api->key == KAFKA_API_DescribeLogDirs && version < 3);
+    call_generated(ann, api, version);
+    if ((ann->refusal_count > 0) == (is_mute || is_one_of(api->name, after_login))) {
+        fail_msg("%s v%d got error %d", api->name, version, ann->error);
+    }
+}
+
 TEST(access, refuses_every_kafka_request)
 {
-    /* These are open to everyone, or to every user. ListGroups shows only what the user may see. */
     static const char before_login[] = " ApiVersions SaslHandshake SaslAuthenticate ";
-    static const char after_login[] = " DescribeCluster ListGroups ConsumerGroupHeartbeat ";
     struct kafka_peer peer = {0};
     struct kafka_peer ann = {0};
     world_open();
@@ -412,17 +430,7 @@ TEST(access, refuses_every_kafka_request)
             continue;
         }
         for (int16_t version = api->version_first; version <= api->version_last; version++) {
-            kafka_connect_as(&peer, 0, NULL);
-            call_generated(&peer, api, version);
-            CHECK(peer.is_closed && !peer.has_response);
-            /* The oldest versions of these have no place for the error, or no usable batches. */
-            bool is_mute = (key == KAFKA_API_Produce && version < 3) ||
-                           (key == KAFKA_API_ElectLeaders && version < 1) ||
-                           (key == KAFKA_API_DescribeLogDirs && version < 3);
-            call_generated(&ann, api, version);
-            if ((ann.refusal_count > 0) == (is_mute || is_one_of(api->name, after_login))) {
-                fail_msg("%s v%d got error %d", api->name, version, ann.error);
-            }
+            check_refused(&peer, &ann, api, version);
         }
         kafka_connect_as(&peer, 0, ACCESS_ADMIN);
         call_generated(&peer, api, api->version_last);
@@ -438,17 +446,26 @@ TEST(access, refuses_every_kafka_request)
 /* Point each field of @message that addresses a log, a topic or a group at a real one. */
 static void address_fields(struct wire_message *message)
 {
-#define WIRE_FIELD(body, since, type, name, help)                                        \
-    if (strcmp(#type, "LOG") == 0 && strcmp(#body, own_body) == 0) {                     \
-        memcpy((uint8_t *)&message->as + offsetof(struct wire_##body, name), &world.log, \
-               sizeof world.log);                                                        \
-    }
+    static const struct {
+        const char *body;
+        const char *type;
+        size_t at;
+    } fields[] = {
+
+#define WIRE_FIELD(body, since, type, name, help) \
+    {#body, #type, offsetof(struct wire_##body, name)},
+#include "wire/messages.def"
+    };
     const char *own_body = wire_kind_row(message->kind)->body->name;
     /* The table requests start with a query, whose first field is the log. */
     own_body = strncmp(own_body, "table_", 6) == 0 && message->kind != WIRE_TABLE_WRITE
                    ? "table_query"
                    : own_body;
-#include "wire/messages.def"
+    for (size_t index = 0; index < sizeof fields / sizeof *fields; index++) {
+        if (strcmp(fields[index].type, "LOG") == 0 && strcmp(fields[index].body, own_body) == 0) {
+            memcpy((uint8_t *)&message->as + fields[index].at, &world.log, sizeof world.log);
+        }
+    }
     if (message->kind == WIRE_TOPIC_ALTER) {
         memcpy(message->as.topic_alter.topic.value, world.topic.value, TOPIC_ID_BYTES);
     }
@@ -466,9 +483,8 @@ TEST(access, refuses_every_native_request)
         CHECK_INT(call(connect_as(0, NULL), request), PYR_ERR_UNAUTHENTICATED);
         bool is_listing =
             kind == WIRE_METADATA || kind == WIRE_NODE_STATUS || kind == WIRE_GROUP_LIST;
-        if ((call(connect_as(0, "ann"), request) == PYR_ERR_DENIED) == is_listing) {
-            fail_msg("%s is not refused", wire_kind_name(kind));
-        }
+        bool is_denied = call(connect_as(0, "ann"), request) == PYR_ERR_DENIED;
+        CHECK_TEXT(is_denied == is_listing ? wire_kind_name(kind) : "", "");
     }
     cluster_sim_destroy(world.cluster);
 }
@@ -638,14 +654,40 @@ TEST(access, delays_failed_logins_and_limits_guesses)
     cluster_sim_destroy(world.cluster);
 }
 
-/* Random sequences of damaged login messages, pipelined, on both protocols. */
-TEST(access, survives_hostile_logins)
+static void send_hostile_login(struct native *client, struct kafka_peer *peer)
 {
-    /* ACC-3: a login message that follows a pending one must be refused. */
     static const char *const mechanisms[] = {"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "TOKEN",
                                              ""};
     static const char *const texts[] = {"n,,n=ann,r=abc", "n,,n=admin,r=abc", "c=biws,r=abc,p=AAAA",
                                         "|ann|wrong", ""};
+    struct bytes mechanism = bytes_of_text(mechanisms[prng_below(&world.prng, 5)]);
+    uint8_t data[32] = {0};
+    struct bytes text = bytes_of_text(texts[prng_below(&world.prng, 5)]);
+    for (size_t at = 0; at < text.count; at++) {
+        data[at] = prng_below(&world.prng, 40) == 0 ? (uint8_t)prng_next(&world.prng)
+                   : text.data[at] == '|'           ? 0
+                                                    : text.data[at];
+    }
+    text.data = data;
+    if (!client->is_closed) {
+        cluster_sim_send_native(client->connection,
+                                &(struct wire_message){.kind = WIRE_LOGIN,
+                                                       .version = 1,
+                                                       .as.login = {mechanism, text}});
+    }
+    if (!peer->is_closed && peer->client.request_count % 3 == 0) {
+        kafka_client_send(&peer->client, KAFKA_API_SaslHandshake, 1,
+                          &(union kafka_request){.sasl_handshake = {mechanism}});
+    } else if (!peer->is_closed) {
+        kafka_client_send(&peer->client, KAFKA_API_SaslAuthenticate, 1,
+                          &(union kafka_request){.sasl_authenticate = {text}});
+    }
+}
+
+/* Random sequences of damaged login messages, pipelined, on both protocols. */
+TEST(access, survives_hostile_logins)
+{
+    /* ACC-3: a login message that follows a pending one must be refused. */
     struct kafka_peer peer = {0};
     world_open();
     int logins = world.logins;
@@ -653,28 +695,7 @@ TEST(access, survives_hostile_logins)
         struct native *client = connect_as(0, NULL);
         kafka_connect_as(&peer, 0, NULL);
         for (uint64_t count = 1 + prng_below(&world.prng, 4); count > 0; count--) {
-            struct bytes mechanism = bytes_of_text(mechanisms[prng_below(&world.prng, 5)]);
-            uint8_t data[32] = {0};
-            struct bytes text = bytes_of_text(texts[prng_below(&world.prng, 5)]);
-            for (size_t at = 0; at < text.count; at++) {
-                data[at] = prng_below(&world.prng, 40) == 0 ? (uint8_t)prng_next(&world.prng)
-                           : text.data[at] == '|'           ? 0
-                                                            : text.data[at];
-            }
-            text.data = data;
-            if (!client->is_closed) {
-                cluster_sim_send_native(client->connection,
-                                        &(struct wire_message){.kind = WIRE_LOGIN,
-                                                               .version = 1,
-                                                               .as.login = {mechanism, text}});
-            }
-            if (!peer.is_closed && peer.client.request_count % 3 == 0) {
-                kafka_client_send(&peer.client, KAFKA_API_SaslHandshake, 1,
-                                  &(union kafka_request){.sasl_handshake = {mechanism}});
-            } else if (!peer.is_closed) {
-                kafka_client_send(&peer.client, KAFKA_API_SaslAuthenticate, 1,
-                                  &(union kafka_request){.sasl_authenticate = {text}});
-            }
+            send_hostile_login(client, &peer);
             cluster_sim_run(world.cluster, prng_below(&world.prng, 3) * 50 * NS_PER_MS);
         }
     }

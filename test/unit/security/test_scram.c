@@ -90,10 +90,11 @@ TEST(scram, server_refuses_malformed_beginnings)
                                            "n,,n=a=,r=x",
                                            "n,,n=a=2D,r=x",
                                            "n,,m=more,n=a,r=x"};
+    static struct scram server;
     for (size_t index = 0; index < sizeof messages / sizeof *messages; index++) {
-        struct scram server = {0};
+        memset(&server, 0, sizeof server);
         CHECK(!scram_server_begin(&server, bytes_of_text(messages[index])));
     }
-    struct scram server = {0};
+    memset(&server, 0, sizeof server);
     CHECK(scram_server_begin(&server, bytes_of_text("y,a=a,n=a,r=x,more=1")));
 }
