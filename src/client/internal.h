@@ -75,7 +75,7 @@ struct client_topic {
     uint32_t ref_count;
     bool is_known;   /* Partition metadata has been received. */
     bool is_missing; /* The controller reported that the topic does not exist. */
-    bool is_denied;  /* With is_missing: it only refused to describe the topic to this user. */
+    bool is_denied;  /* The topic counts as missing because this user may not describe it. */
     /* Send time of the latest metadata request for this topic that the controller answered. */
     uint64_t confirmed_ns;
     uint32_t partition_count;

@@ -76,7 +76,7 @@ struct login_bucket {
     struct login_op *waiting;
     char guesser[48]; /* The address whose login failed last. The fields below are about it. */
     uint64_t paid_ns; /* Each failure advances this by FAILURE_DELAY_NS. */
-    uint64_t turn_ns; /* When its next new connection may be read. */
+    uint64_t turn_ns; /* When the next connection from that address may start. */
 };
 
 /* A shard's state for routing operations between shards; see service/routing.c. */

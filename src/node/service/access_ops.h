@@ -76,7 +76,7 @@ struct login_op {
 struct access_list_op {
     struct op op;
     bool only_caller;  /* Return no entries, which needs no permission. */
-    bool with_secrets; /* Include the salts and keys. Only superusers may. */
+    bool with_secrets; /* Include the salts and keys. Needs a superuser. */
 
     /* Results. */
     struct access_table table;

@@ -485,7 +485,7 @@ static void set_cookie(struct http_request *request, const char *value, int seco
                    logins->cookie_name, value, seconds);
 }
 
-/* Return the slot for a new session with @key. One user cannot displace the sessions of all. */
+/* Return the slot for a new session with @key. A user cannot evict everyone else's sessions. */
 static struct cookie_session *session_slot(struct http_logins *logins, const struct digest *key)
 {
     struct cookie_session *oldest = logins->sessions;
