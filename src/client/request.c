@@ -537,7 +537,7 @@ enum pyr_err client_call_start(struct client *client,
      * fields. Only topic settings have grown. */
     bool has_settings = message->kind == WIRE_METADATA || message->kind == WIRE_TOPIC_CREATE ||
                         message->kind == WIRE_TOPIC_ALTER;
-    message->version = has_settings ? WIRE_VERSION : WIRE_VERSION_MIN;
+    message->version = has_settings ? WIRE_VERSION_TOPIC_SETTINGS : WIRE_VERSION_MIN;
     message->correlation = call->correlation;
     if (call->target == CLIENT_LEADER) {
         message->shard = call->partition->key;

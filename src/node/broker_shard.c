@@ -15,6 +15,7 @@
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
+#include "node/peer/node_heartbeat.h"
 #include "node/reassignment.h"
 #include "node/replica_manager.h"
 #include "node/service/backlog.h"
@@ -73,6 +74,18 @@ static bool is_replication(enum wire_kind kind)
            kind == WIRE_INSTALL_SNAPSHOT || kind == WIRE_REPAIR || kind == WIRE_REPAIR_RESPONSE;
 }
 
+void broker_set_sender(const struct broker_shard *broker,
+                       const struct peer *peer,
+                       struct wire_message *message)
+{
+    /* Keep the sender's storage id (the id of its data directory) if the caller has already set it,
+     * as it does for replication messages. */
+    const struct storage_id as = message->sender.storage;
+    message->version = peer ? peer->version : WIRE_VERSION_MIN;
+    message->sender = sender_of(broker->node);
+    message->sender.storage = storage_id_is_set(&as) ? as : message->sender.storage;
+}
+
 void broker_send(struct broker_shard *broker,
                  struct node_id to,
                  enum broker_priority priority,
@@ -82,12 +95,7 @@ void broker_send(struct broker_shard *broker,
     struct send_buffer space;
     ASSERT(wire_is_peer(message->kind));
 
-    /* Keep the sender's storage id (the id of its data directory) if the caller has already set it,
-     * as it does for replication messages. */
-    const struct storage_id as = message->sender.storage;
-    message->version = peer ? peer->version : WIRE_VERSION_MIN;
-    message->sender = sender_of(broker->node);
-    message->sender.storage = storage_id_is_set(&as) ? as : message->sender.storage;
+    broker_set_sender(broker, peer, message);
     size_t head = wire_head_bytes(message);
     if (!broker->env.buffer_acquire(broker->env.ctx, head + message->payload.count, &space)) {
         return;
@@ -303,6 +311,7 @@ void broker_step(struct broker_shard *broker)
     leadership_step(broker);
     reassignment_step(broker);
     heartbeats_step(broker);
+    node_heartbeat_step(broker);
     shard_replicas_step(broker->shard); /* Replicate what this step appended. */
     shard_kick(broker->shard);
     routing_step(broker);
@@ -324,6 +333,7 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker)
     poll_ns = poll_ns < routing_ns ? poll_ns : routing_ns;
     poll_ns = poll_ns < broker->groups_ns ? poll_ns : broker->groups_ns;
     poll_ns = poll_ns < broker->next_timer_ns ? poll_ns : broker->next_timer_ns;
+    poll_ns = poll_ns < broker->outbox_ns ? poll_ns : broker->outbox_ns;
     return poll_ns < broker->heartbeat_ns ? poll_ns : broker->heartbeat_ns;
 }
 
@@ -448,6 +458,7 @@ void broker_close(struct broker_shard *broker)
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         heartbeat_remove_peer(broker, &broker->peers[number]);
     }
+    node_heartbeat_close(broker);
     io_free(broker->io, broker->peers);
     io_free(broker->io, broker->scratch);
     io_free(broker->io, broker->rows);

@@ -41,6 +41,7 @@
 
 struct access_control;
 struct broker_shard;
+struct heartbeat_outbox;
 struct shard_msg;
 struct view_publisher;
 
@@ -115,13 +116,15 @@ struct seed_node {
 struct broker_node {
     struct dir *dir; /* The data directory, which determines the number of shards. */
     struct replica_id self;
-    struct identity *identity;     /* The node's persistent identity. Only shard 0 modifies it. */
-    struct view_publisher *views;  /* Lets all shards read the cluster metadata. */
-    struct access_control *access; /* NULL turns off authentication and quotas. */
-    uint64_t boot_id;              /* Random; chosen at each process start. */
-    uint64_t timeout_ns;           /* Minimum election timeout. */
-    uint64_t heartbeat_ns;         /* Heartbeat interval. */
-    uint64_t delete_grace_ns;      /* How long a deleted topic can be restored. */
+    struct identity *identity;    /* The node's persistent identity. Only shard 0 modifies it. */
+    struct view_publisher *views; /* Lets all shards read the cluster metadata. */
+    struct heartbeat_outbox *heartbeats; /* Collects the heartbeats of all shards. */
+    struct access_control *access;       /* NULL turns off authentication and quotas. */
+    uint64_t boot_id;                    /* Random; chosen at each process start. */
+    uint64_t start_ns;                   /* When the process started, on the monotonic clock. */
+    uint64_t timeout_ns;                 /* Minimum election timeout. */
+    uint64_t heartbeat_ns;               /* Heartbeat interval. */
+    uint64_t delete_grace_ns;            /* How long a deleted topic can be restored. */
     uint64_t
         /* Downtime after which a node's replicas are reassigned; 0 means never. */
         replace_after_ns;
@@ -210,8 +213,8 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker);
 size_t broker_handshake(const struct broker_node *node, uint32_t lane, struct bytes_mut out);
 
 /** Handle an untrusted @frame from a peer and take ownership of it. The caller must deliver a
- * handshake to every shard. Any other frame goes to one shard: the frame's shard number modulo the
- * shard count. */
+ * handshake to every shard, and split a node heartbeat (node_heartbeat_split). Any other frame
+ * goes to one shard: the frame's shard number modulo the shard count. */
 void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame *frame);
 
 /** Handle @msg from another shard of this node and take ownership of it. */

@@ -253,7 +253,7 @@ struct peer {
     uint32_t shard_count;
     uint8_t version;        /* Highest protocol version that both nodes support. */
     uint64_t heard_ns;      /* When the peer was last known to be up. */
-    uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat. */
+    uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 except on shard 0. */
     /* The last version of this node's list of nodes that the peer has acknowledged. */
     uint64_t node_list_version;
     char client_address[ADDRESS_BYTES_MAX + 1];
@@ -366,6 +366,7 @@ struct broker_shard {
     struct hosted_read *reads_last;
 
     uint64_t heartbeat_ns; /* When the next heartbeat is due. */
+    uint64_t outbox_ns;    /* When this shard must send the node's heartbeats, or UINT64_MAX. */
     /* Value of shard_progress() at the last heartbeat; used to detect an idle shard. */
     uint64_t heartbeat_progress;
     bool may_share_less; /* A replica has closed, or its members have changed. */
@@ -404,6 +405,11 @@ struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node);
 /** Log a formatted message under the machine-readable name @event. */
 void broker_log(struct broker_shard *broker, const char *event, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+
+/** Set the sender of @message, and the protocol version for @peer, which may be NULL. */
+void broker_set_sender(const struct broker_shard *broker,
+                       const struct peer *peer,
+                       struct wire_message *message);
 
 /** Send @message to @to; delivery is not guaranteed. The caller sets kind, shard, payload and
  * body. */

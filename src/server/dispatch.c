@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "node/peer/node_heartbeat.h"
 #include "quorum/epoch.h"
 #include "security/tls_session.h"
 #include "transport/address.h"
@@ -264,6 +265,25 @@ static enum pyr_err check_sender(const struct transport_from *from,
     return err;
 }
 
+static bool is_stalled(const struct network *network, const struct worker *worker)
+{
+    return worker->iteration_ns + STALLED_NS < io_now_mono_ns(network->io);
+}
+
+/* Give a copy of @part, which came in a node heartbeat, to the thread of @shard. */
+static void post_heartbeat(void *ctx, uint32_t shard, struct bytes part)
+{
+    struct network *network = ctx;
+    struct worker *worker = &network->workers[shard % network->worker_count];
+    struct transport_buffer *copy = is_stalled(network, worker)
+                                        ? NULL
+                                        : transport_buffer_acquire(network->transport, part.count);
+    if (copy) {
+        memcpy(copy->data, part.data, part.count);
+        (void)worker_post_peer(worker, copy);
+    }
+}
+
 static void on_frame(void *ctx, const struct transport_from *from, struct transport_buffer *frame)
 {
     struct network *network = ctx;
@@ -285,9 +305,17 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
         transport_buffer_release(frame);
         return;
     }
+    if (header.kind == WIRE_NODE_HEARTBEAT) {
+        if (node_heartbeat_split((struct bytes){frame->data, frame->count}, post_heartbeat, network,
+                                 &error) != PYR_OK) {
+            transport_close(network->transport, from->connection, error.message);
+        }
+        transport_buffer_release(frame);
+        return;
+    }
     struct worker *worker = &network->workers[header.shard % network->worker_count];
     if ((header.kind == WIRE_HEARTBEAT || header.kind == WIRE_HEARTBEAT_RESPONSE) &&
-        worker->iteration_ns + STALLED_NS < io_now_mono_ns(network->io)) {
+        is_stalled(network, worker)) {
         transport_buffer_release(frame);
         return;
     }

@@ -2,7 +2,8 @@
 /*
  * Routes the frames of other nodes between the transport and the shard threads.
  *
- * Only a frame's header is read here, to find its shard. Peer handshakes are validated here too: a
+ * Only a frame's header is read here, to find its shard; a node heartbeat is split into the frames
+ * for each shard. Peer handshakes are validated here too: a
  * node from another cluster, an unknown node, or one with this node's id is rejected with a reason.
  * With TLS, the sender of the handshake and of every later frame must be the node that the
  * certificate names.

@@ -12,6 +12,7 @@
 #include "config/nodes.h"
 #include "config/validate.h"
 #include "io/system.h"
+#include "node/peer/node_heartbeat.h"
 #include "node/service/service.h"
 #include "node/service/view_publisher.h"
 #include "partition/reshard.h"
@@ -59,6 +60,7 @@ struct server {
     struct identity identity;
     struct tls_context *tls; /* NULL without TLS. */
     struct view_publisher views;
+    struct heartbeat_outbox heartbeats;
     struct server_access access;
     struct seed_node *seeds; /* One element per configured node. */
     struct stats_peer peer_stats[CONFIG_NODES_MAX];
@@ -323,6 +325,8 @@ static void node_fill(struct server *server)
         .self = {.node = {(int32_t)config->node_id}},
         .identity = &server->identity,
         .views = &server->views,
+        .heartbeats = &server->heartbeats,
+        .start_ns = io_now_mono_ns(server->io),
         .access = &server->access.control,
         .boot_id = io_random_seed(server->io),
         .timeout_ns = (uint64_t)config->election_timeout_ms * NS_PER_MS,

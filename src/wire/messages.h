@@ -51,9 +51,17 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #define WIRE_ACCESS_CHANGES_MAX 4096
 #define WIRE_ACCESS_ENTRIES_MAX 16384
 
+/* Limits of a NODE_HEARTBEAT: the number of its parts, and the size of each. */
+#define WIRE_HEARTBEAT_PARTS_MAX      256
+#define WIRE_HEARTBEAT_PART_BYTES_MAX 16384
+
 /* Supported protocol versions. */
 #define WIRE_VERSION_MIN 1
-#define WIRE_VERSION     4
+#define WIRE_VERSION     5
+
+/* The versions that added the last field of topic settings, and NODE_HEARTBEAT. */
+#define WIRE_VERSION_TOPIC_SETTINGS 4
+#define WIRE_VERSION_NODE_HEARTBEAT 5
 
 /* Until the cluster is formed, nodes reject requests with PYR_ERR_BUSY and a message that starts
  * with this text. */

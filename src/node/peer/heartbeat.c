@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "node/peer/leaders.h"
+#include "node/peer/node_heartbeat.h"
 
 /* A heartbeat is built in a buffer with two halves: one lists the logs that this shard leads, the
  * other those that it no longer leads. */
@@ -21,7 +22,7 @@ enum { RECOUNT_TIMEOUTS = 4 };
 
 /* An idle node may delay a heartbeat response to send it with its own next heartbeat, but only if
  * the election timeout is at least SPARE_HEARTBEATS heartbeat intervals. Every RTT_SAMPLE_PERIOD-th
- * response is sent at once, to measure the round trip. */
+ * heartbeat of shard 0 is timed, to measure the round trip. */
 enum { SPARE_HEARTBEATS = 5, RTT_SAMPLE_PERIOD = 16 };
 
 /* Return whether all recent heartbeats were on time. */
@@ -354,6 +355,25 @@ void heartbeat_remove_partition(struct hosted_partition *hosted)
 
 /* -- Sending and receiving -- */
 
+/* Return whether heartbeat number @sequence of the shard @sender measures the round trip. */
+static bool is_timed(uint32_t sender, uint64_t sequence)
+{
+    return sender == 0 && sequence % RTT_SAMPLE_PERIOD == 0;
+}
+
+/* Send @message with the next node heartbeat or, if @is_urgent, at once. */
+static void send_to_peer(struct broker_shard *broker,
+                         const struct peer *peer,
+                         struct wire_message *message,
+                         bool is_urgent)
+{
+    if (is_urgent) {
+        broker_send(broker, peer->member.node, BROKER_PRIORITY_LIVE, message);
+    } else {
+        node_heartbeat_add(broker, peer, message);
+    }
+}
+
 static void heartbeat_send(struct broker_shard *broker,
                            const struct peer *peer,
                            struct heartbeat_pair *pair)
@@ -378,13 +398,13 @@ static void heartbeat_send(struct broker_shard *broker,
                          .unleds =
                              (const struct wire_leadership_end *)(const void *)heartbeat.unleds,
                          .unled_count = heartbeat.unled_count}};
-    broker_send(broker, peer->member.node, BROKER_PRIORITY_LIVE, &message);
+    send_to_peer(broker, peer, &message, is_timed(broker->index, heartbeat.sequence));
 }
 
-/* Respond to the last heartbeat from a shard of @node, if a response is pending in @pair. The
- * response lists the logs for which this shard does not accept @node as leader. */
+/* Respond to the last heartbeat from a shard of @peer, if a response is pending in @pair. The
+ * response lists the logs for which this shard does not accept @peer as leader. */
 static void send_response(struct broker_shard *broker,
-                          struct node_id node,
+                          const struct peer *peer,
                           struct heartbeat_pair *pair)
 {
     struct wire_heartbeat_rejection *exceptions =
@@ -409,7 +429,7 @@ static void send_response(struct broker_shard *broker,
                                   .sent_ns = response.sent_ns,
                                   .exceptions = exceptions,
                                   .exception_count = response.exception_count}};
-    broker_send(broker, node, BROKER_PRIORITY_LIVE, &reply);
+    send_to_peer(broker, peer, &reply, is_timed(pair->shard, heartbeat.sequence));
 }
 
 static bool sends_heartbeats(const struct heartbeat_pair *pair)
@@ -428,7 +448,7 @@ static bool can_defer_response(const struct broker_shard *broker,
                    heartbeat->list_version != pair->in.version || pair->in.exception_count > 0;
     bool is_idle = is_steady(broker) && shard_progress(broker->shard) == broker->heartbeat_progress;
     return !is_news && is_idle && sends_heartbeats(pair) &&
-           heartbeat->sequence % RTT_SAMPLE_PERIOD != 0 &&
+           !is_timed(pair->shard, heartbeat->sequence) &&
            node->timeout_ns >= SPARE_HEARTBEATS * node->heartbeat_ns;
 }
 
@@ -455,7 +475,7 @@ static void peer_step(struct broker_shard *broker, struct peer *peer)
             broker->now_ns > due_ns && broker->now_ns > due_ns + extra_wait_ns(broker, peer, pair);
         has_changed |= is_late != pair->is_late;
         pair->is_late = is_late;
-        send_response(broker, peer->member.node, pair);
+        send_response(broker, peer, pair);
         if (sends_heartbeats(pair)) {
             heartbeat_send(broker, peer, pair);
         }
@@ -471,10 +491,15 @@ static void peer_step(struct broker_shard *broker, struct peer *peer)
 
 void heartbeats_step(struct broker_shard *broker)
 {
+    const struct broker_node *node = broker->node;
     if (broker->heartbeat_ns > broker->now_ns) {
         return;
     }
-    broker->heartbeat_ns = broker->now_ns + broker->node->heartbeat_ns;
+    broker->heartbeat_ns = broker->now_ns + node->heartbeat_ns;
+    if (node->dir->shards > 1) {
+        /* All shards use the same moments, so that their heartbeats fit into one message. */
+        broker->heartbeat_ns -= (broker->now_ns - node->start_ns) % node->heartbeat_ns;
+    }
     broker->heartbeat_progress = shard_progress(broker->shard);
     if (broker->may_share_less && broker->recount_ns <= broker->now_ns) {
         recount_shared(broker);
@@ -605,9 +630,10 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     pair->deferred_sequence = heartbeat.sequence;
     pair->deferred_sent_ns = heartbeat.sent_ns;
     if (!can_defer_response(broker, pair, &heartbeat)) {
-        send_response(broker, from.node, pair);
-    } else if (broker->heartbeat_ns < broker->now_ns + broker->node->heartbeat_ns / 2) {
-        /* Send this shard's own heartbeat early, since its thread is already awake. */
+        send_response(broker, broker_find_peer(broker, from.node), pair);
+    } else if (broker->node->dir->shards == 1 &&
+               broker->heartbeat_ns < broker->now_ns + broker->node->heartbeat_ns / 2) {
+        /* Send the only shard's own heartbeat early, since its thread is already awake. */
         broker->heartbeat_ns = broker->now_ns;
     }
 }
@@ -633,7 +659,7 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
         failure_detector_on_heartbeat(&pair->detector, broker->now_ns);
         pair->heard_ns = broker->now_ns;
     }
-    if (response.sequence % RTT_SAMPLE_PERIOD == 0) {
+    if (is_timed(broker->index, response.sequence)) {
         peer->round_trip_ns = broker->now_ns - response.sent_ns;
     }
     uint32_t end = next_exceptions(&pair->out_cursor, response.exception_count);

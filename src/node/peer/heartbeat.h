@@ -5,7 +5,8 @@
  * Every heartbeat_ns, each shard sends one heartbeat to each peer shard with which it shares a log,
  * and the controller sends one to shard 0 of every node. A shard always responds. If two shards
  * share nothing, they exchange nothing, and rely on the node's view of which nodes are up
- * (leaders_node_is_up).
+ * (leaders_node_is_up). The heartbeats of all shards travel to a peer in one message
+ * (node/peer/node_heartbeat.h).
  *
  * A log's shard is its key modulo the node's shard count, so a shard keeps state only for the peer
  * shards whose indexes equal its own modulo the greatest common divisor of the two counts.

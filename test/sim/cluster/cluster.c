@@ -154,6 +154,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
     struct io_loop *loop = node->brokers[0].loop;
     const struct dir_options options = {.path = DIR, .shards = node->broker_count};
     node->dir = (struct dir){0};
+    node->heartbeats = (struct heartbeat_outbox){0};
     enum pyr_err err = dir_open(loop, &options, &node->dir, reterr);
     if (err == PYR_OK) {
         err = identity_start(&node->dir, (struct node_id){node->number + 1}, cluster->seed_count,
@@ -164,6 +165,8 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .self = {.node = {node->number + 1}},
                              .identity = &node->identity,
                              .views = &node->views,
+                             .heartbeats = &node->heartbeats,
+                             .start_ns = cluster->now_ns,
                              .access = cluster->options.access,
                              .boot_id = prng_next(&cluster->prng),
                              .timeout_ns = cluster->options.timeout_ns,
@@ -432,6 +435,12 @@ void cluster_sim_pause(struct cluster_sim *cluster, int32_t number, bool is_paus
     }
 }
 
+void cluster_sim_stall_shard(struct cluster_sim *cluster, int32_t number, uint32_t index)
+{
+    cluster->nodes[number].brokers[index].is_stalled = true;
+    cluster->nodes[number].is_stale = true;
+}
+
 void cluster_sim_destroy(struct cluster_sim *cluster)
 {
     for (int32_t number = 0; number < cluster->options.nodes; number++) {
@@ -539,7 +548,7 @@ static void node_find_next(struct cluster_sim_node *node)
         uint64_t step_ns = broker_deadline_ns(broker->broker);
         uint64_t next_ns = loop_ns < step_ns ? loop_ns : step_ns;
         next_ns = broker->notes ? 0 : next_ns;
-        if (next_ns < node->next_ns) {
+        if (next_ns < node->next_ns && !broker->is_stalled) {
             node->next_ns = next_ns;
             node->next = index;
         }

@@ -109,6 +109,9 @@ void cluster_sim_stop(struct cluster_sim *cluster, int32_t number);
  * arrive on resume. */
 void cluster_sim_pause(struct cluster_sim *cluster, int32_t number, bool is_paused);
 
+/** Stop running shard @index of node @number, and drop its frames, until the node restarts. */
+void cluster_sim_stall_shard(struct cluster_sim *cluster, int32_t number, uint32_t index);
+
 /** Return whether node @number is up. */
 bool cluster_sim_is_up(const struct cluster_sim *cluster, int32_t number);
 

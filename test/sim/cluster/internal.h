@@ -6,6 +6,7 @@
 #ifndef SIM_CLUSTER_INTERNAL_H
 #define SIM_CLUSTER_INTERNAL_H
 
+#include "node/peer/node_heartbeat.h"
 #include "node/service/view_publisher.h"
 #include "node/shard_msg.h"
 #include "sim/cluster/cluster.h"
@@ -35,6 +36,7 @@ struct cluster_sim_broker {
     struct shard_msg *notes; /* Queued messages, oldest first. */
     struct shard_msg *notes_last;
     uint32_t note_count;
+    bool is_stalled;
     bool has_input;    /* A connection has unread frames, or is to be closed. */
     uint64_t awake_ns; /* When the shard last had work. */
 };
@@ -71,6 +73,7 @@ struct cluster_sim_node {
     struct dir dir;
     struct identity identity;
     struct view_publisher views;
+    struct heartbeat_outbox heartbeats;
     struct broker_node node;
     struct cluster_sim_broker brokers[CLUSTER_SIM_SHARDS_MAX];
     struct cluster_sim_connection *connection; /* For cluster_sim_request() and its like. */

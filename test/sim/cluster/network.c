@@ -256,6 +256,10 @@ static void deliver_to_shard(struct cluster_sim_node *node,
 {
     const struct broker_frame taken = {.bytes = {frame->data, frame->count}, .handle = frame};
     ASSERT(index < node->broker_count);
+    if (node->brokers[index].is_stalled) {
+        links_frame_free(frame);
+        return;
+    }
     broker_on_peer_frame(node->brokers[index].broker, &taken);
     cluster_sim_step_broker(&node->brokers[index], true);
 }
@@ -270,6 +274,12 @@ static struct cluster_sim_frame *frame_of(struct bytes data)
     ASSERT(copy->data);
     memcpy(copy->data, data.data, data.count);
     return copy;
+}
+
+static void deliver_heartbeat(void *ctx, uint32_t shard, struct bytes part)
+{
+    struct cluster_sim_node *node = ctx;
+    deliver_to_shard(node, shard % node->broker_count, frame_of(part));
 }
 
 /* Pass a response on a shared connection to the waiting test. */
@@ -324,6 +334,12 @@ void links_deliver(struct cluster_sim *cluster)
     struct frame_header header;
     enum pyr_err err = frame_peek(data, FRAME_BYTES_MAX, &header, NULL);
     ASSERT(err == PYR_OK);
+    if (header.kind == WIRE_NODE_HEARTBEAT) {
+        err = node_heartbeat_split(data, deliver_heartbeat, node, NULL);
+        ASSERT(err == PYR_OK);
+        links_frame_free(frame);
+        return;
+    }
     if (header.kind != WIRE_HELLO) {
         deliver_to_shard(node, header.shard % node->broker_count, frame);
         return;

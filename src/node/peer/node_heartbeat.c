@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/peer/node_heartbeat.h"
+
+#include <stdatomic.h>
+
+/* The outbox waits for the other shards for the heartbeat interval divided by this. */
+enum { WAIT_DIVISOR = 16 };
+
+struct heartbeat_part {
+    struct heartbeat_part *next;
+    size_t bytes;
+    uint8_t frame[];
+};
+
+void node_heartbeat_add(struct broker_shard *broker,
+                        const struct peer *peer,
+                        struct wire_message *message)
+{
+    const struct broker_node *node = broker->node;
+    broker_set_sender(broker, peer, message);
+    size_t bytes = wire_head_bytes(message);
+    bool can_wait =
+        peer->version >= WIRE_VERSION_NODE_HEARTBEAT && bytes <= WIRE_HEARTBEAT_PART_BYTES_MAX;
+    struct heartbeat_part *part =
+        can_wait ? io_alloc_raw(broker->io, sizeof *part + bytes, _Alignof(struct heartbeat_part))
+                 : NULL;
+    if (!part || wire_encode(message, (struct bytes_mut){part->frame, bytes}, &part->bytes, NULL) !=
+                     PYR_OK) {
+        io_free(broker->io, part);
+        broker_send(broker, peer->member.node, BROKER_PRIORITY_LIVE, message);
+        return;
+    }
+    struct heartbeat_part *_Atomic *list = &node->heartbeats->parts[peer->member.node.value];
+    part->next = atomic_load(list);
+    while (!atomic_compare_exchange_weak(list, &part->next, part)) {
+        /* Another shard changed the list, and part->next now holds its new head. */
+    }
+    /* A sender clears the due time before it takes the lists. So if the time is still set here,
+     * whichever shard clears it will find the part. */
+    uint64_t wait_ns = node->dir->shards > 1 ? node->heartbeat_ns / WAIT_DIVISOR : 0;
+    uint64_t unset_ns = 0;
+    if (atomic_compare_exchange_strong(&node->heartbeats->due_ns, &unset_ns,
+                                       broker->now_ns + wait_ns)) {
+        broker->outbox_ns = broker->now_ns + wait_ns;
+    }
+}
+
+/* Remove the parts for node @id from the outbox, and return them oldest first. */
+static struct heartbeat_part *take_parts(struct heartbeat_outbox *outbox, int32_t id)
+{
+    struct heartbeat_part *oldest = NULL;
+    struct heartbeat_part *part =
+        atomic_load(&outbox->parts[id]) ? atomic_exchange(&outbox->parts[id], NULL) : NULL;
+    while (part) {
+        struct heartbeat_part *older = part->next;
+        part->next = oldest;
+        oldest = part;
+        part = older;
+    }
+    return oldest;
+}
+
+static void free_parts(struct broker_shard *broker, struct heartbeat_part *part)
+{
+    while (part) {
+        struct heartbeat_part *next = part->next;
+        io_free(broker->io, part);
+        part = next;
+    }
+}
+
+static void send_parts(struct broker_shard *broker,
+                       struct node_id to,
+                       const struct heartbeat_part *part)
+{
+    struct wire_heartbeat_part *rows = (struct wire_heartbeat_part *)(void *)broker->rows;
+    const struct peer *peer = broker_find_peer(broker, to);
+
+    /* Another shard may have seen the peer's handshake first. The parts then count as lost. */
+    while (part && peer && peer->version >= WIRE_VERSION_NODE_HEARTBEAT) {
+        uint32_t count = 0;
+        for (; part && count < WIRE_HEARTBEAT_PARTS_MAX; part = part->next) {
+            rows[count++].frame = (struct bytes){part->frame, part->bytes};
+        }
+        broker_send(
+            broker, to, BROKER_PRIORITY_LIVE,
+            &(struct wire_message){.kind = WIRE_NODE_HEARTBEAT,
+                                   .as.node_heartbeat = {.parts = rows, .part_count = count}});
+    }
+}
+
+void node_heartbeat_step(struct broker_shard *broker)
+{
+    struct heartbeat_outbox *outbox = broker->node->heartbeats;
+    uint64_t due_ns = atomic_load(&outbox->due_ns);
+
+    broker->outbox_ns = broker->outbox_ns > broker->now_ns ? broker->outbox_ns : UINT64_MAX;
+    if (due_ns == 0 || due_ns > broker->now_ns ||
+        !atomic_compare_exchange_strong(&outbox->due_ns, &due_ns, 0)) {
+        return;
+    }
+    for (int32_t id = 0; id < EPOCH_NODES; id++) {
+        struct heartbeat_part *parts = take_parts(outbox, id);
+        send_parts(broker, (struct node_id){id}, parts);
+        free_parts(broker, parts);
+    }
+}
+
+void node_heartbeat_close(struct broker_shard *broker)
+{
+    for (int32_t id = 0; id < EPOCH_NODES; id++) {
+        free_parts(broker, take_parts(broker->node->heartbeats, id));
+    }
+}
+
+enum pyr_err node_heartbeat_split(struct bytes frame,
+                                  void (*deliver)(void *ctx, uint32_t shard, struct bytes part),
+                                  void *ctx,
+                                  struct pyr_error *reterr)
+{
+    _Alignas(max_align_t)
+        uint8_t memory[WIRE_HEARTBEAT_PARTS_MAX * sizeof(struct wire_heartbeat_part)];
+    struct wire_arena arena = {.data = memory, .bytes = sizeof memory};
+    struct wire_message message;
+    enum pyr_err err = wire_decode(frame, &arena, &message, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    ASSERT(message.kind == WIRE_NODE_HEARTBEAT);
+    for (uint32_t index = 0; index < message.as.node_heartbeat.part_count; index++) {
+        const struct bytes bytes = message.as.node_heartbeat.parts[index].frame;
+        struct frame part;
+        err = frame_open(bytes, &part, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+        if ((part.header.kind != WIRE_HEARTBEAT && part.header.kind != WIRE_HEARTBEAT_RESPONSE) ||
+            !node_id_equal(part.sender.node, message.sender.node)) {
+            return err_set(reterr, PYR_ERR_CORRUPT,
+                           "the heartbeat of node %d contains a %s message from node %d",
+                           message.sender.node.value, wire_kind_name(part.header.kind),
+                           part.sender.node.value);
+        }
+        deliver(ctx, part.header.shard, bytes);
+    }
+    return PYR_OK;
+}
