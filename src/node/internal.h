@@ -253,7 +253,7 @@ struct peer {
     uint32_t shard_count;
     uint8_t version;        /* Highest protocol version that both nodes support. */
     uint64_t heard_ns;      /* When the peer was last known to be up. */
-    uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 except on shard 0. */
+    uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 if there was none. */
     /* The last version of this node's list of nodes that the peer has acknowledged. */
     uint64_t node_list_version;
     char client_address[ADDRESS_BYTES_MAX + 1];

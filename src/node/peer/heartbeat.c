@@ -355,10 +355,12 @@ void heartbeat_remove_partition(struct hosted_partition *hosted)
 
 /* -- Sending and receiving -- */
 
-/* Return whether heartbeat number @sequence of the shard @sender measures the round trip. */
-static bool is_timed(uint32_t sender, uint64_t sequence)
+/* Return whether heartbeat number @sequence of the shard @sender, to or from @peer, measures the
+ * round trip. With an older protocol version, every shard measures it. */
+static bool is_timed(const struct peer *peer, uint32_t sender, uint64_t sequence)
 {
-    return sender == 0 && sequence % RTT_SAMPLE_PERIOD == 0;
+    return (sender == 0 || peer->version < WIRE_VERSION_NODE_HEARTBEAT) &&
+           sequence % RTT_SAMPLE_PERIOD == 0;
 }
 
 /* Send @message with the next node heartbeat or, if @is_urgent, at once. */
@@ -398,7 +400,7 @@ static void heartbeat_send(struct broker_shard *broker,
                          .unleds =
                              (const struct wire_leadership_end *)(const void *)heartbeat.unleds,
                          .unled_count = heartbeat.unled_count}};
-    send_to_peer(broker, peer, &message, is_timed(broker->index, heartbeat.sequence));
+    send_to_peer(broker, peer, &message, is_timed(peer, broker->index, heartbeat.sequence));
 }
 
 /* Respond to the last heartbeat from a shard of @peer, if a response is pending in @pair. The
@@ -429,7 +431,7 @@ static void send_response(struct broker_shard *broker,
                                   .sent_ns = response.sent_ns,
                                   .exceptions = exceptions,
                                   .exception_count = response.exception_count}};
-    send_to_peer(broker, peer, &reply, is_timed(pair->shard, heartbeat.sequence));
+    send_to_peer(broker, peer, &reply, is_timed(peer, pair->shard, heartbeat.sequence));
 }
 
 static bool sends_heartbeats(const struct heartbeat_pair *pair)
@@ -439,6 +441,7 @@ static bool sends_heartbeats(const struct heartbeat_pair *pair)
 
 /* Return whether the response to @heartbeat can wait for the next outgoing heartbeat. */
 static bool can_defer_response(const struct broker_shard *broker,
+                               const struct peer *peer,
                                const struct heartbeat_pair *pair,
                                const struct heartbeat *heartbeat)
 {
@@ -448,7 +451,7 @@ static bool can_defer_response(const struct broker_shard *broker,
                    heartbeat->list_version != pair->in.version || pair->in.exception_count > 0;
     bool is_idle = is_steady(broker) && shard_progress(broker->shard) == broker->heartbeat_progress;
     return !is_news && is_idle && sends_heartbeats(pair) &&
-           !is_timed(pair->shard, heartbeat->sequence) &&
+           !is_timed(peer, pair->shard, heartbeat->sequence) &&
            node->timeout_ns >= SPARE_HEARTBEATS * node->heartbeat_ns;
 }
 
@@ -602,6 +605,7 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     if (!pair) {
         return;
     }
+    const struct peer *peer = broker_find_peer(broker, from.node);
     /* Applying this heartbeat discards the previous heartbeat's time for each log that the sender
      * no longer leads. Let this node's replicas of those logs read that time first. */
     wake_unled_replicas(broker, &heartbeat);
@@ -615,7 +619,7 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     wake_unled_replicas(broker, &heartbeat);
     if (heartbeat.is_full && pair->in.version != version) {
         /* A full list does not name the logs that it has dropped. */
-        wake_replicas(broker, broker_find_peer(broker, from.node));
+        wake_replicas(broker, peer);
     }
     failure_detector_on_heartbeat(&pair->detector, broker->now_ns);
     pair->heard_ns = broker->now_ns;
@@ -629,8 +633,8 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     }
     pair->deferred_sequence = heartbeat.sequence;
     pair->deferred_sent_ns = heartbeat.sent_ns;
-    if (!can_defer_response(broker, pair, &heartbeat)) {
-        send_response(broker, broker_find_peer(broker, from.node), pair);
+    if (!can_defer_response(broker, peer, pair, &heartbeat)) {
+        send_response(broker, peer, pair);
     } else if (broker->node->dir->shards == 1 &&
                broker->heartbeat_ns < broker->now_ns + broker->node->heartbeat_ns / 2) {
         /* Send the only shard's own heartbeat early, since its thread is already awake. */
@@ -659,7 +663,7 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
         failure_detector_on_heartbeat(&pair->detector, broker->now_ns);
         pair->heard_ns = broker->now_ns;
     }
-    if (is_timed(broker->index, response.sequence)) {
+    if (is_timed(peer, broker->index, response.sequence)) {
         peer->round_trip_ns = broker->now_ns - response.sent_ns;
     }
     uint32_t end = next_exceptions(&pair->out_cursor, response.exception_count);
