@@ -11,8 +11,16 @@ static void audit(void *ctx,
                   const char *text)
 {
     bool is_refusal = strcmp(event, "login_failed") == 0 || strcmp(event, "access_denied") == 0;
-    LOG(ctx, is_refusal ? LOGGER_WARNING : LOGGER_INFO, event, LOGGER_STRING("user", user),
-        LOGGER_STRING("address", address), LOGGER_STRING("text", text));
+    const struct logger_field fields[] = {LOGGER_STRING("user", user),
+                                          LOGGER_STRING("address", address),
+                                          LOGGER_STRING("text", text),
+                                          {.kind = LOGGER_KIND_END}};
+    if (strcmp(event, "access_change") == 0) {
+        /* With a rate limit, an administrator could hide a grant behind harmless changes. */
+        logger_write_unlimited(ctx, LOGGER_INFO, event, fields);
+    } else {
+        logger_write(ctx, is_refusal ? LOGGER_WARNING : LOGGER_INFO, event, fields);
+    }
 }
 
 static enum pyr_err load_admin(struct access_control *control,

@@ -236,6 +236,17 @@ void logger_write(struct logger *logger,
         flag_drops(logger);
         return;
     }
+    logger_write_unlimited(logger, level, event, fields);
+}
+
+void logger_write_unlimited(struct logger *logger,
+                            enum logger_level level,
+                            const char *event,
+                            const struct logger_field *fields)
+{
+    if (!logger || (int)level < atomic_load(&logger->level)) {
+        return;
+    }
     struct logger_line *line = line_acquire(logger);
     if (!line) {
         (void)atomic_fetch_add(&logger->lost, 1);

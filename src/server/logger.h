@@ -90,6 +90,12 @@ void logger_write(struct logger *logger,
                   const char *event,
                   const struct logger_field *fields);
 
+/** Like logger_write, but without the rate limit. */
+void logger_write_unlimited(struct logger *logger,
+                            enum logger_level level,
+                            const char *event,
+                            const struct logger_field *fields);
+
 /** Write a line with the fields that follow: LOG(logger, LOGGER_INFO, "ready",
  * LOGGER_NUMBER("node", 1)). */
 #define LOG(logger, level, event, ...)       \

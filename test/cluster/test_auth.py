@@ -6,6 +6,7 @@ import hashlib
 import hmac
 import json
 import os
+import re
 import socket
 import struct
 import time
@@ -139,6 +140,15 @@ class WithTls(Case):
         self.audited(event="access_change", user="admin", text="set: allow ann to read topic 'orders'")
         self.audited(event="change", user="admin", text="topic_create 'orders'")
         self.assertEqual(self.succeeds(*self.kcat("ann", "PLAIN", "-C", "-e", "-t", "orders")).split(), [*HASHES, "PLAIN"])
+
+    def test_audit_of_many_changes(self):
+        """auth: the audit log has every change of a large request"""
+        names = {f"bulk{number}" for number in range(4096)}
+        entries = [allow("bulk", READ, TOPIC, name) for name in names]
+        self.add(*entries)
+        harness.wait_for("the audit log has all ACLs", lambda: names == set(
+            re.findall(r"set: allow bulk to read topic '(\w+)'", (self.node.directory / "audit.log").read_text())), 30)
+        self.add(*(entry | {"is_deletion": True} for entry in entries))
 
     def test_wrong_password(self):
         """auth: a wrong password is refused, with the same words as an unknown user"""

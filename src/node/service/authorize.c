@@ -356,27 +356,54 @@ static void put_subject(const struct op *op, struct strbuf *text)
     }
 }
 
+/* Record the changes of @op to credentials, quotas and ACLs, each followed by @note. */
+static void audit_access_changes(const struct topic_op *op, const char *note)
+{
+    /* A line for each entry of a large request would overflow the log's buffers. */
+    enum { SINGLE_LINES_MAX = 64, LINE_BYTES = 768 };
+
+    char line_data[2 * PYR_ERROR_MESSAGE_MAX];
+    char entry_data[sizeof line_data];
+    struct strbuf line = strbuf_of(line_data, sizeof line_data);
+    ASSERT_STATIC(LINE_BYTES <= sizeof line_data, "the joined entries fit");
+
+    for (uint32_t index = 0; index < op->access.count; index++) {
+        const struct wire_access *entry = &op->access.entries[index];
+        struct strbuf text = strbuf_of(entry_data, sizeof entry_data);
+        if (access_check(entry, NULL) == PYR_OK) {
+            strbuf_put(&text, entry->is_deletion ? "delete: " : "set: ");
+            access_format(entry, &text);
+        }
+        strbuf_put(&text, note);
+        if (line.count > 0 && (op->access.count <= SINGLE_LINES_MAX ||
+                               line.count + strlen("; ") + text.count >= LINE_BYTES)) {
+            session_audit(op->op.session, "access_change", line_data);
+            line = strbuf_of(line_data, sizeof line_data);
+        }
+        strbuf_format(&line, "%s%s", line.count > 0 ? "; " : "", entry_data);
+    }
+    if (line.count > 0) {
+        session_audit(op->op.session, "access_change", line_data);
+    }
+}
+
 void op_audit(const struct op *op)
 {
     const struct topic_op *admin = (const struct topic_op *)op;
     bool is_unsure = op->status == STATUS_TIMEOUT || op->status == STATUS_CANCELED;
-    uint32_t count = op->kind == OP_ACCESS_ALTER ? admin->access.count : 1;
+    const char *note = is_unsure ? " (the outcome is unknown)" : "";
+    char data[2 * PYR_ERROR_MESSAGE_MAX];
+    struct strbuf text = strbuf_of(data, sizeof data);
 
     if ((op->status != STATUS_OK && !is_unsure) || (is_topic_op(op) && admin->is_dry_run)) {
         return;
     }
-    for (uint32_t index = 0; index < count; index++) {
-        char data[2 * PYR_ERROR_MESSAGE_MAX];
-        struct strbuf text = strbuf_of(data, sizeof data);
-        if (op->kind != OP_ACCESS_ALTER) {
-            strbuf_put(&text, op_rules_of(op)->name);
-            put_subject(op, &text);
-        } else if (access_check(&admin->access.entries[index], NULL) == PYR_OK) {
-            strbuf_put(&text, admin->access.entries[index].is_deletion ? "delete: " : "set: ");
-            access_format(&admin->access.entries[index], &text);
-        }
-        strbuf_put(&text, is_unsure ? " (the outcome is unknown)" : "");
-        /* Each event has its own rate limit, so ordinary users cannot crowd out these changes. */
-        session_audit(op->session, op->kind == OP_ACCESS_ALTER ? "access_change" : "change", data);
+    if (op->kind == OP_ACCESS_ALTER) {
+        audit_access_changes(admin, note);
+        return;
     }
+    strbuf_put(&text, op_rules_of(op)->name);
+    put_subject(op, &text);
+    strbuf_put(&text, note);
+    session_audit(op->session, "change", data);
 }
