@@ -1,12 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Fuzzes the SCRAM messages that a node parses before a client has logged in, and the records of
- * access entries. The first line of the input is the client's first message, and the rest is its
- * second, which follows the right nonce if it starts with a comma. No input may log in.
+ * Fuzzes the text that a node parses before a client has logged in, and the records of access
+ * entries. For SCRAM, the first line of the input is the client's first message, and the rest is
+ * its second, which follows the right nonce if it starts with a comma. No input may log in. For
+ * HTTP, the lines are the request's target and the values of its headers.
+ *
+ * Covers protocol/http/authorization.c.
  */
+#include <stdlib.h>
+
 #include "base/assert.h"
 #include "fuzz/fuzz.h"
 #include "metadata/records.h"
+#include "protocol/http/authorization.h"
+#include "protocol/http/route.h"
 #include "security/scram.h"
 
 static void try_login(struct bytes first, struct bytes second)
@@ -30,6 +37,48 @@ static void try_login(struct bytes first, struct bytes second)
     ASSERT(!scram_server_finish(&server, second));
 }
 
+static void try_authorization(const char *header)
+{
+    struct http_secret secret = {.is_token = false};
+    if (http_secret_parse(header, &secret)) {
+        const char *password = secret.is_token ? secret.text : strchr(secret.text, '\0') + 1;
+        ASSERT(secret.text[HTTP_SECRET_BYTES - 1] == '\0');
+        ASSERT(password[0] != '\0' && strlen(password) < SECRET_BYTES_MAX);
+    }
+}
+
+/* Do what the HTTP server does with a request before the login. */
+static void try_http(struct bytes input)
+{
+    enum { TARGET, AUTHORIZATION, HOST, ORIGIN, FETCH_SITE, CONTENT_TYPE, LINE_COUNT };
+    static const struct http_route routes[] = {{.method = "GET", .pattern = "/a/{x}/b/{y}/{z...}"},
+                                               {.method = "POST", .pattern = "/a/{x}"},
+                                               {.method = "POST", .pattern = "/"},
+                                               {0}};
+    static struct http_request request;
+    char *lines[LINE_COUNT] = {0};
+    char *text = strndup((const char *)input.data, input.count);
+    char *rest = text;
+    for (size_t index = 0; index < LINE_COUNT && rest; index++) {
+        lines[index] = strdup(strsep(&rest, "\n")); /* Lets the sanitizer see each line's end. */
+    }
+    const struct route_headers headers = {lines[HOST], lines[ORIGIN], lines[FETCH_SITE],
+                                          lines[CONTENT_TYPE]};
+    struct pyr_error error;
+    memset(&request, 0, sizeof request);
+    request.method = input.count % 2 ? "GET" : "POST";
+    (void)snprintf(request.target, sizeof request.target, "%s", lines[TARGET]);
+    if (route_parse(&request, &error) == PYR_OK && route_find(routes, &request) &&
+        route_check_access(&request, &headers, "a.example:1, b", &error) == PYR_OK &&
+        lines[AUTHORIZATION]) {
+        try_authorization(lines[AUTHORIZATION]);
+    }
+    for (size_t index = 0; index < LINE_COUNT; index++) {
+        free(lines[index]);
+    }
+    free(text);
+}
+
 /* FCT-1: a record that decodes has only this encoding. */
 static void try_record(struct bytes key, struct bytes value)
 {
@@ -51,6 +100,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
         const struct bytes second = {end + 1, count - first.count - 1};
         try_login(first, second);
         try_record(first, second);
+        try_http((struct bytes){data, count});
     }
     return 0;
 }

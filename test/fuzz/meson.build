@@ -7,7 +7,9 @@ fuzz_targets = {
   'config': config_dep,
   'index': segment_dep,
   'kafka': kafka_codec_dep,
-  'login': metadata_dep,
+  # These sources instead of the HTTP library, which would add the whole client to the fuzz build.
+  'login': declare_dependency(dependencies: [metadata_dep, io_dep, dep_cjson], sources: files('../../src/admin/json.c',
+    '../../src/protocol/http/authorization.c', '../../src/protocol/http/body.c', '../../src/protocol/http/route.c')),
   'replica': [partition_dep, sim_dep],
   'segment': [segment_dep, sim_dep],
   'table': kv_dep,

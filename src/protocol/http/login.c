@@ -4,14 +4,13 @@
 #include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdlib.h>
-#include <strings.h>
 
 #include "admin/json.h"
 #include "base/time_units.h"
 #include "client/admin/access.h"
 #include "client/api.h"
 #include "io/system.h"
-#include "protocol/http/body.h"
+#include "protocol/http/authorization.h"
 #include "security/credential.h"
 
 enum {
@@ -22,9 +21,8 @@ enum {
     SESSIONS_MAX = 256,
     OWN_SESSIONS_MAX = 16, /* Sessions with the same credentials. */
     SESSION_S = 12 * 3600,
-    HOSTS = 1 << 16,  /* Addresses are hashed into this many slots. */
-    FAILURES_MAX = 5, /* An address may fail this often in a row, and then once per second. */
-    TEXT_BYTES = WIRE_USER_BYTES_MAX + 1 + SECRET_BYTES_MAX,
+    HOSTS = 1 << 16,   /* Addresses are hashed into this many slots. */
+    FAILURES_MAX = 5,  /* An address may fail this often in a row, and then once per second. */
     RANDOM_BYTES = 49, /* The size of what secret_generate appends, with a NUL. */
 };
 
@@ -34,12 +32,6 @@ enum {
 /* A salted hash. The time that a comparison takes tells nothing about the hashed secret. */
 struct digest {
     uint8_t value[32];
-};
-
-/* A token, or a user and a password that a NUL separates. Unused bytes are zero. */
-struct secret {
-    bool is_token;
-    char text[TEXT_BYTES];
 };
 
 enum login_state { LOGIN_FREE, LOGIN_PENDING, LOGIN_READY, LOGIN_DROPPED };
@@ -60,7 +52,7 @@ struct cookie_session {
     uint64_t expiry_ns; /* 0 if the slot is free. */
     struct digest cookie;
     struct digest key;
-    struct secret secret;
+    struct http_secret secret;
 };
 
 struct http_logins {
@@ -84,7 +76,7 @@ static bool digest_of(const struct http_logins *logins,
                       size_t bytes,
                       struct digest *ret_digest)
 {
-    uint8_t salted[RANDOM_BYTES + sizeof(struct secret)];
+    uint8_t salted[RANDOM_BYTES + sizeof(struct http_secret)];
     struct credential hash;
     memcpy(salted, logins->salt, RANDOM_BYTES);
     memcpy(salted + RANDOM_BYTES, data, bytes);
@@ -110,25 +102,6 @@ static size_t host_of(const struct http_logins *logins, const char *address)
     is_six = is_six && !strchr(host, '.') && inet_pton(AF_INET6, host, &six) == 1;
     (void)digest_of(logins, is_six ? (void *)&six : host, is_six ? 8 : strlen(host), &digest);
     return (size_t)digest.value[0] << 8 | digest.value[1];
-}
-
-/* Parse the untrusted Authorization @header into the zeroed @secret. */
-static bool secret_parse(const char *header, struct secret *secret)
-{
-    char text[2 * TEXT_BYTES];
-    const char *value = header + strcspn(header, " ");
-    size_t bytes = (size_t)snprintf(text, sizeof text, "%s", value + strspn(value, " "));
-    secret->is_token = strncasecmp(header, "Bearer ", strlen("Bearer ")) == 0;
-    bool is_valid = bytes < sizeof text &&
-                    (secret->is_token || (strncasecmp(header, "Basic ", strlen("Basic ")) == 0 &&
-                                          body_decode_base64(text, &bytes))) &&
-                    bytes < TEXT_BYTES && !memchr(text, '\0', bytes);
-    memcpy(secret->text, text, is_valid ? bytes : 0);
-    secret_erase(text, sizeof text);
-    char *password = secret->text;
-    const char *user = secret->is_token ? "" : strsep(&password, ":");
-    return password && password[0] && strlen(password) < SECRET_BYTES_MAX &&
-           strlen(user) <= WIRE_USER_BYTES_MAX;
 }
 
 /* Return the session whose cookie @request has, or NULL. The caller must hold the lock. */
@@ -281,7 +254,7 @@ static enum pyr_err login_try(struct http_logins *logins,
 /* Make the pending login of @request ready, or drop it. The lock is released meanwhile. */
 static void login_verify(struct http_logins *logins,
                          struct http_request *request,
-                         const struct secret *secret)
+                         const struct http_secret *secret)
 {
     struct client_login credentials = {.token = secret->text};
     if (!secret->is_token) {
@@ -306,7 +279,7 @@ static void login_verify(struct http_logins *logins,
  * The caller must hold the lock. */
 static enum pyr_err login_acquire(struct http_logins *logins,
                                   struct http_request *request,
-                                  const struct secret *secret,
+                                  const struct http_secret *secret,
                                   uint64_t *paid_ns,
                                   struct pyr_error *reterr)
 {
@@ -374,7 +347,7 @@ enum pyr_err http_login_begin(struct http_logins *logins,
                               struct http_request *request,
                               struct pyr_error *reterr)
 {
-    struct secret secret = {.is_token = false};
+    struct http_secret secret = {.is_token = false};
     size_t host = host_of(logins, request->address);
     enum pyr_err err = PYR_OK;
     if (!logins->options.api->tls) {
@@ -387,7 +360,7 @@ enum pyr_err http_login_begin(struct http_logins *logins,
         request->authorization ? NULL : session_find(logins, request);
     if (session) {
         secret = session->secret;
-    } else if (!request->authorization || !secret_parse(request->authorization, &secret)) {
+    } else if (!request->authorization || !http_secret_parse(request->authorization, &secret)) {
         err = err_set(reterr, PYR_ERR_UNAUTHENTICATED,
                       "not logged in: send a user and password (Basic) or a token (Bearer) in the "
                       "Authorization header");
@@ -520,7 +493,7 @@ static enum pyr_err create_session(struct http_request *request, struct pyr_erro
     *session = (struct cookie_session){.expiry_ns = kernel_now_mono_ns(NULL) + SESSION_S * NS_PER_S,
                                        .cookie = digest,
                                        .key = request->login->key};
-    (void)secret_parse(request->authorization, &session->secret);
+    (void)http_secret_parse(request->authorization, &session->secret);
     (void)pthread_mutex_unlock(&logins->lock);
     set_cookie(request, cookie, SESSION_S);
     audit(logins, request, "login", "new session");
