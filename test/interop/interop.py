@@ -117,10 +117,11 @@ def exceptions(suite):
 
 class Target:
     """The cluster under test. @cluster is its harness.Cluster, or None if it was given with --bootstrap.
-    @directory is an empty temporary directory."""
+    @directory is an empty temporary directory. `login` holds the settings with which librdkafka logs in as admin."""
 
     def __init__(self, bootstrap, cluster, directory):
         self.bootstrap, self.cluster, self.directory = bootstrap, cluster, directory
+        self.login = cluster.security.kafka_settings | {"sasl.username": "admin"} if cluster and cluster.security else {}
 
 
 class Report:
@@ -177,12 +178,14 @@ class Report:
 
 def run_on_pyralog(suite, report, options, settings, scratch):
     with harness.Cluster(options.nodes, {"storage.shards": options.shards} | settings, with_proxy=False,
-                         keep=options.keep) as cluster:
+                         keep=options.keep, is_secure=options.is_secure) as cluster:
         cluster.start()
+        target = Target(cluster.kafka_bootstrap, cluster, scratch)
+        kcat = ["kcat", "-L", *(f"-X{key}={value}" for key, value in target.login.items())]
         for node in cluster.nodes.values():
-            harness.wait_for(f"node {node.number} serves metadata", lambda: execute("kcat", "-L", "-b", node.kafka_address)[0] == 0)
+            harness.wait_for(f"node {node.number} serves metadata", lambda: execute(*kcat, "-b", node.kafka_address)[0] == 0)
         try:
-            suite(Target(cluster.kafka_bootstrap, cluster, scratch), report)
+            suite(target, report)
         finally:
             with report.case(f"all {options.nodes} nodes are still running"):
                 for node in cluster.nodes.values():
@@ -191,9 +194,9 @@ def run_on_pyralog(suite, report, options, settings, scratch):
                         node.stop()
 
 
-def main(suite, install=lambda: None, nodes=3, shards=1, settings=None):
+def main(suite, install=lambda: None, nodes=3, shards=1, settings=None, is_secure=False):
     """Call install(), and then suite(target, report) against @nodes nodes with @shards shards each. @settings are
-    further configuration keys for all nodes. Exits with status 1 if a case failed."""
+    further configuration keys for all nodes, and @is_secure turns on TLS and logins. Exits with status 1 if a case failed."""
     parser = argparse.ArgumentParser(description=sys.modules["__main__"].__doc__)
     parser.add_argument("case", nargs="*", help="run only the cases whose name contains one of these texts")
     parser.add_argument("--install", action="store_true", help="only download and build the third-party programs")
@@ -202,6 +205,7 @@ def main(suite, install=lambda: None, nodes=3, shards=1, settings=None):
     parser.add_argument("--shards", type=int, default=shards, help="shards per node (default: %(default)s)")
     parser.add_argument("--build", metavar="DIRECTORY", help="the build to test (default: the most recent one)")
     parser.add_argument("--keep", metavar="DIRECTORY", help="keep the data and logs of the nodes in this new directory")
+    parser.set_defaults(is_secure=is_secure)
     options = parser.parse_args()
     if options.build:
         os.environ["PYRALOG_BUILD"] = str(Path(options.build).resolve())

@@ -137,16 +137,14 @@ def tool_cluster(kafka):
 
 
 def tool_security(kafka):
-    """kafka-configs adds a user, kafka-acls gives it access, and the Java clients log in with SCRAM"""
-    def login(user, mechanism):
+    """kafka-configs adds a user, kafka-acls gives it access, and the Java clients log in with SCRAM over TLS"""
+    def login(user, mechanism, password):
         return kafka.file(f"{user}.properties", {
-            "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": mechanism, "sasl.jaas.config":
-            f'org.apache.kafka.common.security.scram.ScramLoginModule required username="{user}" password="{user}-password";'})
-    secret = kafka.directory / "admin.password"
-    secret.touch(0o600)
-    secret.write_text("admin-password")
-    admin, ann = login("admin", "SCRAM-SHA-256"), login("ann", "SCRAM-SHA-512")
-    with harness.Cluster(1, {"auth.enabled": True, "auth.admin_password_file": str(secret)}, with_proxy=False) as cluster:
+            "security.protocol": "SASL_SSL", "ssl.truststore.type": "PEM", "ssl.truststore.location": cluster.security.native.ca,
+            "sasl.mechanism": mechanism, "sasl.jaas.config":
+            f'org.apache.kafka.common.security.scram.ScramLoginModule required username="{user}" password="{password}";'})
+    with harness.Cluster(1, with_proxy=False, is_secure=True) as cluster:
+        admin, ann = login("admin", "SCRAM-SHA-256", harness.PASSWORD), login("ann", "SCRAM-SHA-512", "ann-password")
         cluster.launch()
 
         def as_user(user, command, **options):

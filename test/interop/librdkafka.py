@@ -37,6 +37,8 @@ PARALLEL_COUNT = 16
 LONGEST = ("u_multiple", "0018", "0026", "0033", "0041", "0076", "0077", "0091", "0094", "0102", "0122")
 # These tests measure time, or expect two members to join within a moment. librdkafka_timing.py runs them.
 TIMING = ("0001", "0055", "0075", "l_unsubscribe")
+# These tests need a cluster with logins. librdkafka_secure.py runs them.
+SECURE = ("Acls", "0135")
 SECONDS_MAX = 400
 SETTINGS = interop.PATIENT_ELECTIONS | {"kafka.default_partitions": 4, "node.rack": lambda node: f"RACK{node.number}"}
 
@@ -105,7 +107,8 @@ def prepare(source, target):
     (target.directory / "src").symlink_to(source / "src")
     # The runner scales its timeouts in a similar way when it runs several tests at once.
     (target.directory / "tests" / "test.conf").write_text(
-        f"bootstrap.servers={target.bootstrap}\ntest.topic.random=true\ntest.timeout.multiplier=2\n")
+        f"bootstrap.servers={target.bootstrap}\ntest.topic.random=true\ntest.timeout.multiplier=2\n"
+        + "".join(f"{key}={value}\n" for key, value in target.login.items()))
 
 
 def run_test(source, target, scenario, name, title):
@@ -128,12 +131,15 @@ def run_test(source, target, scenario, name, title):
     return failure[0] if failure else f"exit status {status}\n{interop.tail(output)}", seconds
 
 
-def run(target, report, scenario="default", is_timing=False):
+def is_ordinary(name):
+    return not any(text in name for text in TIMING + SECURE)
+
+
+def run(target, report, scenario="default", selects=is_ordinary, parallel_count=PARALLEL_COUNT):
     source = install()
     prepare(source, target)
-    tests = {name: title for name, title in list_tests(source, scenario).items()
-             if any(text in name for text in TIMING) == is_timing}
-    with concurrent.futures.ThreadPoolExecutor(1 if is_timing else PARALLEL_COUNT) as pool:
+    tests = {name: title for name, title in list_tests(source, scenario).items() if selects(name)}
+    with concurrent.futures.ThreadPoolExecutor(parallel_count) as pool:
         futures = {pool.submit(run_test, source, target, scenario, name, tests[name]): name
                    for name in report.without_exceptions("librdkafka", tests)}
         for future in concurrent.futures.as_completed(futures):
