@@ -2,6 +2,7 @@
 """Logins, ACLs, quotas and the audit log on real nodes, with kcat and with an independent SCRAM client."""
 import base64
 import contextlib
+import gzip
 import hashlib
 import hmac
 import json
@@ -206,6 +207,16 @@ class WithTls(Case):
         self.succeeds(*self.kcat("cat", "PLAIN", "-P", "-t", "bulk", "-Xbatch.size=20000"), lines=("x" * 999 + "\n") * 500)
         self.assertGreater(time.monotonic() - start, 1.3)
         self.assertEqual(len(self.succeeds(*self.kcat("admin", "PLAIN", "-C", "-e", "-t", "bulk")).split()), 500)
+
+    def test_quota_of_compressed_batches(self):
+        """auth: a batch of 16 KB that expands to 16 MB uses 500 KB of a quota"""
+        self.add(*credentials("dog"), allow("dog", WRITE, TOPIC, "zeros"), {"kind": QUOTA, "user": "dog", "number": 200_000}, topic="zeros")
+        batch = wire.seal(gzip.compress(wire.encode_records([bytes(16_000_000)])), 1, 0, attributes=1)
+        with self.log_in("dog") as client:
+            start = time.monotonic()
+            client.ask("PRODUCE", batch, acks=2, timeout_ms=5000)
+            client.call("PING")
+        self.assertGreater(time.monotonic() - start, 1.3)
 
     def test_z_deadline(self):
         """auth: a client that does not log in is disconnected"""

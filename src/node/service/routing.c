@@ -18,6 +18,7 @@
 #include "node/service/group_ops.h"
 #include "node/service/tracing.h"
 #include "node/shard_msg.h"
+#include "record/compress.h"
 
 enum {
     /* A `done` callback may complete further operations. One event loop step runs at most this many
@@ -177,11 +178,30 @@ static bool waits_for_rebalance(const struct op *op)
            ((const struct group_op *)op)->waits_for_rebalance;
 }
 
-/* Return the size of the records of @op, a produce or a write to a table. */
+/* Return how many bytes of a quota the untrusted @batch uses. A batch that expands unusually far
+ * counts as more than its size, or a client could keep a core busy within a small quota. */
+static size_t batch_quota_bytes(struct bytes batch)
+{
+    /* A zstd stream that does not declare its size is estimated in blocks of 128 KiB. The estimate
+     * for LZ4 is even coarser, but LZ4 is fast and expands at most 255 times. */
+    enum { RATIO_MAX = 32, FREE_BYTES = 128 << 10 };
+    struct batch_header header;
+    size_t bytes = 0;
+    if (batch_header_read(batch, &header, NULL) != PYR_OK ||
+        batch_codec(&header) == BATCH_CODEC_NONE || batch_codec(&header) == BATCH_CODEC_LZ4 ||
+        compress_decoded_bytes_max(batch_codec(&header), batch_records(batch, &header), &bytes,
+                                   NULL) != PYR_OK ||
+        bytes <= FREE_BYTES + RATIO_MAX * batch.count) {
+        return batch.count;
+    }
+    return (bytes - FREE_BYTES) / RATIO_MAX;
+}
+
+/* Return how many bytes of a quota @op uses, which is a produce or a write to a table. */
 static size_t written_bytes(const struct op *op)
 {
     if (op->kind == OP_PRODUCE) {
-        return ((const struct produce_op *)op)->batch.count;
+        return batch_quota_bytes(((const struct produce_op *)op)->batch);
     }
     const struct wire_table_write *write = &((const struct table_write_op *)op)->args;
     size_t bytes = 0;
