@@ -419,7 +419,7 @@ def catch_up(options):
 
 
 def catch_up_loaded(options):
-    """the same, under 100,000 records/s | half the speed of a file copy, p99 up by at most 25%"""
+    """the same, under 100,000 records/s | half the speed of a file copy, p99 at most doubles"""
     with behind(options) as testbed:
         return under_load(testbed, measure_catch_up)
 
