@@ -719,3 +719,21 @@ TEST(socket_server, one_address_cannot_keep_all_connections)
     CHECK_INT(close(fds[0]) + close(fds[1]) + close(fds[4]) + close(fds[5]), 0);
     node_stop(4, "the limit is 4");
 }
+
+TEST(socket_server, limits_the_open_connections_of_each_address)
+{
+    node_start(2, 10);
+    node.server->options.host_connections_max = 1;
+    int first = connect_from(HOST_ONE);
+    check_error(connect_from(HOST_ONE), "from this address");
+    int other = connect_from(HOST_TWO);
+    check_echo(other, 10);
+
+    CHECK_INT(close(first), 0);
+    RUN_UNTIL(counters().connections == 1);
+
+    first = connect_from(HOST_ONE); /* Neither the closed nor the refused connection counts. */
+    check_echo(first, 10);
+    CHECK_INT(close(first) + close(other), 0);
+    node_stop(1, "from this address");
+}
