@@ -72,13 +72,6 @@ struct mail_queue {
 /* Number of hash buckets for slow and failed logins, which are keyed by the client's address. */
 #define LOGIN_HOSTS 64
 
-struct login_bucket {
-    struct login_op *waiting;
-    char guesser[48]; /* The address whose login failed last. The fields below are about it. */
-    uint64_t paid_ns; /* Each failure advances this by FAILURE_DELAY_NS. */
-    uint64_t turn_ns; /* When the next connection from that address may start. */
-};
-
 /* A shard's state for routing operations between shards; see service/routing.c. */
 struct service {
     uint64_t session_count;      /* Sessions started so far. */
@@ -92,7 +85,7 @@ struct service {
     bool needs_step;             /* Work has arrived since the last step began. */
     struct op *spare_ops;
     uint32_t spare_count;
-    struct login_bucket login_buckets[LOGIN_HOSTS]; /* See service/login.c. */
+    struct login_op *logins_waiting[LOGIN_HOSTS]; /* See service/login.c. */
 };
 
 /* The memory that a shard's fetch results hold; see service/fetch_result.h. */

@@ -18,9 +18,15 @@
 /* Those of TLS 1.3. OpenSSL would prefer AES-256, which is slower. */
 #define CIPHER_SUITES "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 
+/* The other end's certificates are parsed before they are verified, at up to 0.5 ms each. */
+#define CHAIN_BYTES_MAX (16L << 10)
+
+typedef int security_callback(const SSL *, const SSL_CTX *, int, int, int, void *, void *);
+
 struct tls_context {
     struct tls_options options;
     BIO_METHOD *bio_method;
+    security_callback *_Atomic is_secure; /* OpenSSL's own policy. */
     _Atomic uint32_t references;
     _Atomic int64_t expiry_s;
     pthread_mutex_t lock; /* Guards `current`. */
@@ -151,6 +157,22 @@ static enum pyr_err load_files(const struct tls_context *context,
     return err;
 }
 
+/* Refuse the finite-field groups of TLS 1.3, with which a client can make one handshake cost
+ * 200 ms. Setting a list of groups instead would override the system's configuration. */
+/* NOLINTNEXTLINE(readability-function-size): the parameters are OpenSSL's. */
+static int is_allowed(const SSL *ssl,
+                      const SSL_CTX *ssl_context,
+                      int operation,
+                      int bits,
+                      int nid,
+                      void *other,
+                      void *ctx)
+{
+    const struct tls_context *context = ctx;
+    return (nid < NID_ffdhe2048 || nid > NID_ffdhe8192) &&
+           context->is_secure(ssl, ssl_context, operation, bits, nid, other, NULL);
+}
+
 enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *reterr)
 {
     int64_t expiry_s = 0;
@@ -164,6 +186,10 @@ enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *r
         SSL_CTX_free(ssl);
         return err_set(reterr, PYR_ERR_FAILED, "cannot initialize OpenSSL: %s", tls_take_error());
     }
+    context->is_secure = SSL_CTX_get_security_callback(ssl);
+    SSL_CTX_set0_security_ex_data(ssl, context);
+    SSL_CTX_set_security_callback(ssl, is_allowed);
+    (void)SSL_CTX_set_max_cert_list(ssl, CHAIN_BYTES_MAX);
     /* Without resumption, every connection is verified against the current files. */
     (void)SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
     (void)SSL_CTX_set_options(ssl,

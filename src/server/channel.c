@@ -76,8 +76,12 @@ static void schedule_read(struct channel *channel)
         is_due = is_due && !channel->resume.is_started;
     }
     bool may_read = channel->state == CHANNEL_OPEN || channel->state == CHANNEL_REJECTING;
-    if (is_due && may_read && !list_is_linked(&channel->read_link)) {
-        list_push_back(&channel->processor->readable, &channel->read_link);
+    struct processor *processor = channel->processor;
+    bool needs_job = channel->stream.is_handshaking && !channel->has_handshake_ended;
+    if (is_due && may_read && !list_is_linked(&channel->read_link) &&
+        processor->handshake != channel) {
+        list_push_back(needs_job ? &processor->handshaking : &processor->readable,
+                       &channel->read_link);
     }
 }
 
@@ -86,16 +90,19 @@ static void on_resume(struct io_timer *timer)
     schedule_read(timer->ctx);
 }
 
+static void pause_until(struct channel *channel, uint64_t resume_ns)
+{
+    if (channel->state == CHANNEL_OPEN && resume_ns > channel->resume.deadline_ns) {
+        channel->resume.fire = on_resume;
+        channel->resume.ctx = channel;
+        io_timer_start(broker_loop(channel->processor->broker), &channel->resume, resume_ns);
+    }
+}
+
 /* Pause reading for as long as the client is over a quota. */
 static void apply_quota(struct channel *channel)
 {
-    if (channel->state == CHANNEL_OPEN && channel->service &&
-        channel->service->resume_ns > channel->resume.deadline_ns) {
-        channel->resume.fire = on_resume;
-        channel->resume.ctx = channel;
-        io_timer_start(broker_loop(channel->processor->broker), &channel->resume,
-                       channel->service->resume_ns);
-    }
+    pause_until(channel, channel->service ? channel->service->resume_ns : 0);
 }
 
 static bool is_logged_in(const struct channel *channel)
@@ -348,6 +355,9 @@ static int write_once(struct channel *channel)
 void channel_flush(struct channel *channel)
 {
     int error = 0;
+    if (channel->processor->handshake == channel) {
+        return; /* handshake_done schedules another flush. */
+    }
     if (channel->state == CHANNEL_RELEASED) {
         list_remove(&channel->link);
         tls_close(channel->stream.tls);
@@ -599,6 +609,38 @@ static void on_tls_established(struct channel *channel)
     }
 }
 
+static void handshake_run(struct io_job *job)
+{
+    struct processor *processor = job->ctx;
+    size_t bytes = 0;
+    processor->handshake_error =
+        tls_read(processor->handshake->stream.tls, &(struct iovec){NULL, 0}, 1, &bytes);
+}
+
+static void handshake_done(struct io_job *job)
+{
+    struct processor *processor = job->ctx;
+    struct channel *channel = processor->handshake;
+    processor->handshake = NULL;
+    channel->has_handshake_ended =
+        processor->handshake_error != 0 || tls_is_established(channel->stream.tls);
+    channel->stream.is_readable |= channel->has_handshake_ended;
+    schedule_read(channel);
+    schedule_flush(channel);
+}
+
+void channel_start_handshake(struct channel *channel)
+{
+    struct processor *processor = channel->processor;
+    channel->stream.is_readable = false; /* The job reads until the socket is empty. */
+    processor->handshake = channel;
+    processor->handshake_job = (struct io_job){.run = handshake_run,
+                                               .done = handshake_done,
+                                               .ctx = processor,
+                                               .is_urgent = true};
+    io_job_start(broker_loop(processor->broker), &processor->handshake_job);
+}
+
 static size_t read_once(struct channel *channel)
 {
     uint8_t *ahead = channel->processor->read_buffer;
@@ -652,8 +694,7 @@ size_t channel_read(struct channel *channel)
         }
     } else if (channel->stream.is_readable) {
         ASSERT(!channel->leftover || channel->state != CHANNEL_OPEN); /* CHN-1 */
-        bytes = channel->stream.is_handshaking ? CHANNEL_HANDSHAKE_WORK_BYTES : 0;
-        bytes += read_once(channel);
+        bytes = read_once(channel);
     }
     schedule_read(channel);
     return bytes;
@@ -678,9 +719,8 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
         host_disconnect(channel, "the node is out of memory");
     } else if (channel->protocol->service_session) {
         channel->service = channel->protocol->service_session(channel->session);
-        session_pace(channel->service);
-        apply_quota(channel);
     }
+    pause_until(channel, channel->turn_ns);
 }
 
 /* -- Timeouts -- */
@@ -712,7 +752,8 @@ static enum pyr_err progress_tick(struct progress *progress,
 static enum pyr_err tick_input(struct channel *channel, uint64_t now_ns, struct pyr_error *reterr)
 {
     const struct memory_share *share = &channel->processor->server->memory.requests;
-    bool is_paused = needs_buffer(channel) || channel->stream.is_readable;
+    bool is_paused = needs_buffer(channel) || channel->stream.is_readable ||
+                     channel->processor->handshake == channel;
     channel->paused_ms = is_paused ? channel->paused_ms + CHANNEL_TICK_MS : 0;
     channel->silent_ms = is_paused || channel->pending_count > 0 || channel->stream.is_handshaking
                              ? 0

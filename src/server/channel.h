@@ -62,7 +62,7 @@ struct channel {
     struct session *service; /* The part of `session` that knows the user; may be NULL. */
     enum channel_state state;
     struct list_node link;       /* In `channels`. */
-    struct list_node read_link;  /* In `readable` or `starved`, or in neither. */
+    struct list_node read_link;  /* In `readable`, `handshaking`, `starved`, or no list. */
     struct list_node flush_link; /* In `unflushed`, or in no list. */
 
     /* Input. */
@@ -77,8 +77,10 @@ struct channel {
     uint32_t pending_count; /* Frames that the protocol has not released. */
     uint64_t pending_bytes;
     uint32_t login_frames;  /* Frames that arrived before the client logged in. */
-    struct io_timer resume; /* Runs while reading is paused because of a quota. */
+    uint64_t turn_ns;       /* The pacer lets the channel be read from this time on. */
+    struct io_timer resume; /* Runs while reading is paused by a quota or the pacer. */
     bool has_input_ended;
+    bool has_handshake_ended; /* The next read reports its result. */
 
     /* Output. */
     struct response *first;
@@ -105,13 +107,17 @@ struct processor {
     struct broker_shard *broker;
     int epoll;
     bool is_stopping;
-    struct list channels;  /* All, oldest first. */
-    struct list readable;  /* Channels that wait for their turn to read. */
-    struct list starved;   /* Channels that wait for memory. */
-    struct list unflushed; /* Channels to write, close or free. */
-    uint32_t ending_count; /* Channels that are finishing or rejecting. */
-    uint64_t tick_ns;      /* Time of the next check for timeouts. */
-    uint64_t retry_ns;     /* When connections that are waiting for memory next retry. */
+    struct list channels;      /* All, oldest first. */
+    struct list readable;      /* Channels that wait for their turn to read. */
+    struct list handshaking;   /* Channels that wait for `handshake_job`. */
+    struct list starved;       /* Channels that wait for memory. */
+    struct list unflushed;     /* Channels to write, close or free. */
+    uint32_t ending_count;     /* Channels that are finishing or rejecting. */
+    uint64_t tick_ns;          /* Time of the next check for timeouts. */
+    uint64_t retry_ns;         /* When connections that are waiting for memory next retry. */
+    struct channel *handshake; /* The channel whose socket `handshake_job` is using, or NULL. */
+    struct io_job handshake_job;
+    int handshake_error;
     struct request_pool pool;
     uint64_t request_count;
     uint64_t request_count_seen; /* `request_count` at the last tick. */
@@ -171,6 +177,10 @@ void channel_wake(struct channel *channel);
 /** Read @channel once, and pass the complete frames to its protocol. Return the work done, in
  * bytes. */
 size_t channel_read(struct channel *channel);
+
+/** Continue the TLS handshake of @channel in a job, because a step can take many milliseconds. Its
+ * processor must have no other such job. */
+void channel_start_handshake(struct channel *channel);
 
 /** Write the queued responses of the client connection @channel. If it is shutting down, close it
  * once it has finished or timed out. If it is closed and no longer in use, free it. */

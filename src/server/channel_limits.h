@@ -52,10 +52,8 @@
 #define CHANNEL_PROGRESS_MS    1000
 #define CHANNEL_PROGRESS_BYTES ((size_t)(64 * KIB))
 
-/* A client has this long to complete the TLS handshake. Each step of a handshake counts as
- * CHANNEL_HANDSHAKE_WORK_BYTES against the bytes that a shard reads in one iteration. */
-#define CHANNEL_HANDSHAKE_MS         5000
-#define CHANNEL_HANDSHAKE_WORK_BYTES ((size_t)(512 * KIB))
+/* A client has this long to complete the TLS handshake. */
+#define CHANNEL_HANDSHAKE_MS 5000
 
 /* Until it has logged in, a client may send only this many requests of this size, and it has this
  * long to send them. */

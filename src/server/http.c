@@ -558,6 +558,7 @@ enum pyr_err http_open(const struct http_options *options,
                                             .logger = options->logger,
                                             .tls = options->tls,
                                             .requires_cert = options->requires_cert,
+                                            .handshake_rate = options->handshake_rate,
                                             .listener = file,
                                             .on_accept = on_relayed,
                                             .ctx = http};

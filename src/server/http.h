@@ -26,8 +26,9 @@ struct http_options {
     struct io *io;
     const char *address;     /* "host:port"; port 0 picks a free port. */
     const char *hosts;       /* The node's host names; see route_check_access. */
-    struct tls_context *tls; /* NULL: plaintext. The next two fields are used only with TLS. */
+    struct tls_context *tls; /* NULL: plaintext. The next three fields are used only with TLS. */
     bool requires_cert;
+    uint32_t handshake_rate;
     struct logger *logger;
     struct http_logins *logins; /* NULL: no request needs a login. */
 

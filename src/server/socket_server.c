@@ -57,6 +57,22 @@ static int accept_one(struct client_listener *listener, struct processor *proces
     if (fd < 0) {
         return errno == ECONNABORTED ? 0 : errno;
     }
+    char address[CHANNEL_ADDRESS_BYTES_MAX];
+    socket_address_text(&remote, address, sizeof address);
+    struct pacer_turn turn = {.start_ns = 0};
+    if (options->pacer) {
+        turn = pacer_admit(options->pacer, address, io_now_mono_ns(io), true);
+    }
+    if (turn.must_report) {
+        LOG(options->logger, LOGGER_WARNING, "client_paced", LOGGER_STRING("address", address),
+            LOGGER_STRING("protocol", listener->protocol->name),
+            LOGGER_STRING("reason", "too many failed logins or TLS handshakes from this address; "
+                                    "see limits.handshakes_per_address"));
+    }
+    if (turn.is_refused) {
+        (void)close(fd);
+        return 0;
+    }
     struct channel *channel = io_alloc(io, sizeof *channel, alignof(struct channel));
     const struct tls_session_options tls_options = {.requires_cert = options->requires_cert,
                                                     .accepts_cert = options->accepts_cert,
@@ -74,7 +90,8 @@ static int accept_one(struct client_listener *listener, struct processor *proces
                                 .is_handshaking = tls != NULL};
     channel->processor = processor;
     channel->protocol = listener->protocol;
-    socket_address_text(&remote, channel->address, sizeof channel->address);
+    channel->turn_ns = turn.start_ns;
+    memcpy(channel->address, address, sizeof address);
     const char *colon = strrchr(channel->address, ':');
     struct bytes host = {(const uint8_t *)channel->address,
                          colon ? (size_t)(colon - channel->address) : 0};
@@ -323,6 +340,10 @@ void processor_flush(struct processor *processor)
         is_done = node == last;
         channel_flush(container_of(node, struct channel, flush_link));
     }
+    if (!processor->handshake && !list_is_empty(&processor->handshaking)) {
+        channel_start_handshake(
+            container_of(list_pop_front(&processor->handshaking), struct channel, read_link));
+    }
     if (processor->unsent_reserved > processor->unsent_bytes) {
         client_memory_release(memory, &memory->responses,
                               processor->unsent_reserved - processor->unsent_bytes);
@@ -415,6 +436,7 @@ static int processor_create(struct socket_server *server, uint32_t index)
     processor->pool.memory = &server->memory;
     list_init(&processor->channels);
     list_init(&processor->readable);
+    list_init(&processor->handshaking);
     list_init(&processor->starved);
     list_init(&processor->unflushed);
     processor->epoll = epoll_create1(EPOLL_CLOEXEC);

@@ -13,6 +13,7 @@
  * The processor of shard 0 also accepts connections, and gives each to the shard that has the
  * fewest. At the connection limit, a new client is told so and disconnected, unless one other IP
  * address has more than half of the connections; then that address loses its newest one.
+ * An address that connects too often must wait for its turn (security/pacer.h).
  *
  * Invariants:
  *   CHN-1  the frames that a protocol receives, with the keepalives between them, are exactly the
@@ -27,6 +28,7 @@
 #define SERVER_SOCKET_SERVER_H
 
 #include "protocol/protocol.h"
+#include "security/pacer.h"
 #include "server/logger.h"
 #include "transport/transport.h"
 
@@ -41,6 +43,7 @@ struct socket_server_options {
     struct tls_context *tls; /* For all listeners; NULL: plaintext. */
     bool requires_cert;
     bool accepts_cert;
+    struct pacer *pacer; /* NULL: new connections are not paced. */
     uint64_t network_bytes;
     uint32_t connections_max;
     uint32_t host_connections_max; /* For one IP address; 0 means no limit. */

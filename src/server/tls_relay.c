@@ -11,9 +11,12 @@
 #include "base/limits.h"
 #include "base/time_units.h"
 #include "io/system.h"
+#include "security/pacer.h"
 #include "security/tls_session.h"
 
-enum { RELAYED_MAX = 2 * HTTP_CONNECTIONS_MAX, BUFFER_BYTES = 16 << 10, TICK_MS = 1000 };
+enum { RELAYED_MAX = 2 * HTTP_CONNECTIONS_MAX, WAITING_MAX = HTTP_CONNECTIONS_MAX };
+
+enum { ADDRESS_BYTES = 64, BUFFER_BYTES = 16 << 10, TICK_MS = 1000 };
 
 #define LINGER_NS (10 * NS_PER_S)
 
@@ -28,11 +31,18 @@ struct relayed {
     struct tls_session *session;
     int client_fd;
     int server_fd;
-    char address[64];
+    char address[ADDRESS_BYTES];
     bool has_input_ended;
     uint64_t close_ns; /* IO_TIME_NEVER until the HTTP server has closed its end. */
     struct buffer request;
     struct buffer response;
+};
+
+/* A connection whose handshake has not begun. */
+struct accepted {
+    int fd;
+    uint64_t turn_ns;
+    struct socket_address remote;
 };
 
 struct tls_relay {
@@ -40,6 +50,9 @@ struct tls_relay {
     pthread_t thread;
     _Atomic bool is_stopping;
     uint64_t accept_ns; /* After a failure, accepting pauses until this time. */
+    struct pacer pacer;
+    size_t waiting_count;
+    struct accepted waiting[WAITING_MAX];
     size_t count;
     struct relayed *connections[RELAYED_MAX];
     /* The client's and the server's socket of each connection, and then the listener. */
@@ -72,17 +85,12 @@ static void evict_if_full(struct tls_relay *relay)
     connection_free(relay, first);
 }
 
-/* Return false if accepting should pause. */
-static bool accept_one(struct tls_relay *relay)
+/* Start relaying the connection @accepted. Return false if that fails for lack of resources. */
+static bool connection_start(struct tls_relay *relay, const struct accepted *accepted)
 {
     const struct tls_relay_options *options = &relay->options;
-    struct socket_address remote = {.bytes = sizeof remote.storage};
+    int fd = accepted->fd;
     int pair[2];
-    int fd = accept4(options->listener, (struct sockaddr *)&remote.storage, &remote.bytes,
-                     SOCK_NONBLOCK | SOCK_CLOEXEC);
-    if (fd < 0) {
-        return errno == EAGAIN || errno == ECONNABORTED;
-    }
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     struct relayed *connection =
         io_alloc(options->io, sizeof *connection, _Alignof(struct relayed));
@@ -100,11 +108,58 @@ static bool accept_one(struct tls_relay *relay)
     connection->client_fd = fd;
     connection->server_fd = pair[0];
     connection->close_ns = IO_TIME_NEVER;
-    socket_address_text(&remote, connection->address, sizeof connection->address);
+    socket_address_text(&accepted->remote, connection->address, sizeof connection->address);
     evict_if_full(relay);
     relay->connections[relay->count++] = connection;
-    options->on_accept(options->ctx, pair[1], &remote);
+    options->on_accept(options->ctx, pair[1], &accepted->remote);
     return true;
+}
+
+/* Return false if accepting should pause. */
+static bool accept_one(struct tls_relay *relay, uint64_t now_ns)
+{
+    struct accepted accepted = {.remote.bytes = sizeof accepted.remote.storage};
+    char address[ADDRESS_BYTES];
+    accepted.fd = accept4(relay->options.listener, (struct sockaddr *)&accepted.remote.storage,
+                          &accepted.remote.bytes, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (accepted.fd < 0) {
+        return errno == EAGAIN || errno == ECONNABORTED;
+    }
+    socket_address_text(&accepted.remote, address, sizeof address);
+    struct pacer_turn turn =
+        pacer_admit(&relay->pacer, address, now_ns, relay->waiting_count < WAITING_MAX);
+    if (turn.must_report) {
+        LOG(relay->options.logger, LOGGER_WARNING, "client_paced",
+            LOGGER_STRING("address", address), LOGGER_STRING("protocol", "http"),
+            LOGGER_STRING("reason", "too many TLS handshakes from this address; see "
+                                    "limits.handshakes_per_address"));
+    }
+    if (turn.is_refused) {
+        (void)close(accepted.fd);
+    } else if (turn.start_ns > 0) {
+        accepted.turn_ns = turn.start_ns;
+        relay->waiting[relay->waiting_count++] = accepted;
+    } else {
+        return connection_start(relay, &accepted);
+    }
+    return true;
+}
+
+/* Start the connections whose turn has come. Return the time until the next turn in ms, or -1 if
+ * no connection waits. */
+static int start_waiting(struct tls_relay *relay, uint64_t now_ns)
+{
+    uint64_t next_ns = IO_TIME_NEVER;
+    for (size_t index = relay->waiting_count; index-- > 0;) {
+        struct accepted *accepted = &relay->waiting[index];
+        if (accepted->turn_ns <= now_ns) {
+            (void)connection_start(relay, accepted);
+            *accepted = relay->waiting[--relay->waiting_count];
+        } else if (accepted->turn_ns < next_ns) {
+            next_ns = accepted->turn_ns;
+        }
+    }
+    return next_ns == IO_TIME_NEVER ? -1 : (int)((next_ns - now_ns) / NS_PER_MS) + 1;
 }
 
 static bool is_empty(const struct buffer *buffer)
@@ -166,7 +221,10 @@ static bool has_work(const struct relayed *connection)
 
 static void wait_for_events(struct tls_relay *relay)
 {
-    int timeout_ms = relay->count > 0 || relay->accept_ns > 0 ? TICK_MS : -1;
+    int timeout_ms = start_waiting(relay, io_now_mono_ns(relay->options.io));
+    if ((relay->count > 0 || relay->accept_ns > 0) && (timeout_ms < 0 || timeout_ms > TICK_MS)) {
+        timeout_ms = TICK_MS;
+    }
     for (size_t index = 0; index < relay->count; index++) {
         const struct relayed *connection = relay->connections[index];
         bool has_request = !is_empty(&connection->request);
@@ -221,13 +279,14 @@ static void serve_all(struct tls_relay *relay, uint64_t now_ns)
 static void *relay_run(void *ctx)
 {
     struct tls_relay *relay = ctx;
+    kernel_set_time_slice(false); /* Let the shards preempt a handshake. */
     while (!relay->is_stopping) {
         wait_for_events(relay);
         uint64_t now_ns = io_now_mono_ns(relay->options.io);
         bool can_accept = relay->watched[2 * relay->count].revents != 0;
         serve_all(relay, now_ns);
         relay->accept_ns = now_ns < relay->accept_ns ? relay->accept_ns : 0;
-        if (can_accept && !accept_one(relay)) {
+        if (can_accept && !accept_one(relay, now_ns)) {
             relay->accept_ns = now_ns + TICK_MS * NS_PER_MS;
         }
     }
@@ -241,6 +300,7 @@ int tls_relay_open(const struct tls_relay_options *options, struct tls_relay **r
         return ENOMEM;
     }
     relay->options = *options;
+    pacer_init(&relay->pacer, options->handshake_rate);
     int error = kernel_thread_start(&relay->thread, "pyr-https", relay_run, relay);
     if (error != 0) {
         io_free(options->io, relay);
@@ -260,6 +320,9 @@ void tls_relay_close(struct tls_relay *relay)
     (void)pthread_join(relay->thread, NULL);
     while (relay->count > 0) {
         connection_free(relay, 0);
+    }
+    while (relay->waiting_count > 0) {
+        (void)close(relay->waiting[--relay->waiting_count].fd);
     }
     (void)close(relay->options.listener);
     io_free(relay->options.io, relay);

@@ -5,7 +5,8 @@
  * One thread accepts connections, and relays the plaintext of each through a socket pair. The HTTP
  * server gets its end before the handshake, so its connection limit and its idle timeout also apply
  * to handshakes. After the server has closed its end, the client has a few seconds to read the
- * rest.
+ * rest. A connection that must wait for its turn (security/pacer.h) is not shown to the server
+ * until then.
  *
  * Threads: open and close from one thread. `on_accept` runs on the relay's thread.
  */
@@ -24,7 +25,8 @@ struct tls_relay_options {
     struct logger *logger;
     struct tls_context *tls;
     bool requires_cert;
-    int listener; /* A nonblocking listening socket. */
+    uint32_t handshake_rate; /* Per second and address; 0 means no limit. */
+    int listener;            /* A nonblocking listening socket. */
     /** Take ownership of @fd, which carries the plaintext of a new connection from @remote. */
     void (*on_accept)(void *ctx, int fd, const struct socket_address *remote);
     void *ctx;

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/time_units.h"
+#include "io/io.h"
 #include "transport/internal.h"
 #include "transport/tls_stream.h"
 
@@ -426,6 +427,10 @@ static void connection_on_handshake(struct connection *connection, struct transp
         connection_reject(connection, &error);
         return;
     }
+    if (connection->transport->tls) {
+        pacer_refund(&connection->transport->listener.pacer, connection->address,
+                     io_now_mono_ns(connection->transport->io));
+    }
     connection->node = node;
     connection->is_established = true;
     from = connection_from(connection);
@@ -634,6 +639,7 @@ uint64_t connection_check(struct connection *connection, uint64_t now_ns)
     struct transport *transport = connection->transport;
     uint64_t heartbeat_ns = transport->limits.idle_ms * (uint64_t)NS_PER_MS / TRANSPORT_HEARTBEATS;
 
+    tls_stream_continue(&connection->stream);
     io_mutex_lock(&connection->lock);
     if (connection->is_starved) {
         connection->is_starved = false;

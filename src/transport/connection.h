@@ -173,9 +173,9 @@ void connection_on_buffer_released(struct connection *connection, uint32_t bytes
  * must hold its lock. */
 const char *connection_check_timeouts(struct connection *connection, uint64_t now_ns);
 
-/** Do the housekeeper thread's periodic work for @connection: finalize it if closed, resume reading
- * if it was waiting for memory, apply timeouts and send heartbeats. May run callbacks. Return
- * how long it has been waiting for memory. */
+/** Do the housekeeper thread's periodic work for @connection: continue its TLS handshake, finalize
+ * it if closed, resume reading if it was waiting for memory, apply timeouts and send heartbeats.
+ * May run callbacks. Return how long it has been waiting for memory. */
 uint64_t connection_check(struct connection *connection, uint64_t now_ns);
 
 #endif /* TRANSPORT_CONNECTION_H */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The transport's housekeeper thread: reconnects, heartbeats and idle timeouts.
+ * The transport's housekeeper thread: reconnects, TLS handshakes, heartbeats and idle timeouts.
  *
  * It runs when work is due, when it is woken, and several times per idle timeout. Its timeout clock
  * advances by a bounded amount per pass, so a process that was paused or starved of CPU does not
@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "io/io.h"
+#include "io/system.h"
 #include "transport/internal.h"
 
 /* -- Idle timeout -- */
@@ -102,6 +103,7 @@ void *transport_housekeeper_run(void *arg)
     /* The clock for connection timeouts. It skips long stalls of this thread. */
     uint64_t timeout_clock_ns = before_ns;
     ASSERT(round_ns > 0);
+    kernel_set_time_slice(false); /* Let the shards preempt a TLS handshake. */
 
     while (!transport->is_stopping) {
         uint64_t now_ns = io_now_mono_ns(transport->io);

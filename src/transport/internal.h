@@ -19,6 +19,7 @@
 #include "base/limits.h"
 #include "base/prng.h"
 #include "io/mutex.h"
+#include "security/pacer.h"
 #include "transport/address.h"
 #include "transport/buffer_pool.h"
 #include "transport/connection.h"
@@ -110,6 +111,7 @@ struct listener {
     _Atomic bool is_open;
     /* Accepting a connection failed; the transport's background thread will retry. */
     _Atomic bool is_stuck;
+    struct pacer pacer; /* Counts the TLS connections that have not turned out to be from peers. */
 };
 
 /* An entry in the connection table. */

@@ -5,9 +5,31 @@
  * One accept is pending at a time, and the next starts before the new connection is set up. After a
  * failure, such as running out of file descriptors, the transport's background thread retries the
  * accept later; an immediate retry would spin.
+ *
+ * Each address may start only a few TLS handshakes that do not lead to an accepted peer, so that it
+ * cannot fill the connection table. Further connections are refused, since peers retry anyway.
  */
 #include "base/assert.h"
+#include "io/io.h"
 #include "transport/internal.h"
+
+enum { HANDSHAKES_PER_SECOND = 2 };
+
+/* Return whether the address of the new @socket is within its limit. */
+static bool listener_admit(struct listener *listener, const struct stream_socket *socket)
+{
+    const struct transport_callbacks *callbacks = &listener->transport->callbacks;
+    char address[TRANSPORT_ADDRESS_BYTES_MAX];
+    socket->ops->address(socket, address, sizeof address);
+    struct pacer_turn turn =
+        pacer_admit(&listener->pacer, address, io_now_mono_ns(listener->transport->io), false);
+    if (turn.must_report && callbacks->on_connect_failed) {
+        const struct transport_from from = {.kind = TRANSPORT_PEER_IN, .address = address};
+        callbacks->on_connect_failed(callbacks->ctx, &from,
+                                     "too many failed or unfinished handshakes from this address");
+    }
+    return !turn.is_refused;
+}
 
 /* Backend callback: an accept has completed. */
 static void listener_on_accept(void *ctx, int error, struct stream_socket socket)
@@ -22,6 +44,11 @@ static void listener_on_accept(void *ctx, int error, struct stream_socket socket
     }
     stream_accept(&listener->stream);
     (void)atomic_fetch_add(&transport->counters.accepted, 1);
+    if (transport->tls && !listener_admit(listener, &socket)) {
+        (void)atomic_fetch_add(&transport->counters.refused, 1);
+        stream_socket_free(socket);
+        return;
+    }
     struct connection_options options = {.kind = TRANSPORT_PEER_IN, .socket = socket};
     (void)transport_open(transport, &options);
 }
@@ -61,6 +88,7 @@ enum pyr_err transport_listen(struct transport *transport,
     ASSERT(!listener->is_open);
 
     listener->transport = transport;
+    pacer_init(&listener->pacer, HANDSHAKES_PER_SECOND);
     enum pyr_err err = address_parse(address, &listener->address, reterr);
     if (err == PYR_OK) {
         err = listener_start(listener, reterr);

@@ -50,7 +50,8 @@ struct stream {
     stream_done *on_read;
     stream_done *on_write;
     void *ctx;
-    struct tls_stream *tls; /* The TLS filter (tls_stream.h), or NULL. */
+    struct tls_stream *tls;        /* The TLS filter (tls_stream.h), or NULL. */
+    _Atomic bool is_handshake_due; /* The filter waits for tls_stream_continue. */
 
     /* For the nng backend: asynchronous I/O handles, allocated on first use. */
     struct nng_aio *read;

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <string.h>
 
 #include "io/io.h"
@@ -16,11 +17,13 @@ struct tls_stream {
     /* The callbacks of the stream's owner. */
     stream_done *on_read;
     stream_done *on_write;
+    void (*on_handshake_due)(void *ctx);
     void *ctx;
 
     pthread_mutex_t lock; /* Guards the fields below. */
     struct tls_session *session;
     bool is_closed;
+    bool is_accepting;     /* This end accepted the connection, and its handshake has not ended. */
     bool is_write_waiting; /* A write waits for the handshake. */
     struct iovec read_parts[STREAM_SPANS_MAX];
     struct iovec write_parts[STREAM_SPANS_MAX];
@@ -81,6 +84,15 @@ static void on_backend_read(void *ctx, int error, size_t count)
     } else if (count > 0) {
         tls->unread = (struct bytes){tls->input, count};
     }
+    if (tls->is_accepting && error == 0 && count > 0) {
+        /* Once the flag is set, another thread may free the filter. */
+        void (*on_handshake_due)(void *ctx) = tls->on_handshake_due;
+        void *owner = tls->ctx;
+        (void)pthread_mutex_unlock(&tls->lock);
+        tls->stream->is_handshake_due = true;
+        on_handshake_due(owner);
+        return;
+    }
     error = tls_read(tls->session, tls->read_parts, tls->read_count, &count);
     if (error != 0 && error != TLS_FAILED) {
         error = tls->input_error != 0 ? tls->input_error : STREAM_CLOSED;
@@ -95,6 +107,26 @@ static void on_backend_read(void *ctx, int error, size_t count)
     if (error != 0 || count > 0) {
         tls->on_read(tls->ctx, error, count);
     }
+}
+
+void tls_stream_continue(struct stream *stream)
+{
+    size_t count = 0;
+    if (!atomic_exchange(&stream->is_handshake_due, false)) {
+        return;
+    }
+    struct tls_stream *tls = stream->tls; /* The pending read keeps it alive. */
+    (void)pthread_mutex_lock(&tls->lock);
+    int error = tls->is_closed ? STREAM_CLOSED
+                               : tls_read(tls->session, &(struct iovec){NULL, 0}, 1, &count);
+    tls->is_accepting = error == 0 && !tls_is_established(tls->session);
+    if (tls->is_accepting) {
+        read_start(tls);
+    } else {
+        tls->unread.count = tls->is_closed ? 0 : tls->unread.count;
+        tls->backend->complete(stream, WATCH_IN);
+    }
+    (void)pthread_mutex_unlock(&tls->lock);
 }
 
 static void on_backend_write(void *ctx, int error, size_t count)
@@ -118,7 +150,8 @@ static void on_backend_write(void *ctx, int error, size_t count)
 bool tls_stream_open(struct stream *stream,
                      struct io *io,
                      struct tls_context *context,
-                     struct tls_session_options options)
+                     struct tls_session_options options,
+                     void (*on_handshake_due)(void *ctx))
 {
     struct tls_stream *tls =
         io_alloc_raw(io, sizeof *tls + INPUT_BYTES, _Alignof(struct tls_stream));
@@ -135,7 +168,9 @@ bool tls_stream_open(struct stream *stream,
                                .io = io,
                                .on_read = stream->on_read,
                                .on_write = stream->on_write,
+                               .on_handshake_due = on_handshake_due,
                                .ctx = stream->ctx,
+                               .is_accepting = options.host.count == 0,
                                .lock = PTHREAD_MUTEX_INITIALIZER,
                                .session = session,
                                .unread = {(uint8_t *)(tls + 1), 0},

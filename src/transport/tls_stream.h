@@ -7,6 +7,9 @@
  * a callback on the caller's thread: if it needs no I/O, it asks the backend for an empty
  * completion.
  *
+ * Anyone can make a node perform the accepting side of a handshake, and a step can take many
+ * milliseconds. So the backend's threads, which carry heartbeats, leave those steps to the owner.
+ *
  * Threads: a lock keeps the reading and the writing thread from using OpenSSL at the same time. It
  * may be taken under a connection's lock, and no callback runs while it is held.
  */
@@ -17,11 +20,16 @@
 #include "transport/stream.h"
 
 /** Add TLS to the newly opened @stream. Only the fields of @options that say what to verify are
- * used. Return false if out of memory. stream_end removes the filter. */
+ * used. Return false if out of memory. stream_end removes the filter. If the stream was accepted,
+ * @on_handshake_due gets the stream's context whenever the owner must call tls_stream_continue. */
 MUST_CHECK bool tls_stream_open(struct stream *stream,
                                 struct io *io,
                                 struct tls_context *context,
-                                struct tls_session_options options);
+                                struct tls_session_options options,
+                                void (*on_handshake_due)(void *ctx));
+
+/** Perform the step of the handshake that is due on @stream, if any. @stream may be closed. */
+void tls_stream_continue(struct stream *stream);
 
 /** Return the session of @stream, or NULL if it has no TLS. */
 const struct tls_session *tls_stream_session(const struct stream *stream);

@@ -171,6 +171,12 @@ static struct connection *slot_acquire(struct transport *transport,
     return connection;
 }
 
+static void on_handshake_due(void *ctx)
+{
+    const struct connection *connection = ctx;
+    transport_wake(connection->transport);
+}
+
 uint64_t transport_open(struct transport *transport, const struct connection_options *options)
 {
     uint64_t id = 0;
@@ -189,8 +195,8 @@ uint64_t transport_open(struct transport *transport, const struct connection_opt
     const struct tls_session_options tls = {.host = options->host,
                                             .node = options->node.value,
                                             .requires_cert = true};
-    if (transport->tls &&
-        !tls_stream_open(&connection->stream, transport->io, transport->tls, tls)) {
+    if (transport->tls && !tls_stream_open(&connection->stream, transport->io, transport->tls, tls,
+                                           on_handshake_due)) {
         stream_end(&connection->stream);
         transport_uncount(transport, connection);
         transport_free_slot(transport, connection);

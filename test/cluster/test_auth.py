@@ -159,7 +159,7 @@ class WithTls(Case):
         self.audited(event="login_failed", text="for user 'admin'")
 
     def test_guessing(self):
-        """auth: after many failed logins, an address gets only two handshakes per second, and other addresses are not slowed"""
+        """auth: after many failed logins, an address must wait to connect, and other addresses are not slowed"""
         def connect_from(source):
             return wire.Client(str(self.node.client), 60, context=self.context, source=source)
 
@@ -228,7 +228,7 @@ class WithoutTls(Case):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
-        cls.start({}, has_tls=False)
+        cls.start({"storage.shards": 1}, has_tls=False)
 
     def test_mechanisms(self):
         """auth: without TLS, SCRAM works and PLAIN is not offered"""
@@ -245,6 +245,17 @@ class WithoutTls(Case):
             self.assertEqual(exchange(struct.pack(">hhihh", 17, 0, 1, -1, 13) + b"SCRAM-SHA-256")[4:6], b"\0\0")
             scram(lambda message: exchange(message.encode()).decode(), "admin")
             self.assertIn(harness.HOST.encode(), exchange(struct.pack(">hhihi", 3, 1, 2, -1, 0)))
+
+    def test_pending_failures(self):
+        """auth: the pending failed logins of one address do not count against another in the same hash bucket"""
+        hosts = [f"127.0.1.{number}" for number in range(1, 200)]
+        guesser, other = next((one, two) for one in hosts for two in hosts
+                              if one != two and (wire.crc32c(one.encode()) ^ wire.crc32c(two.encode())) % 64 == 0)
+        with contextlib.ExitStack() as held:
+            *guesses, client = [held.enter_context(wire.Client(str(self.node.client), 60, source=host)) for host in [guesser] * 16 + [other]]
+            for guess in guesses:
+                guess.send("LOGIN", mechanism="SCRAM-SHA-256", message="malformed")
+            scram(lambda message: client.call("LOGIN", mechanism="SCRAM-SHA-256", message=message)[0]["reply"], "admin")
 
     def test_limits(self):
         """auth: before a login, a client may send only a few small requests"""

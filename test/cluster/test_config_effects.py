@@ -18,6 +18,7 @@ import time
 import unittest
 from pathlib import Path
 
+import certificates
 import clients
 import collector
 import harness
@@ -273,6 +274,17 @@ def rejects_connections(cluster):
             return False
         return True
     return cluster.start() or is_refused
+
+
+@key("limits.handshakes_per_address", 1, beside={"tls.ca_file": "ca.crt", "tls.cert_file": "own.crt", "tls.key_file": "own.key"})
+def paces_handshakes(cluster):
+    node = cluster.nodes[1]
+    certificates.Authority(node.directory).issue("own")
+    cluster.launch()
+    harness.wait_for("the node has started", lambda: "node_started" in node.log.read_text())
+    for _ in range(50):
+        socket.create_connection((harness.HOST, node.client.number)).close()
+    return lambda: "client_paced" in node.log.read_text()
 
 
 # -- Storage --

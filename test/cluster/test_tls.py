@@ -13,8 +13,10 @@ import ssl
 import subprocess
 import tempfile
 import threading
+import time
 import unittest
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import certificates
 import harness
@@ -30,8 +32,8 @@ def execute(*words, lines=""):
                           timeout=SECONDS_MAX, check=False)
 
 
-def connect(port, context=None):
-    plain = socket.create_connection((harness.HOST, port.number), SECONDS_MAX)
+def connect(port, context=None, source=""):
+    plain = socket.create_connection((harness.HOST, port.number), SECONDS_MAX, (source, 0) if source else None)
     return context.wrap_socket(plain, server_hostname=harness.HOST) if context else plain
 
 
@@ -292,6 +294,76 @@ class Peers(Case):
     def test_optional_certificate(self):
         """tls: by default, a client needs no certificate"""
         self.succeeds("curl", "-sSf", "--noproxy", "*", "--cacert", self.alice.ca, f"https://{self.node.http}/health")
+
+
+class Floods(Case):
+    """Node 1 of two, which allows each address a burst of 31 handshakes, and then one per second."""
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.cluster = cls.configure(2, {"storage.shards": 1, "limits.handshakes_per_address": 1})
+        cls.node, cls.context = cls.cluster.nodes[1], cls.alice.context()
+        cls.context.set_ecdh_curve("prime256v1")
+        cls.node.environment["OPENSSL_CONF"] = os.devnull  # The tests must not depend on the groups that this system allows.
+        cls.cluster.launch(1)
+        harness.wait_for("the node has started", lambda: "node_started" in cls.node.log.read_text())
+
+    def test_pacing(self):
+        """tls: handshakes beyond the burst wait for their turn, then are refused, and other addresses are not slowed"""
+        def flood(port, source):
+            started = time.monotonic()
+            for index in range(32):
+                connect(port, self.context if index >= 28 else None, source).close()
+            self.assertGreaterEqual(time.monotonic() - started, 1)
+            with contextlib.ExitStack() as held:
+                crowd = [held.enter_context(connect(port, source=source)) for _ in range(30)]
+                with self.assertRaises(OSError):
+                    for connection in crowd[-5:]:
+                        self.context.wrap_socket(connection, server_hostname=harness.HOST).close()
+                connect(port, self.context, "127.0.0.5").close()
+        sources = ["127.0.0.2", "127.0.0.3", "127.0.0.4"]
+        with ThreadPoolExecutor(3) as pool:
+            list(pool.map(flood, [self.node.client, self.node.kafka, self.node.http], sources))
+        harness.wait_for("the log names the three addresses", lambda: set(sources) == set(
+            re.findall(r"client_paced address=(127.0.0.[2-5]):", self.node.log.read_text())))
+
+    def test_peer_port(self):
+        """tls: the peer port refuses an address with many unfinished handshakes, but never a peer"""
+        context = self.identities[2].context()
+        context.set_ecdh_curve("prime256v1")
+        with contextlib.ExitStack() as held, self.logs(self.node, "127.0.0.2:.*too many failed or unfinished handshakes"):
+            for _ in range(100):
+                held.enter_context(connect(self.node.peer, source="127.0.0.2"))
+            for _ in range(80):
+                held.enter_context(connect(self.node.peer, context)).sendall(peer_hello(2))
+
+    def test_requests_first(self):
+        """tls: a shard serves an established connection while handshakes are pending"""
+        with contextlib.ExitStack() as held:
+            crowd = [held.enter_context(connect(self.node.kafka, source="127.0.0.6")) for _ in range(5)]
+            established = held.enter_context(connect(self.node.kafka, self.context, "127.0.0.7"))
+            established.sendall(bytes.fromhex("0000000a" "0012" "0000" "00000007" "0000"))  # ApiVersions
+            established.recv(4096)
+            with self.logs(self.node, "(?s)client_disconnected address=127.0.0.7.*client_dropped address=127.0.0.6"):
+                self.cluster.pause(1)
+                os.waitid(os.P_PID, self.node.process.pid, os.WSTOPPED)
+                for connection in crowd:
+                    connection.sendall(b"plaintext")
+                established.close()
+                self.cluster.resume(1)
+
+    def test_costly_handshakes(self):
+        """tls: finite-field groups and long certificate chains are refused"""
+        with self.logs(self.node, "TLS handshake failed: no suitable key share"):
+            execute("openssl", "s_client", "-connect", self.node.kafka, "-tls1_3", "-groups", "ffdhe2048")
+        chain = self.authority.directory / "chain.crt"
+        with open(self.alice.cert, encoding="ascii") as cert:
+            chain.write_text(cert.read() * 60)
+        context = certificates.Identity(self.alice.ca, chain, self.alice.key).context()
+        with self.logs(self.node, "excessive message size"), contextlib.suppress(OSError):
+            with connect(self.node.peer, context, "127.0.0.8") as peer:
+                read_all(peer)
 
 
 class Growth(Case):

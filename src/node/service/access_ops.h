@@ -21,6 +21,7 @@
 
 #include "node/service/service.h"
 #include "security/credential.h"
+#include "security/pacer.h"
 
 /* The user whose password is in auth.admin_password_file. */
 #define ACCESS_ADMIN "admin"
@@ -50,6 +51,7 @@ struct access_control {
     void *ctx;
 
     struct quota_slot slots[QUOTA_SLOTS];
+    struct pacer pacer; /* For the native and Kafka ports. */
 };
 
 /* OP_LOGIN: one round of a SASL exchange. It fails with STATUS_UNAUTHENTICATED after a delay, and
@@ -89,10 +91,6 @@ struct access_list_op {
 /** Return the SASL mechanisms that clients of @session's node may use, ending with NULL. The list
  * is empty if authentication is off. */
 const char *const *session_mechanisms(const struct session *session);
-
-/** If many logins from the address of the new @session have just failed, set session->resume_ns to
- * its turn. Each guess costs the node a TLS handshake, so guesses must not come in bursts. */
-void session_pace(struct session *session);
 
 /** Log the new @session in as @subject, whom the client's certificate names. A SASL login may
  * replace that user later. */

@@ -4,7 +4,8 @@
  *
  * A failed login is answered only after a delay, and hashing a PLAIN password takes a job. While an
  * address has LOGINS_WAITING_MAX logins in those two states, its further logins are refused without
- * being checked. That limits both the rate of guesses and the work that they cause.
+ * being checked. That limits both the rate of guesses and the work that they cause. A failure
+ * also counts against the rate at which its address may open connections (security/pacer.h).
  */
 
 #include <stdalign.h>
@@ -16,8 +17,6 @@
 #include "security/scram.h"
 
 #define FAILURE_DELAY_NS (500 * NS_PER_MS)
-/* How far an address may run ahead of one failure per delay before it is paced. */
-#define FAILURE_BURST_NS (20 * FAILURE_DELAY_NS)
 
 enum { LOGINS_WAITING_MAX = 16, PLAIN_ONLY_COUNT = 2 };
 
@@ -116,44 +115,16 @@ bool session_is_logged_in(const struct session *session)
 
 /* -- Outcomes -- */
 
-static struct login_bucket *bucket_of(const struct session *session)
+static struct login_op **waiting_of(const struct session *session)
 {
     uint32_t hash = checksum_crc32c(0, session_host(session));
-    return &session->broker->service.login_buckets[hash % LOGIN_HOSTS];
-}
-
-static uint64_t clamp_ns(uint64_t time_ns, uint64_t first_ns, uint64_t span_ns)
-{
-    return time_ns < first_ns             ? first_ns
-           : time_ns - first_ns < span_ns ? time_ns
-                                          : first_ns + span_ns;
-}
-
-static void count_failure(const struct session *session, uint64_t now_ns)
-{
-    struct login_bucket *bucket = bucket_of(session);
-    if (!bytes_equal(bytes_of_text(bucket->guesser), session_host(session))) {
-        *bucket = (struct login_bucket){.waiting = bucket->waiting};
-        string_copy(session_host(session), bucket->guesser, sizeof bucket->guesser);
-    }
-    bucket->paid_ns = clamp_ns(bucket->paid_ns, now_ns, 2 * FAILURE_BURST_NS) + FAILURE_DELAY_NS;
-}
-
-void session_pace(struct session *session)
-{
-    struct login_bucket *bucket = bucket_of(session);
-    uint64_t now_ns = io_now_mono_ns(session->broker->io);
-    if (bucket->paid_ns > now_ns + FAILURE_BURST_NS &&
-        bytes_equal(bytes_of_text(bucket->guesser), session_host(session))) {
-        session->resume_ns = clamp_ns(bucket->turn_ns, now_ns, FAILURE_BURST_NS);
-        bucket->turn_ns = session->resume_ns + FAILURE_DELAY_NS;
-    }
+    return &session->broker->service.logins_waiting[hash % LOGIN_HOSTS];
 }
 
 static uint32_t waiting_count(const struct session *session)
 {
     uint32_t count = 0;
-    for (struct login_op *other = bucket_of(session)->waiting; other; other = other->next_waiting) {
+    for (struct login_op *other = *waiting_of(session); other; other = other->next_waiting) {
         count += bytes_equal(session_host(other->op.session), session_host(session));
     }
     return count;
@@ -161,14 +132,14 @@ static uint32_t waiting_count(const struct session *session)
 
 static void begin_wait(struct login_op *login)
 {
-    struct login_op **first = &bucket_of(login->op.session)->waiting;
+    struct login_op **first = waiting_of(login->op.session);
     login->next_waiting = *first;
     *first = login;
 }
 
 static void end_wait(struct login_op *login)
 {
-    struct login_op **link = &bucket_of(login->op.session)->waiting;
+    struct login_op **link = waiting_of(login->op.session);
     while (*link != login) {
         link = &(*link)->next_waiting;
     }
@@ -205,11 +176,12 @@ static void fail(struct login_op *login, const char *reason)
     session->login = LOGIN_FAILED;
     login->is_refusal_final =
         service_metadata(session->broker)->is_current; /* See session_check. */
-    count_failure(session, io_now_mono_ns(session->broker->io));
+    uint64_t now_ns = io_now_mono_ns(session->broker->io);
+    pacer_count_failure(&session->broker->node->access->pacer, session->address, now_ns,
+                        FAILURE_DELAY_NS);
     begin_wait(login);
     login->delay = (struct io_timer){.fire = on_delay_end, .ctx = login};
-    io_timer_start(session->broker->loop, &login->delay,
-                   io_now_mono_ns(session->broker->io) + FAILURE_DELAY_NS);
+    io_timer_start(session->broker->loop, &login->delay, now_ns + FAILURE_DELAY_NS);
 }
 
 static void finish(struct login_op *login, bool is_verified, const char *method)

@@ -63,6 +63,8 @@ static const struct expected_key expected_keys[] = {
      "1000001"},
     {"limits.connections_per_address", AT(node.host_connections_max), "0", "0", "1000000", 1000000,
      "-1", "1000001"},
+    {"limits.handshakes_per_address", AT(node.host_handshake_rate), "10", "0", "1000000", 1000000,
+     "-1", "1000001"},
     {"log.level", AT(node.log_level), "\"info\"", "debug", "error", 3, "", "fatal"},
     {"log.format", AT(node.log_format), "\"text\"", "text", "json", 1, "", "JSON"},
     {"log.file", AT(node.log_file), "\"\"", "", "a.log", 5, NULL, NULL},
