@@ -13,9 +13,14 @@ fuzz_targets = {
   'replica': [partition_dep, sim_dep],
   'segment': [segment_dep, sim_dep],
   'table': kv_dep,
+  # Two sources instead of the transport's library, which the fuzz build would otherwise not need.
+  'tls': declare_dependency(dependencies: [io_dep, security_dep],
+    sources: files('../../src/transport/socket_address.c', '../../src/transport/tls_stream.c')),
   'wal': [wal_dep, sim_dep],
   'wire': wire_dep,
 }
+# Mutations of each file, for the targets that are too slow for the default.
+fuzz_mutations = {'tls': ['5']}
 if get_option('fuzz')
   fuzz_args = ['-fsanitize=fuzzer']
   executable('canary_fuzz', 'canary_fuzz.c', c_args: fuzz_args, link_args: fuzz_args)
@@ -24,7 +29,8 @@ fuzz_includes = include_directories('..')
 foreach name, dependency : fuzz_targets
   test('fuzz_' + name, executable('replay_' + name, 'fuzz_' + name + '.c', 'replay.c',
     include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency]),
-    args: [meson.current_source_dir() / 'corpus' / name], protocol: 'tap', suite: 'fuzz', timeout: 120)
+    args: [meson.current_source_dir() / 'corpus' / name] + fuzz_mutations.get(name, []),
+    protocol: 'tap', suite: 'fuzz', timeout: 120)
   if get_option('fuzz')
     executable('fuzz_' + name, 'fuzz_' + name + '.c', c_args: fuzz_args, link_args: fuzz_args,
       include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency])
