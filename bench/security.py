@@ -2,13 +2,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measure the cost of TLS, and what one abusive client does to the others, on three real nodes.
 
-    security.py                  run every scenario; takes about five minutes
+    security.py                  run every scenario; takes about fifteen minutes
     security.py tls --runs 5     run only this one
 """
 import argparse
 import contextlib
 import json
 import multiprocessing
+import os
+import re
+import socket
 import ssl
 import statistics
 import subprocess
@@ -24,7 +27,11 @@ import wire  # noqa: E402
 BULK = "--size=1000B --batch=100 --async=8"
 VICTIM = "--topic=victim --rate=500 --async=16"
 QUOTA = "--produce-bytes=2MiB --fetch-bytes=2MiB --requests=500"
-GUESSERS = 32
+BURSTS = {"bulk writes": f"{BULK} --threads=8 --count=200000", "large records": "--size=500KB --async=16 --threads=8 --count=400",
+          "small writes": "--size=100B --async=256 --threads=8 --count=100000"}
+ABUSER_ADDRESS = "127.0.0.2"
+ABUSER_THREADS = 32
+HANDSHAKE_BURST = 300  # An abuser first uses this up with empty connections.
 
 
 def load(cluster, user, words):
@@ -51,8 +58,11 @@ def cluster_up(count, is_secure):
         yield cluster
 
 
-def epochs(cluster):
-    return json.loads(cluster.type("topic", "describe", "victim", "--json").stdout)["partitions"][0]["epoch"]
+def elections(cluster):
+    """Return how many elections the replicas of all nodes have started."""
+    time.sleep(1.1)  # A shard publishes its counters once per second.
+    pages = [node.get("/metrics", 30).read().decode() for node in cluster.nodes.values()]
+    return sum(int(count) for page in pages for count in re.findall(r"^pyralog_elections_total\S* (\d+)", page, re.M))
 
 
 def tls(options):
@@ -67,33 +77,94 @@ def tls(options):
                        f"{statistics.median(rate[1] for rate in rates):,.0f} records/s")
 
 
-def guess_passwords(cluster):
-    def guess(number):
+def connect(port):
+    return socket.create_connection((harness.HOST, port.number), 60, (ABUSER_ADDRESS, 0))
+
+
+def client_hello(context):
+    output = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), output, server_hostname=harness.HOST).do_handshake()
+    return output.read()
+
+
+def connection_abusers(cluster):
+    """Return {name: function}. Each function makes one connection to the node that it is given."""
+    def new_context():
+        return ssl.create_default_context(cafile=cluster.security.native.ca)
+
+    def log_in(password):
+        def attempt(node):
+            with wire.Client(str(node.client), 60, context=plain, source=ABUSER_ADDRESS) as client:
+                client.ask("LOGIN", mechanism="PLAIN", message=f"\0abuser\0{password}")
+        return attempt
+
+    def shake_hands(port, context):
+        return lambda node: context.wrap_socket(connect(getattr(node, port)), server_hostname=harness.HOST).close()
+
+    def abort(port, bytes_awaited):
+        def attempt(node):
+            with connect(getattr(node, port)) as connection:
+                connection.sendall(hello)
+                connection.recv(bytes_awaited)
+        return attempt
+
+    def flood_peer_port(node):
+        """Open connections, and only then send all their ClientHellos."""
+        with contextlib.ExitStack() as held:
+            crowd = [held.enter_context(connect(node.peer)) for _ in range(10)]
+            time.sleep(1)
+            for connection in crowd:
+                with contextlib.suppress(OSError):
+                    connection.sendall(costly_hello)
+            time.sleep(1)
+
+    plain, costly, chained = new_context(), new_context(), new_context()
+    plain.set_ecdh_curve("X25519")
+    chained.set_ecdh_curve("X25519")
+    costly.set_ecdh_curve("secp384r1")
+    hello, costly_hello = client_hello(plain), client_hello(costly)
+    chain = cluster.directory / "chain.crt"
+    chain.write_text(Path(cluster.security.native.cert).read_text() * 30)
+    chained.load_cert_chain(chain, cluster.security.native.key)
+    return {"wrong passwords": log_in("a wrong password"), "logins": log_in(harness.PASSWORD),
+            **{f"handshakes, {port} port": shake_hands(port, plain) for port in ("client", "kafka", "http", "peer")},
+            "aborted handshakes": abort("client", 1), "aborted handshakes, without waiting": abort("client", 0),
+            "ClientHellos at once, peer port": flood_peer_port,
+            "handshakes with P-384": shake_hands("client", costly), "handshakes with 30 certificates": shake_hands("client", chained)}
+
+
+def reconnect(cluster, attempt):
+    def repeat(node):
         while True:
-            with contextlib.suppress(OSError, wire.WireError), wire.Client(str(cluster.nodes[number].client), 60, context=context,
-                                                                           source="127.0.0.2") as client:
-                client.ask("LOGIN", mechanism="PLAIN", message="\0victim\0a wrong password")
-    context = ssl.create_default_context(cafile=cluster.security.native.ca)
-    for index in range(GUESSERS):
-        threading.Thread(target=guess, args=[index % len(cluster.nodes) + 1]).start()
+            with contextlib.suppress(OSError, wire.WireError):
+                attempt(node)
+            time.sleep(0.03)
+    # A real abuser has its own machine, so this one gets only the time that the nodes and the victim leave.
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+    for index in range(ABUSER_THREADS):
+        threading.Thread(target=repeat, args=[cluster.nodes[index % len(cluster.nodes) + 1]]).start()
 
 
 @contextlib.contextmanager
-def abusing(cluster, words):
-    """Run pyralog-load with @words as a user with a quota, or guess passwords if @words is None."""
-    if words:
-        process = subprocess.Popen(load(cluster, "abuser", f"{words} --duration=1h --timeout=10m"), stdout=subprocess.DEVNULL)
+def abusing(cluster, abuser):
+    """Run pyralog-load with the options @abuser as a user with a quota, or repeat the function @abuser."""
+    is_load = isinstance(abuser, str)
+    if is_load:
+        process = subprocess.Popen(load(cluster, "abuser", f"{abuser} --duration=1h --timeout=10m"), stdout=subprocess.DEVNULL)
     else:
-        process = multiprocessing.Process(target=guess_passwords, args=[cluster])
+        for port in [port for node in cluster.nodes.values() for port in (node.client, node.http)] * HANDSHAKE_BURST:
+            connect(port).close()
+        process = multiprocessing.Process(target=reconnect, args=[cluster, abuser])
         process.start()
     try:
-        time.sleep(3)  # Quotas and failed logins are allowed a burst.
+        time.sleep(3 if is_load else 1)  # Let the abuser use up the rest of its burst.
         yield
-        if (process.poll() if words else process.exitcode) is not None:
+        if (process.poll() if is_load else process.exitcode) is not None:
             raise harness.ClusterError("the abusive client has ended")
     finally:
         process.kill()
-        (process.wait if words else process.join)()
+        (process.wait if is_load else process.join)()
 
 
 def abuse(options):
@@ -106,25 +177,39 @@ def abuse(options):
     with cluster_up(3, True) as cluster:
         cluster.type("user", "quota", "abuser", *QUOTA.split()).check_returncode()
         p99()
-        for name, words in {"bulk writes": f"--topic=victim {BULK} --threads=4", "small writes": "--topic=victim --async=256 --threads=8",
-                            "random reads": "--topic=filled --mode=read --order=random --batch=1000 --threads=16",
-                            "wrong passwords": None}.items():
-            pairs, epoch = [], epochs(cluster)
+        abusers = {"bulk writes": f"--topic=victim {BULK} --threads=4", "small writes": "--topic=victim --async=256 --threads=8",
+                   "random reads": "--topic=filled --mode=read --order=random --batch=1000 --threads=16", **connection_abusers(cluster)}
+        for name in filter(options.case.search, abusers):
+            pairs, earlier = [], elections(cluster)
             for _ in range(options.runs):
                 before = p99()
-                with abusing(cluster, words):
+                with abusing(cluster, abusers[name]):
                     pairs.append((before, p99()))
             before, during = (statistics.median(column) for column in zip(*pairs))
             yield (f"{name}: p99 {before:.1f} ms before and {during:.1f} ms meanwhile, {during / before:.2f} times; "
-                   f"{'no' if epochs(cluster) == epoch else 'an'} election")
+                   f"{elections(cluster) - earlier} elections")
+
+
+def bursts(options):
+    """Bursts of writes by a user without a quota cause no election, with or without TLS."""
+    for is_secure in False, True:
+        with cluster_up(3, is_secure) as cluster:
+            cluster.type("topic", "create", "burst", "--partitions=6").check_returncode()
+            report(cluster, "--topic=burst --count=100")
+            for name in filter(options.case.search, BURSTS):
+                earlier = elections(cluster)
+                rates = [report(cluster, f"--topic=burst {BURSTS[name]}")["append"]["records_per_second"] for _ in range(options.runs)]
+                yield (f"{name}, {'TLS' if is_secure else 'plaintext'}: {elections(cluster) - earlier} elections in {options.runs} bursts "
+                       f"of {statistics.median(rates):,.0f} records/s")
 
 
 def main():
-    scenarios = {"tls": tls, "abuse": abuse}
+    scenarios = {"tls": tls, "abuse": abuse, "bursts": bursts}
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("scenario", nargs="?", choices=scenarios, help="default: all")
     parser.add_argument("--runs", type=int, default=3, help="pairs of runs for each figure (3)")
     parser.add_argument("--seconds", type=int, default=5, help="length of a run of the abuse scenario (5)")
+    parser.add_argument("--case", type=re.compile, default="", help="run only the abusers or bursts that match this regular expression")
     options = parser.parse_args()
     for name in [options.scenario] if options.scenario else scenarios:
         print(scenarios[name].__doc__)
