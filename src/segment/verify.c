@@ -297,7 +297,9 @@ enum pyr_err segment_verify_dir(struct io *io,
         err = verify_segment(&pass, index, reterr);
     }
     ret_result->offset_start = pass.count ? pass.bases[0] : 0;
-    ret_result->offset_end = pass.has_end ? pass.end.offset : ret_result->offset_start;
+    /* A crash can leave a gap past the recovery point. The batches before the gap still count. */
+    bool has_end = pass.has_end || (offset_end > 0 && pass.end.offset >= offset_end);
+    ret_result->offset_end = has_end ? pass.end.offset : ret_result->offset_start;
     ret_result->digest = pass.end.digest;
     if (err == PYR_OK) {
         check_ends(&pass, offset_start, offset_end);
