@@ -270,15 +270,16 @@ int file_posix_write_at(struct io *io,
 
 int file_posix_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes)
 {
-    const unsigned int flags =
-        SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
     ASSERT(file->io == io);
 
-    if (sync_file_range(file_posix_fd(file), position, bytes, flags) == 0) {
-        return 0;
-    }
-    bool is_harmless = errno == EINTR || errno == ENOSYS || errno == EINVAL || errno == ESPIPE;
-    return is_harmless ? 0 : errno;
+    int result = sync_file_range(file_posix_fd(file), position, bytes, FILE_POSIX_WRITE_BACK_FLAGS);
+    return result == 0 ? 0 : file_posix_write_back_error(errno);
+}
+
+int file_posix_write_back_error(int error)
+{
+    bool is_harmless = error == EINTR || error == ENOSYS || error == EINVAL || error == ESPIPE;
+    return is_harmless ? 0 : error;
 }
 
 /* Write back dirty pages in chunks and wait for each. Submitting hundreds of MiB at once would make

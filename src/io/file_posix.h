@@ -37,6 +37,12 @@ bool file_posix_is_above_limit(struct io *io, int64_t end);
 /** Refresh the cached RLIMIT_FSIZE. */
 void file_posix_limit_refresh(struct io *io);
 
+#define FILE_POSIX_WRITE_BACK_FLAGS \
+    (SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER)
+
+/** Return the errno value @error of sync_file_range, or 0 if it means that no data was lost. */
+int file_posix_write_back_error(int error);
+
 /* -- Implementations of struct io_ops; see io/ops.h for their contracts. -- */
 
 /** Open the file at @path. The caller must close it with file_posix_close(). */

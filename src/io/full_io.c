@@ -24,9 +24,9 @@ static size_t resume_at(int64_t position, size_t count_done)
 
 static void submit_rest(struct io_transfer *transfer, size_t from)
 {
-    ASSERT(from < transfer->count);
+    ASSERT(from < transfer->count || transfer->kind == IO_OP_SYNC);
 
-    transfer->op.data = transfer->data + from;
+    transfer->op.data = transfer->data ? transfer->data + from : NULL;
     transfer->op.count = transfer->count - from;
     transfer->op.position = transfer->position + (int64_t)from;
     io_submit(transfer->loop, &transfer->op);
@@ -109,7 +109,6 @@ static void piece_complete(struct io_op *op)
 void io_transfer_start(struct io_loop *loop, struct io_transfer *transfer)
 {
     ASSERT(transfer->complete);
-    ASSERT(transfer->kind != IO_OP_SYNC);
 
     transfer->loop = loop;
     transfer->error = 0;
@@ -117,6 +116,7 @@ void io_transfer_start(struct io_loop *loop, struct io_transfer *transfer)
     transfer->tries_stuck = 0;
     transfer->op = (struct io_op){.kind = transfer->kind,
                                   .is_durable = transfer->is_durable,
+                                  .is_background = transfer->is_background,
                                   .file = transfer->file,
                                   .complete = piece_complete,
                                   .ctx = transfer};
@@ -155,6 +155,22 @@ static int transfer_blocking(struct io *io, struct io_transfer *transfer)
         from = resume_at(transfer->position, reached);
     }
     return 0;
+}
+
+void io_transfer_run(struct io_transfer *transfer)
+{
+    struct io *io = transfer->file->io;
+
+    transfer->count_done = 0;
+    transfer->tries_stuck = 0;
+    if (transfer->kind == IO_OP_SYNC) {
+        transfer->error = io_sync(io, transfer->file);
+    } else if (transfer->kind == IO_OP_WRITE_BACK) {
+        transfer->error =
+            io_write_back(io, transfer->file, transfer->position, (int64_t)transfer->count);
+    } else {
+        transfer->error = transfer_blocking(io, transfer);
+    }
 }
 
 int io_read_whole(struct io *io,

@@ -26,8 +26,9 @@
 
 /* One whole read or write in flight. The submitter owns it and its memory until complete(). */
 struct io_transfer {
-    enum io_op_kind kind; /* IO_OP_READ or IO_OP_WRITE. */
+    enum io_op_kind kind; /* A sync or a writeback is a single operation. */
     bool is_durable;      /* As in struct io_op. */
+    bool is_background;   /* As in struct io_op. */
     struct io_file *file;
     uint8_t *data;
     size_t count;
@@ -45,6 +46,9 @@ struct io_transfer {
 /** Start @transfer on @loop. The caller must first set the fields that describe the read or write,
  * and the `complete` callback. */
 void io_transfer_start(struct io_loop *loop, struct io_transfer *transfer);
+
+/** Perform @transfer on the calling thread, and set its results. Does not call `complete`. */
+void io_transfer_run(struct io_transfer *transfer);
 
 /** Read into all of @span at @position, blocking. *@ret_count is short only at the file's end.
  * Return 0 or an errno value. */

@@ -246,10 +246,23 @@ MUST_CHECK int io_lock(struct io *io,
 
 /* -- Loops -- */
 
+/* Background work: run() on a pool thread (it may block), then done() on the loop. */
+struct io_job {
+    void (*run)(struct io_job *job);
+    void (*done)(struct io_job *job);
+    void *ctx;
+    bool is_bulk;   /* Bulk jobs together get at most half of the pool's threads. */
+    bool is_urgent; /* A request waits for this job, so it goes before others; see io/job_pool.h. */
+    struct io_loop *loop;
+    struct io_job *next; /* This field and the next are private to the job pool. */
+    uint64_t queued_ns;
+};
+
 enum io_op_kind {
     IO_OP_READ,
     IO_OP_WRITE,
     IO_OP_SYNC,
+    IO_OP_WRITE_BACK, /* Like io_write_back(), for `count` bytes at `position`. */
 };
 
 /* One operation in flight. The submitter owns the memory, and the buffer stays pinned, until
@@ -257,6 +270,9 @@ enum io_op_kind {
 struct io_op {
     enum io_op_kind kind;
     bool is_durable; /* For IO_OP_WRITE: complete only once the data is on stable storage (IO-2). */
+    /* Never execute the operation on the loop's thread, or on a thread that the loop's other
+     * operations need. The loop must have job threads. */
+    bool is_background;
     struct io_file *file; /* Stays open until completion. */
     uint8_t *
         /* The buffer. Aligned to BLOCK_BYTES if the file is open for direct I/O. A write does not
@@ -268,8 +284,9 @@ struct io_op {
     size_t count_done; /* Result: bytes moved; may be short with error 0. */
     void (*complete)(struct io_op *op);
     void *ctx;          /* Caller-defined context. */
-    struct io_op *next; /* This field and the next are private to the loop. */
+    struct io_op *next; /* This and the following fields are private to the loop. */
     uint64_t submitted_ns;
+    struct io_job job;
 };
 
 /* A one-shot timer. Zero it and set fire and ctx before first use. Do not move it while started. */
@@ -284,18 +301,6 @@ struct io_timer {
     struct io_timer *child; /* Pairing heap: first child, next sibling, parent or left sibling. */
     struct io_timer *sibling;
     struct io_timer *back;
-};
-
-/* Background work: run() on a pool thread (it may block), then done() on the loop. */
-struct io_job {
-    void (*run)(struct io_job *job);
-    void (*done)(struct io_job *job);
-    void *ctx;
-    bool is_bulk;   /* Bulk jobs together get at most half of the pool's threads. */
-    bool is_urgent; /* A request waits for this job, so it goes before others; see io/job_pool.h. */
-    struct io_loop *loop;
-    struct io_job *next; /* This field and the next are private to the job pool. */
-    uint64_t queued_ns;
 };
 
 struct io_loop_options {

@@ -52,6 +52,10 @@ void loop_op_completed(struct io_loop *loop, struct io_op *op, int error, size_t
     enum usage_op kind = op->kind == IO_OP_READ ? USAGE_OP_READ : USAGE_OP_SYNC;
     if (op->kind == IO_OP_WRITE) {
         kind = op->is_durable ? USAGE_OP_WRITE_SYNC : USAGE_OP_WRITE;
+    } else if (op->kind == IO_OP_WRITE_BACK) {
+        kind = USAGE_OP_WRITEBACK;
+    } else if (op->kind == IO_OP_SYNC && op->is_background) {
+        usage_add(&loop->io->syncs, error == 0);
     }
     op->error = usage_count_op(loop->io, op->file->kind, kind, op->submitted_ns, count_done, error);
     op->count_done = count_done;
@@ -165,7 +169,7 @@ void io_submit(struct io_loop *loop, struct io_op *op)
     if (op->kind == IO_OP_SYNC) {
         ASSERT(op->count == 0);
     } else {
-        ASSERT(op->data);
+        ASSERT(op->data || op->kind == IO_OP_WRITE_BACK);
         ASSERT(op->count > 0);
     }
 

@@ -12,6 +12,8 @@
  *      busy with an operation      signals a worker
  *      asleep                      wakes the thread, which executes the operation
  *
+ * A background operation is executed by the job pool instead, so it never delays the others.
+ *
  * Errors are reported in the operation; only EINTR is retried.
  *
  * Threads: the queue has its own lock, since the submitter and the waiter may be different threads.
@@ -67,9 +69,10 @@ static struct posix_loop *posix_of(struct io_loop *loop)
 
 /* -- Execution -- */
 
-static void execute(struct posix_loop *loop, struct io_op *op)
+/* Make the system call for @op, and store its result in @op. */
+static void perform(struct io_op *op)
 {
-    struct io *io = loop->base.io;
+    struct io *io = op->file->io;
     size_t count = 0;
     int error = 0;
 
@@ -87,8 +90,30 @@ static void execute(struct posix_loop *loop, struct io_op *op)
     case IO_OP_SYNC:
         error = file_posix_sync(io, op->file);
         break;
+    case IO_OP_WRITE_BACK:
+        count = op->count;
+        error = file_posix_write_back(io, op->file, op->position, (int64_t)count);
+        break;
     }
-    loop_op_completed(&loop->base, op, error, error == 0 ? count : 0);
+    op->error = error;
+    op->count_done = error == 0 ? count : 0;
+}
+
+static void execute(struct posix_loop *loop, struct io_op *op)
+{
+    perform(op);
+    loop_op_completed(&loop->base, op, op->error, op->count_done);
+}
+
+static void background_run(struct io_job *job)
+{
+    perform(job->ctx);
+}
+
+static void background_done(struct io_job *job)
+{
+    struct io_op *op = job->ctx;
+    loop_op_completed(job->loop, op, op->error, op->count_done);
 }
 
 /* Take the oldest operation, or NULL. The lock is held. */
@@ -190,6 +215,11 @@ static int posix_loop_create(struct io *io,
 static void posix_submit(struct io_loop *base, struct io_op *op)
 {
     struct posix_loop *loop = posix_of(base);
+    if (op->is_background) {
+        op->job = (struct io_job){.run = background_run, .done = background_done, .ctx = op};
+        io_job_start(base, &op->job);
+        return;
+    }
 
     io_mutex_lock(&loop->lock);
     if (loop->last) {

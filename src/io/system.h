@@ -41,7 +41,7 @@ uint64_t kernel_suspended_ns(struct io *io);
 /** Return the wall clock. */
 int64_t kernel_now_wall_ms(struct io *io);
 
-/** Return how many blocking syncs of files and directories have succeeded, on all threads. */
+/** Return how many blocking or background syncs have succeeded, on all threads. */
 static inline uint64_t kernel_sync_count(struct io *io)
 {
     return atomic_load(&io->syncs);

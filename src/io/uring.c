@@ -21,6 +21,7 @@
  * Threads: see io/loop.h. Memory: operations and buffers stay pinned until completion.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <liburing.h>
 #include <poll.h>
 #include <pthread.h>
@@ -51,6 +52,9 @@
 enum {
     REISSUES_MAX = 64, /* Retries of one operation after transient errors. */
     CQES_BATCH = 32,   /* Completions taken at once. */
+    /* Kernel threads for the file operations of a ring. The default is four per CPU, all of which
+     * a shard's segment flushes could occupy while a WAL write waits. */
+    KERNEL_WORKERS_MAX = 64,
     SLOT_NONE = -1,
 };
 
@@ -142,6 +146,9 @@ static void slot_issue(struct uring_loop *loop, uint32_t index)
         io_uring_prep_fsync(sqe, fd, IORING_FSYNC_DATASYNC);
     } else if (op->kind == IO_OP_READ) {
         io_uring_prep_read(sqe, fd, op->data, count, (uint64_t)op->position);
+    } else if (op->kind == IO_OP_WRITE_BACK) {
+        io_uring_prep_sync_file_range(sqe, fd, count, (uint64_t)op->position,
+                                      FILE_POSIX_WRITE_BACK_FLAGS);
     } else {
         struct kernel *kernel = kernel_of(loop->base.io);
         slot->has_flag =
@@ -151,6 +158,8 @@ static void slot_issue(struct uring_loop *loop, uint32_t index)
             sqe->rw_flags = RWF_DSYNC;
         }
     }
+    /* Without IOSQE_ASYNC, the kernel may copy or pin the data on the submitting thread. */
+    io_uring_sqe_set_flags(sqe, op->is_background ? IOSQE_ASYNC : 0);
     io_uring_sqe_set_data64(sqe, index);
 }
 
@@ -218,6 +227,11 @@ static void slot_result(struct uring_loop *loop, uint32_t index, int32_t result)
     if (was_refused || (is_transient && slot->reissues < REISSUES_MAX)) {
         slot->reissues++;
         slot_issue(loop, index);
+        return;
+    }
+    if (op->kind == IO_OP_WRITE_BACK) {
+        int error = file_posix_write_back_error(-result);
+        slot_complete(loop, index, error, error == 0 ? op->count : 0);
         return;
     }
     if (result < 0) {
@@ -471,6 +485,8 @@ static int ring_create(struct uring_loop *loop)
     /* Keep forked children from sharing the ring. A failure is harmless, because io/fork_guard.h
      * also keeps a child from using the parent's handles. */
     (void)io_uring_ring_dontfork(&loop->ring);
+    unsigned workers[] = {KERNEL_WORKERS_MAX, 0};
+    (void)io_uring_register_iowq_max_workers(&loop->ring, workers); /* Needs Linux 5.15. */
     return 0;
 }
 

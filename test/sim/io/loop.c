@@ -81,15 +81,17 @@ static void start_op(struct sim_loop *loop, struct io_op *op)
     struct sim *sim = sim_of(loop->base.io);
     struct sim_file *file = sim_file_of(op->file);
 
-    static const enum sim_kind kinds[] =
-        {[IO_OP_READ] = SIM_READ, [IO_OP_WRITE] = SIM_WRITE, [IO_OP_SYNC] = SIM_SYNC};
+    static const enum sim_kind kinds[] = {[IO_OP_READ] = SIM_READ,
+                                          [IO_OP_WRITE] = SIM_WRITE,
+                                          [IO_OP_SYNC] = SIM_SYNC,
+                                          [IO_OP_WRITE_BACK] = SIM_WRITE_BACK};
     struct outcome outcome = sim_decide(sim, kinds[op->kind], file->path, op->position, op->count);
     struct event event = {.loop = &loop->base, .op = op, .outcome = outcome, .count = op->count};
 
     loop->ops_in_flight++;
     file->loaded_position = op->kind == IO_OP_READ ? op->position : file->loaded_position;
     event.time_ns = draw_time_ns(sim, outcome.delay_ns);
-    if (op->kind == IO_OP_SYNC) {
+    if (op->kind == IO_OP_SYNC || op->kind == IO_OP_WRITE_BACK) {
         event.sync_point = disk_sync_begin(sim->disk, file->number);
         events_push(sim, event);
         return;
@@ -200,6 +202,12 @@ static void run_next_event(struct sim *sim)
         break;
     case IO_OP_SYNC:
         error = finish_sync(sim, &event);
+        break;
+    case IO_OP_WRITE_BACK: /* A failure loses data, but success makes nothing durable. */
+        count = event.count;
+        if (event.outcome.is_fault && event.outcome.effect == SIM_FAIL) {
+            error = finish_sync(sim, &event);
+        }
         break;
     }
     sim_trace_mix(sim, (uint64_t)error);

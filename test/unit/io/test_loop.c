@@ -4,6 +4,7 @@
  * io/mailbox.c, io/full_io.c, io/posix.c and io/uring.c.
  */
 #include <errno.h>
+#include <sched.h>
 
 #include "backend.h"
 #include "base/limits.h"
@@ -11,6 +12,7 @@
 #include "io/full_io.h"
 #include "io/io.h"
 #include "io/mailbox.h"
+#include "io/system.h"
 #include "lib/case.h"
 
 /* -- Fixture -- */
@@ -129,6 +131,79 @@ TEST(io_submit, reads_and_syncs)
     CHECK_INT(read.count_done, 2);
     CHECK_BYTES(fixture.data, "me", 2);
     CHECK_INT(sync.error, 0);
+    fixture_destroy(&fixture);
+}
+
+/* A stopping server watches the sync count to tell a slow shard from one that hangs. */
+TEST(io_submit, writes_and_syncs_in_the_background)
+{
+    static const enum io_op_kind kinds[] = {IO_OP_WRITE, IO_OP_WRITE_BACK, IO_OP_SYNC};
+    struct fixture fixture = fixture_create(&(struct backend_options){.helps_while_waiting = true});
+    uint64_t syncs = kernel_sync_count(fixture.io);
+    int count = 0;
+
+    for (size_t index = 0; index < 3; index++) {
+        struct io_op op = {.kind = kinds[index],
+                           .is_background = true,
+                           .file = fixture.file,
+                           .data = kinds[index] == IO_OP_WRITE ? fixture.data : NULL,
+                           .count = kinds[index] == IO_OP_SYNC ? 0 : BLOCK_BYTES,
+                           .complete = count_completion,
+                           .ctx = &count};
+        io_submit(fixture.loop, &op);
+        backend_drain(fixture.loop);
+        CHECK_INT(op.error, 0);
+        CHECK_INT(op.count_done, op.count);
+    }
+
+    CHECK_INT(count, 3);
+    CHECK_INT(kernel_sync_count(fixture.io), syncs + 1);
+    fixture_destroy(&fixture);
+}
+
+static void wait_for_release(struct io_job *job)
+{
+    while (!atomic_load((atomic_bool *)job->ctx)) {
+        (void)sched_yield();
+    }
+}
+
+static void ignore_job(struct io_job *job)
+{
+    (void)job;
+}
+
+/* While the job threads are busy, only the other operation completes. */
+TEST(io_submit, leaves_background_operations_to_the_job_pool_without_a_ring)
+{
+    struct fixture fixture = fixture_create(&(struct backend_options){.helps_while_waiting = true});
+    atomic_bool is_released = strcmp(io_describe(fixture.io), "posix") != 0;
+    struct io_job jobs[8];
+    struct io_op ops[2];
+    int counts[2] = {0};
+    for (size_t index = 0; index < 8; index++) {
+        jobs[index] =
+            (struct io_job){.run = wait_for_release, .done = ignore_job, .ctx = &is_released};
+        io_job_start(fixture.loop, &jobs[index]);
+    }
+    for (size_t index = 0; index < 2; index++) {
+        ops[index] = (struct io_op){.kind = IO_OP_SYNC,
+                                    .is_background = index == 0,
+                                    .file = fixture.file,
+                                    .complete = count_completion,
+                                    .ctx = &counts[index]};
+        io_submit(fixture.loop, &ops[index]);
+    }
+
+    while (counts[1] == 0) {
+        io_loop_wait(fixture.loop, IO_TIME_NEVER);
+        (void)io_loop_dispatch(fixture.loop);
+    }
+
+    bool has_waited = atomic_exchange(&is_released, true) || counts[0] == 0;
+    backend_drain(fixture.loop);
+    CHECK(has_waited);
+    CHECK_INT(counts[0], 1);
     fixture_destroy(&fixture);
 }
 
