@@ -4,7 +4,7 @@
  *
  * A 1 MiB batch is copied into the write cache, checksummed, copied into the WAL's buffer, and
  * copied into a segment's buffer. The budget is the rate at which one thread does only these steps.
- * Large batches bypass the page cache (segment/write_buffer).
+ * Large batches bypass the page cache (segment/data_writer).
  *
  * Threads: one owner.
  */

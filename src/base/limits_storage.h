@@ -52,7 +52,7 @@
  * appended. */
 #define SEGMENT_APPEND_EPOCHS_MAX 8
 
-/* Small buffers in an append are coalesced into writes of this size. */
+/* Small batches of a compacted segment are coalesced into writes of this size. */
 #define SEGMENT_GATHER_BYTES (256 * KIB)
 
 /* An append uses direct I/O if its first batch is at least SEGMENT_DIRECT_BATCH_BYTES, and is

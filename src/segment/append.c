@@ -5,6 +5,9 @@
  * An append writes to a single segment, rolling first if the active one is full or too old, and
  * stops before a batch that does not fit. Rolling renames the preallocated file and needs no fsync;
  * the next sync trims and seals the previous segment. An append without batches only rolls.
+ *
+ * The index entries are written before their batches. Neither is durable until the next sync, so a
+ * crash could keep one without the other in any order, and recovery checks the entries.
  */
 #include <errno.h>
 
@@ -73,6 +76,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         .clock_ms = clock_ms,
         .bytes_max = log->bytes_max,
         .has_prepared = log->has_prepared,
+        .data = {.follows_buffered = log->was_buffered},
     };
     if (segment_bypass_plan(log, job) != PYR_OK) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to append to '%s'", log->dir);
@@ -177,7 +181,7 @@ static bool record_epoch(struct segment_append *job, const struct segment_batch 
     return true;
 }
 
-/* Append the batches in @part. Sets *@ret_is_done if the append must stop early. */
+/* Index the batches in @part. Sets *@ret_is_done if the append must stop early. */
 static enum pyr_err add_part(struct segment_append *job,
                              struct segment_writer *writer,
                              struct bytes part,
@@ -228,7 +232,8 @@ static struct io_file *open_direct(struct segment_append *job)
     return number == 0 ? file : NULL;
 }
 
-static enum pyr_err write_parts(struct segment_append *job)
+/* Select the batches that fit in the segment, allocate their space and index them. */
+static enum pyr_err index_parts(struct segment_append *job)
 {
     ASSERT(job->handle->is_writable);
     ASSERT(job->bytes_taken == 0);
@@ -240,23 +245,11 @@ static enum pyr_err write_parts(struct segment_append *job)
     if (err != PYR_OK) {
         return err;
     }
-    writer.writes_log = true;
     writer.allocates = true;
     writer.allocates_early = job->expects_bypass;
     writer.bytes_max = job->bytes_max;
     segment_writer_set_file(&writer, SEGMENT_KIND_LOG, job->handle->log);
     segment_writer_set_file(&writer, SEGMENT_KIND_DIGEST, job->handle->digest);
-    struct io_file *direct = open_direct(job);
-    struct write_buffer *stream = segment_writer_stream(&writer);
-    if (direct) {
-        write_buffer_set_direct(stream, direct, job->buffer);
-    } else {
-        write_buffer_set_in_place(stream);
-    }
-    if (direct && job->expects_bypass) {
-        write_buffer_pad(stream);
-    }
-    write_buffer_skip(stream, job->skips, job->skip_count);
     for (size_t index = 0; index < job->part_count && !is_done && err == PYR_OK; index++) {
         err = add_part(job, &writer, job->parts[index], &is_done);
     }
@@ -264,11 +257,10 @@ static enum pyr_err write_parts(struct segment_append *job)
         err = segment_writer_flush(&writer, &job->error);
     }
     segment_writer_close(&writer);
-    io_close(job->io, direct);
     return err;
 }
 
-void segment_append_run(struct segment_append *job)
+static void start(struct segment_append *job)
 {
     ASSERT(job->epoch_count == 0);
 
@@ -284,9 +276,54 @@ void segment_append_run(struct segment_append *job)
         job->err = segment_handle_open(job->io, &options, &job->handle, &job->error);
     }
     if (job->err == PYR_OK) {
-        job->err = write_parts(job);
+        job->err = index_parts(job);
     }
     job->offset_end = job->info.end.offset;
+    if (job->err != PYR_OK) {
+        return;
+    }
+    job->direct = open_direct(job);
+    job->data = (struct data_writer){
+        .io = job->io,
+        .file = job->handle->log,
+        .direct = job->direct,
+        .buffer = job->buffer,
+        .is_padded = job->expects_bypass,
+        .follows_buffered = job->data.follows_buffered && !job->new_segment,
+        .parts = job->parts,
+        .position = job->info.end.position - (int64_t)job->bytes_taken,
+        .end = job->info.end.position,
+        .skips = job->skips,
+        .skip_count = job->skip_count,
+    };
+}
+
+enum segment_step segment_append_step(struct segment_append *job,
+                                      struct io_transfer *transfer,
+                                      bool may_block)
+{
+    if (!job->is_started) {
+        ASSERT(may_block);
+        job->is_started = true;
+        start(job);
+    }
+    if (job->err != PYR_OK) {
+        return SEGMENT_STEP_DONE;
+    }
+    enum segment_step step = data_writer_step(&job->data, transfer, may_block);
+    if (job->data.error != 0) {
+        job->err = err_set_errno(&job->error, job->data.error, "write '%s/%020lld.log'", job->dir,
+                                 (long long)job->info.identity.offset_base);
+    }
+    return step;
+}
+
+void segment_append_run(struct segment_append *job)
+{
+    struct io_transfer transfer = {0};
+    while (segment_append_step(job, &transfer, true) == SEGMENT_STEP_IO) {
+        io_transfer_run(&transfer);
+    }
 }
 
 /* -- Apply -- */
@@ -312,6 +349,7 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
     ASSERT(open->state == SEGMENT_STATE_OPEN);
     ASSERT(job->info.end.offset >= open->info.end.offset);
     open->info = job->info;
+    log->was_buffered = !job->data.direct;
     segment_bypass_advance(log, open->info.end.position);
     for (uint32_t index = 0; index < job->epoch_count; index++) {
         log->epochs[log->epoch_count++] = job->epochs[index];
@@ -343,6 +381,8 @@ enum pyr_err segment_append_apply(struct segment_log *log,
         job->new_segment = NULL;
         segment_copy_error(reterr, &job->error);
     }
+    io_close(log->io, job->direct);
+    job->direct = NULL;
     file_cache_release_buffer(log->files, job->buffer.data);
     job->buffer = (struct bytes_mut){.data = NULL};
     io_free(log->io, job->skips);

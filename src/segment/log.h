@@ -9,6 +9,9 @@
  *   run     any thread  does the blocking I/O; touches only the job
  *   apply   owner       updates the log; must follow every successful plan
  *
+ * An append or a sync can run in steps instead, which leave the data writes and the fsyncs of the
+ * active segment to the caller's event loop.
+ *
  * One job of each kind (append, sync, preallocation, removal, compaction) may run at the same time,
  * along with any number of readers. A truncation cannot run together with any other job.
  *
@@ -31,9 +34,9 @@
 #define SEGMENT_LOG_H
 
 #include "io/io.h"
+#include "segment/data_writer.h"
 #include "segment/file_cache.h"
 #include "segment/segment.h"
-#include "segment/write_buffer.h"
 
 struct segment_log;
 struct direct_reader;
@@ -265,6 +268,9 @@ struct segment_append {
     bool expects_bypass;      /* Batches may bypass the WAL while the job runs. */
     struct write_skip *skips; /* Blocks that bypassed the WAL. */
     size_t skip_count;
+    bool is_started;
+    struct io_file *direct; /* The .log, opened for direct I/O, or NULL. */
+    struct data_writer data;
     struct segment_epoch epochs[SEGMENT_APPEND_EPOCHS_MAX]; /* Epochs that start in this append. */
     uint32_t epoch_count;
     enum pyr_err err;
@@ -287,7 +293,13 @@ MUST_CHECK enum pyr_err segment_append_plan(struct segment_log *log,
                                             int64_t clock_ms,
                                             struct pyr_error *reterr);
 
-/** Write the batches. Blocks; any thread. */
+/** Take the next step of @job; any thread. The first step opens the files, and builds and writes
+ * the indexes. @transfer and @may_block are as for data_writer_step(). */
+enum segment_step segment_append_step(struct segment_append *job,
+                                      struct io_transfer *transfer,
+                                      bool may_block);
+
+/** Take all steps of @job. Blocks; any thread. */
 void segment_append_run(struct segment_append *job);
 
 /** Apply the append's result. On failure the log end is unchanged. PYR_ERR_DISK_FULL and
@@ -328,6 +340,8 @@ struct segment_sync {
     struct segment_handle *handles[SEGMENT_SYNC_SEGMENTS_MAX];
     uint32_t count;
     uint32_t full_count; /* Number of FULL segments. */
+    bool is_started;
+    uint32_t fsync_count; /* Files of the active segment whose fsync has started. */
     bool syncs_dir;
     /* Each sync backs up the log's last, partly filled disk block in case of a torn write,
      * alternating between two locations. This counter selects the location. */
@@ -346,7 +360,13 @@ MUST_CHECK enum pyr_err segment_sync_plan(struct segment_log *log,
                                           struct segment_sync *job,
                                           struct pyr_error *reterr);
 
-/** Sync the files. Blocks; any thread. */
+/** Take the next step of @job, like segment_append_step(). The step that returns SEGMENT_STEP_DONE
+ * always runs with @may_block. */
+enum segment_step segment_sync_step(struct segment_sync *job,
+                                    struct io_transfer *transfer,
+                                    bool may_block);
+
+/** Take all steps of @job. Blocks; any thread. */
 void segment_sync_run(struct segment_sync *job);
 
 /** Advance the log's synced end after the sync @job. One job syncs a limited number of segments, so

@@ -118,31 +118,8 @@ static enum pyr_err seal(struct segment_sync *job, uint32_t index)
     return err;
 }
 
-static enum pyr_err sync_active(struct segment_sync *job, uint32_t index)
-{
-    ASSERT(index >= job->full_count);
-    ASSERT(index < job->count);
-    ASSERT(job->handles[index]);
-
-    struct segment_handle *handle = job->handles[index];
-    enum pyr_err err =
-        segment_tail_save(job->io, handle, &job->infos[index], job->tail_sequence, &job->error);
-    if (err != PYR_OK) {
-        return err;
-    }
-    int number = io_sync(job->io, handle->log);
-    if (number == 0) {
-        number = io_sync(job->io, handle->digest);
-    }
-    if (number != 0) {
-        (void)err_set_errno(&job->error, number, "cannot sync segment %020lld of '%s'",
-                            (long long)job->infos[index].identity.offset_base, job->dir);
-        return err_recode(&job->error, PYR_ERR_IO);
-    }
-    return PYR_OK;
-}
-
-static enum pyr_err sync_one(struct segment_sync *job, uint32_t index)
+/* Seal a full segment, or back up the last block of the active one. */
+static enum pyr_err start_one(struct segment_sync *job, uint32_t index)
 {
     ASSERT(index < job->count);
 
@@ -158,7 +135,11 @@ static enum pyr_err sync_one(struct segment_sync *job, uint32_t index)
             return err;
         }
     }
-    return index < job->full_count ? seal(job, index) : sync_active(job, index);
+    if (index < job->full_count) {
+        return seal(job, index);
+    }
+    return segment_tail_save(job->io, job->handles[index], &job->infos[index], job->tail_sequence,
+                             &job->error);
 }
 
 /* Write the epoch file and fsync the directory, if needed. */
@@ -185,16 +166,44 @@ static enum pyr_err sync_epochs_and_dir(struct segment_sync *job)
     return PYR_OK;
 }
 
-void segment_sync_run(struct segment_sync *job)
+enum segment_step segment_sync_step(struct segment_sync *job,
+                                    struct io_transfer *transfer,
+                                    bool may_block)
 {
     ASSERT(job->full_count <= job->count);
     ASSERT(job->count <= SEGMENT_SYNC_SEGMENTS_MAX);
-    ASSERT(job->err == PYR_OK);
-    for (uint32_t index = 0; index < job->count && job->err == PYR_OK; index++) {
-        job->err = sync_one(job, index);
+    ASSERT(job->is_started || may_block);
+
+    for (uint32_t index = 0; !job->is_started && index < job->count && job->err == PYR_OK;
+         index++) {
+        job->err = start_one(job, index);
+    }
+    job->is_started = true;
+    if (transfer->error != 0) {
+        (void)err_set_errno(&job->error, transfer->error, "cannot sync segment %020lld of '%s'",
+                            (long long)job->infos[job->full_count].identity.offset_base, job->dir);
+        job->err = err_recode(&job->error, PYR_ERR_IO);
+    }
+    if (job->err == PYR_OK && job->full_count < job->count && job->fsync_count < 2) {
+        const struct segment_handle *active = job->handles[job->full_count];
+        struct io_file *file = job->fsync_count++ == 0 ? active->log : active->digest;
+        *transfer = (struct io_transfer){.kind = IO_OP_SYNC, .file = file};
+        return SEGMENT_STEP_IO;
+    }
+    if (!may_block) {
+        return SEGMENT_STEP_BLOCK;
     }
     if (job->err == PYR_OK) {
         job->err = sync_epochs_and_dir(job);
+    }
+    return SEGMENT_STEP_DONE;
+}
+
+void segment_sync_run(struct segment_sync *job)
+{
+    struct io_transfer transfer = {0};
+    while (segment_sync_step(job, &transfer, true) == SEGMENT_STEP_IO) {
+        io_transfer_run(&transfer);
     }
 }
 

@@ -125,6 +125,7 @@ static enum pyr_err buffer_batch(struct segment_writer *writer,
 {
     ASSERT(writer->info->end.position >= data.count);
 
+    allocate_ahead(writer, (int64_t)writer->info->end.position);
     if (!writer->writes_log) {
         return PYR_OK;
     }
@@ -132,7 +133,6 @@ static enum pyr_err buffer_batch(struct segment_writer *writer,
     if (err != PYR_OK) {
         return err;
     }
-    allocate_ahead(writer, (int64_t)writer->info->end.position);
     if (!writer->stream.file) {
         write_buffer_init(&writer->stream, writer->io, writer->files[SEGMENT_KIND_LOG],
                           (int64_t)writer->info->end.position - (int64_t)data.count);
@@ -264,16 +264,6 @@ void segment_writer_set_file(struct segment_writer *writer,
     ASSERT(!writer->files[kind]);
     writer->files[kind] = file;
     writer->is_borrowed[kind] = true;
-}
-
-struct write_buffer *segment_writer_stream(struct segment_writer *writer)
-{
-    ASSERT(writer->files[SEGMENT_KIND_LOG]);
-    ASSERT(!writer->stream.file);
-
-    write_buffer_init(&writer->stream, writer->io, writer->files[SEGMENT_KIND_LOG],
-                      writer->info->end.position);
-    return &writer->stream;
 }
 
 enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct pyr_error *reterr)

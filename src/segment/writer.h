@@ -2,8 +2,8 @@
 /*
  * Writes batches and their index entries to the four files of a segment, in large writes.
  *
- * Used by append, compaction and recovery. Recovery writes only the indexes of an existing .log.
- * Not thread-safe.
+ * Used by append, compaction and recovery. Recovery and append write only the indexes with it; see
+ * segment/data_writer.h for the batches of an append. Not thread-safe.
  */
 #ifndef SEGMENT_WRITER_H
 #define SEGMENT_WRITER_H
@@ -51,10 +51,6 @@ MUST_CHECK enum pyr_err segment_writer_open(struct segment_writer *writer,
 void segment_writer_set_file(struct segment_writer *writer,
                              enum segment_kind kind,
                              struct io_file *file);
-
-/** Return the buffer of the .log, to set its options. Call this after setting the .log file with
- * segment_writer_set_file, and before adding any batch. */
-struct write_buffer *segment_writer_stream(struct segment_writer *writer);
 
 /** Create the segment's files, and write the header and first entry of its .digest file, which
  * stores running hashes of the batches. The .log file is not created if this writer writes only

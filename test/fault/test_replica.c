@@ -97,6 +97,10 @@ TEST(replica, coalesces_appends_per_tick)
     uint64_t before = counts->batch_msgs_sent;
 
     for (uint64_t round = 0; round < ROUNDS; round++) {
+        /* An append that finds the WAL full would tick while it waits. */
+        while (trio.nodes[leader].fixture.shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
+            trio_tick();
+        }
         uint64_t sent = counts->batch_msgs_sent;
         for (uint64_t value = 0; value < APPENDS; value++) {
             assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);

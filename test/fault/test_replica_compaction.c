@@ -73,8 +73,8 @@ static void tick(void)
         tick();                                  \
     }
 
-/* Append a value or a tombstone for @key on @leader. */
-static void put(struct written *keys, int leader, uint8_t key, bool is_deleted)
+/* Append a value or a tombstone for @key on @leader. Return false if the shard is busy. */
+static bool try_put(struct written *keys, int leader, uint8_t key, bool is_deleted)
 {
     struct replica *replica = node_of(leader)->replica;
     struct replica_proposal proposal;
@@ -89,8 +89,19 @@ static void put(struct written *keys, int leader, uint8_t key, bool is_deleted)
     builder_init(&builder, space);
     assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
     size_t bytes = builder_seal(&builder, &BATCH_IDENTITY_NONE).count;
-    assert_int_equal(replica_append(replica, bytes, 0, &proposal, NULL), PYR_OK);
+    enum pyr_err err = replica_append(replica, bytes, 0, &proposal, NULL);
+    if (err == PYR_ERR_BUSY) {
+        replica_unreserve(replica);
+        return false;
+    }
+    assert_int_equal(err, PYR_OK);
     keys->newest[key] = is_deleted ? NO_VALUE : offset;
+    return true;
+}
+
+static void put(struct written *keys, int leader, uint8_t key, bool is_deleted)
+{
+    TICK_UNTIL(try_put(keys, leader, key, is_deleted));
 }
 
 static void put_cold_keys(struct written *keys, int leader, bool is_deleted)

@@ -44,17 +44,27 @@ static void work_tail_read(struct work *work)
     }
 }
 
-/* Run a background job on the thread pool. It touches only its own struct work. */
+static enum segment_step work_step(struct work *work, bool may_block)
+{
+    if (work->kind == WORK_APPEND) {
+        return segment_append_step(&work->as.append, &work->transfer, may_block);
+    }
+    enum segment_step step = segment_sync_step(&work->as.sync, &work->transfer, may_block);
+    if (step == SEGMENT_STEP_DONE) {
+        work_tail_read(work);
+    }
+    return step;
+}
+
+/* Run a background job, or its next step, on the thread pool. It touches only its own work. */
 static void work_run(struct io_job *job)
 {
     struct work *work = job->ctx;
+    work->step = SEGMENT_STEP_DONE;
     switch (work->kind) {
     case WORK_APPEND:
-        segment_append_run(&work->as.append);
-        return;
     case WORK_SYNC:
-        segment_sync_run(&work->as.sync);
-        work_tail_read(work);
+        work->step = work_step(work, true);
         return;
     case WORK_PREPARE:
         segment_prepare_run(&work->as.prepare);
@@ -79,11 +89,35 @@ static void work_run(struct io_job *job)
     ASSERT(false);
 }
 
+static void work_transfer_complete(struct io_transfer *transfer);
+
+/* Start what the last step of @work has asked for. */
+static void work_continue(struct work *work, enum segment_step step)
+{
+    ASSERT(work->state == WORK_STATE_RUNNING);
+
+    if (step == SEGMENT_STEP_IO) {
+        work->transfer.is_background = true;
+        work->transfer.complete = work_transfer_complete;
+        work->transfer.ctx = work;
+        io_transfer_start(work->job.loop, &work->transfer);
+    } else if (step == SEGMENT_STEP_BLOCK) {
+        io_job_start(work->job.loop, &work->job);
+    } else {
+        work->state = WORK_STATE_FINISHED;
+    }
+}
+
+static void work_transfer_complete(struct io_transfer *transfer)
+{
+    struct work *work = transfer->ctx; /* The step overwrites the transfer. */
+    work_continue(work, work_step(work, false));
+}
+
 static void work_done(struct io_job *job)
 {
     struct work *work = job->ctx;
-    ASSERT(work->state == WORK_STATE_RUNNING);
-    work->state = WORK_STATE_FINISHED;
+    work_continue(work, work->step);
 }
 
 void work_start(struct work *work, struct io_loop *loop)
@@ -92,6 +126,7 @@ void work_start(struct work *work, struct io_loop *loop)
 
     work->state = WORK_STATE_RUNNING;
     work->job = (struct io_job){.run = work_run, .done = work_done, .ctx = work};
+    work->transfer.error = 0;
     work->job.is_bulk = work->kind == WORK_COMPACT;
     io_job_start(loop, &work->job);
 }
@@ -101,6 +136,11 @@ void work_run_now(struct work *work)
     ASSERT(work->state != WORK_STATE_RUNNING);
 
     work->job = (struct io_job){.run = work_run, .done = work_done, .ctx = work};
+    work->transfer.error = 0;
     work_run(&work->job);
+    while (work->step == SEGMENT_STEP_IO) {
+        io_transfer_run(&work->transfer);
+        work_run(&work->job);
+    }
     work->state = WORK_STATE_FINISHED;
 }

@@ -6,6 +6,10 @@
  * shard_step(). Its slot goes from FREE to RUNNING to FINISHED and back. The fixed number of slots
  * bounds how many files are written at once.
  *
+ * An append or a sync alternates between the thread pool and the shard's event loop, which performs
+ * its data writes and fsyncs. A slot has at most one operation in flight, so flushes take at most
+ * SHARD_JOBS_MAX of the loop's slots, and leave the rest to the WAL.
+ *
  * Threads: the shard's thread; work_run runs on the thread pool.
  */
 #ifndef SHARD_JOBS_H
@@ -76,6 +80,8 @@ struct hints_write {
 
 struct work {
     struct io_job job;
+    enum segment_step step;      /* The result of the last step on the thread pool. */
+    struct io_transfer transfer; /* The operation that an append or a sync has asked for. */
     enum work_state state;
     enum work_kind kind;
     struct partition *partition;

@@ -257,6 +257,8 @@ TEST(compaction, bounds_disk_use)
         segment_bytes = segment_bytes > SEGMENT_BYTES ? segment_bytes : SEGMENT_BYTES;
         for (uint32_t count = 0; count < 3000; count++) {
             (void)put(&life, log, count % key_counts[index], false);
+            /* The bound needs compaction to keep up, and at this scale each record is 1 MiB. */
+            io_loop_wait(life.loop, io_now_mono_ns(life.io) + SECOND_NS / 20000);
             CHECK(segment_log_bytes(log->segments) + 3 * segment_bytes <= bytes_max);
         }
         teardown(&life);

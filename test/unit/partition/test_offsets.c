@@ -50,9 +50,12 @@ static void append(struct partition *log, int64_t count)
                       : control_build(batch, &(struct control){.type = CONTROL_TOKEN}, 0);
     batch_set_offset_and_epoch(batch, offset, 1025);
     size_t taken = 0;
-    assert_int_equal(
-        partition_append_follower(log, (struct bytes){data, batch.count}, 0, &taken, NULL), PYR_OK);
-    shard_case_tick(&life);
+    enum pyr_err err = PYR_ERR_BUSY; /* The WAL is full until a checkpoint completes. */
+    for (int turn = 0; err == PYR_ERR_BUSY && turn < 1000; turn++) {
+        err = partition_append_follower(log, (struct bytes){data, batch.count}, 0, &taken, NULL);
+        shard_case_tick(&life);
+    }
+    assert_int_equal(err, PYR_OK);
 }
 
 /* Append and commit @batches batches, a third of them internal. */

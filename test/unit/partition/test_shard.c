@@ -226,6 +226,63 @@ TEST(partition_flush, defers_a_sync_result_during_a_write)
     sim_disk_destroy(disk);
 }
 
+/* Flush and sync 300 KiB while @fault hits the segment. Return the shard's health afterward. */
+static enum pyr_err flush_under(struct sim_fault fault)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_fixture life;
+    shard_case_init(&life, disk, 5);
+    life.mask = 1U;
+    life.cache_bytes_max = 16 << 20;
+    life.wal_files_max = 128;
+    life.buffer_time_ns = UINT64_C(10000000000);
+    CHECK_INT(shard_case_open(&life), PYR_OK);
+    struct partition *log = life.logs[0];
+    segment_log_configure(log->segments, 16 << 20, 0, false);
+    life.shard->files.direct_batch_bytes = UINT32_MAX;
+    while (log->cached.bytes_unwritten < (size_t)300 * 1024) {
+        CHECK_INT(shard_case_append(&life, 0, 10), PYR_OK);
+        shard_case_tick(&life);
+    }
+    int64_t end = log->offset_end;
+    fault.name = ".log";
+    sim_fault_add(life.sim, &fault);
+    shard_checkpoint_request(life.shard);
+
+    uint64_t begin_ns = io_now_mono_ns(life.io);
+    turn_many(&life, 60);
+    if (fault.delay_ns > 0) {
+        /* A blocking call would have advanced the simulated clock by the whole delay. */
+        CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
+        CHECK_INT(shard_case_settle(&life), PYR_OK);
+        CHECK(io_now_mono_ns(life.io) - begin_ns < fault.delay_ns);
+        CHECK(log->offset_synced < end);
+    }
+    while (log->offset_synced < end && shard_health(life.shard, NULL) == PYR_OK) {
+        shard_case_tick(&life);
+    }
+    enum pyr_err err = shard_health(life.shard, NULL);
+    CHECK(err == PYR_OK ? shard_case_check(&life, 0, false) : log->offset_synced < end);
+    shard_case_end(&life);
+    sim_disk_destroy(disk);
+    return err;
+}
+
+TEST(partition_flush, writes_and_syncs_through_the_event_loop)
+{
+    static const enum sim_kind kinds[] = {SIM_WRITE, SIM_WRITE_BACK, SIM_SYNC};
+
+    for (size_t index = 0; index < 3; index++) {
+        struct sim_fault slow = {.kind = kinds[index], .effect = SIM_SLOW, .delay_ns = 1000000000};
+        CHECK_INT(flush_under(slow), PYR_OK);
+        CHECK_INT(flush_under((struct sim_fault){.kind = kinds[index]}), PYR_ERR_FAILED);
+        /* Only a write can be repeated after a full disk. */
+        CHECK_INT(flush_under((struct sim_fault){.kind = kinds[index], .error = ENOSPC}),
+                  kinds[index] == SIM_WRITE ? PYR_OK : PYR_ERR_FAILED);
+    }
+    CHECK_INT(flush_under((struct sim_fault){.kind = SIM_WRITE, .effect = SIM_SHORT}), PYR_OK);
+}
+
 /* On a full disk, a flush is limited to FLUSH_BYTES_TARGET of whole batches, so that a little free
  * space is enough. */
 TEST(partition_flush, limits_writes_on_a_full_disk)

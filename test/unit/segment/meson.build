@@ -4,10 +4,10 @@ segment_tests = files(
   'log_case.c',
   'test_bounds.c',
   'test_compact.c',
+  'test_data_writer.c',
   'test_kafka_tools.c',
   'test_log.c',
-  'test_scrub.c',
-  'test_write_buffer.c')
+  'test_scrub.c')
 foreach implementation : ['posix', 'sim']
   test('segment_' + implementation, executable('test_segment_' + implementation,
     segment_tests, '../io/backend.c', '../io/backend_' + implementation + '.c',

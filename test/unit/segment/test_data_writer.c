@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests buffered and direct writes of segment/write_buffer.c on each I/O backend.
+ * Tests the writes of segment/data_writer.c and segment/write_buffer.c on each I/O backend.
  */
 #include <errno.h>
 
@@ -14,14 +14,14 @@
 
 enum { BUFFER_BYTES = 3 * BLOCK_BYTES, FILE_BYTES = 16 * BLOCK_BYTES, BEFORE = 'b' };
 
-/* A file with existing data, and a write buffer positioned after it. */
+/* A file with existing data, and a writer positioned after it. */
 struct fixture {
     struct io *io;
     const char *path;
     struct io_file *file;
     struct io_file *direct;
     uint8_t *buffer;
-    struct write_buffer stream;
+    struct data_writer start; /* The settings and position of the next append. */
 };
 
 static void setup(struct fixture *fixture, int64_t position)
@@ -38,22 +38,44 @@ static void setup(struct fixture *fixture, int64_t position)
     fixture->buffer = io_alloc(fixture->io, BUFFER_BYTES, BLOCK_BYTES);
     assert_non_null(fixture->buffer);
     memset(fixture->buffer, '?', BUFFER_BYTES); /* Stale data from an earlier use. */
-    write_buffer_init(&fixture->stream, fixture->io, fixture->file, position);
-    write_buffer_set_direct(&fixture->stream, fixture->direct,
-                            (struct bytes_mut){.data = fixture->buffer, .count = BUFFER_BYTES});
+    fixture->start = (struct data_writer){.io = fixture->io,
+                                          .file = fixture->file,
+                                          .direct = fixture->direct,
+                                          .buffer = {fixture->buffer, BUFFER_BYTES},
+                                          .position = position};
+}
+
+/* Append the @count @parts. Every step is first tried without blocking, as on an event loop. */
+static int append(struct fixture *fixture, const struct bytes *parts, size_t count)
+{
+    struct data_writer writer = fixture->start;
+    struct io_transfer transfer = {0};
+    writer.parts = parts;
+    writer.end = writer.position;
+    for (size_t index = 0; index < count; index++) {
+        writer.end += (int64_t)parts[index].count;
+    }
+    enum segment_step step = SEGMENT_STEP_IO;
+    while (step != SEGMENT_STEP_DONE) {
+        step = data_writer_step(&writer, &transfer, step == SEGMENT_STEP_BLOCK);
+        if (step == SEGMENT_STEP_IO) {
+            io_transfer_run(&transfer);
+        }
+    }
+    fixture->start.position = writer.position;
+    return writer.error;
 }
 
 static void teardown(struct fixture *fixture)
 {
-    write_buffer_deinit(&fixture->stream);
     io_free(fixture->io, fixture->buffer);
     io_close(fixture->io, fixture->direct);
     io_close(fixture->io, fixture->file);
     io_destroy(fixture->io);
 }
 
-/* Write @pieces pieces of @bytes each, flush, and verify the whole file. */
-static bool writes_correctly(int64_t position, size_t bytes, size_t pieces)
+/* Write @pieces pieces of @bytes each, and verify the whole file. */
+static bool writes_correctly(int64_t position, size_t bytes, size_t pieces, bool is_padded)
 {
     struct fixture fixture;
     static uint8_t data[FILE_BYTES];
@@ -62,17 +84,18 @@ static bool writes_correctly(int64_t position, size_t bytes, size_t pieces)
     for (size_t index = 0; index < total; index++) {
         data[index] = (uint8_t)(1 + index % 251);
     }
-    int number = 0;
-    for (size_t piece = 0; number == 0 && piece < pieces; piece++) {
-        struct bytes part = {.data = data + piece * bytes, .count = bytes};
-        number = write_buffer_put(&fixture.stream, part);
-    }
-    number = number == 0 ? write_buffer_flush(&fixture.stream) : number;
+    const struct bytes parts[] = {{data, bytes}, {data + bytes, bytes}, {data + 2 * bytes, bytes}};
+    fixture.start.is_padded = is_padded;
+    int number = append(&fixture, parts, pieces);
 
-    bool is_good = number == 0 && fixture.stream.position == position + (int64_t)total;
+    size_t end = (size_t)position + total;
+    bool is_good = number == 0 && fixture.start.position == (int64_t)end;
     size_t count = 0;
     uint8_t *on_disk = log_case_load(fixture.io, fixture.path, &count);
-    is_good = is_good && count == (size_t)position + total;
+    is_good = is_good && count == (is_padded ? align_up(end, BLOCK_BYTES) : end);
+    for (size_t index = end; is_good && index < count; index++) {
+        is_good = on_disk[index] == 0;
+    }
     for (size_t index = 0; is_good && index < (size_t)position; index++) {
         is_good = on_disk[index] == BEFORE; /* SEG-12 */
     }
@@ -83,19 +106,20 @@ static bool writes_correctly(int64_t position, size_t bytes, size_t pieces)
 }
 
 /* Covers start positions and write sizes around the block and buffer sizes. */
-TEST(write_buffer, writes_any_amount_at_any_position)
+TEST(data_writer, writes_any_amount_at_any_position)
 {
     static const int64_t positions[] = {0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 700};
     static const size_t counts[] = {1, 700, BLOCK_BYTES, 3000, BUFFER_BYTES, BUFFER_BYTES + 5};
     for (size_t at = 0; at < sizeof positions / sizeof positions[0]; at++) {
         for (size_t piece = 0; piece < sizeof counts / sizeof counts[0]; piece++) {
-            CHECK(writes_correctly(positions[at], counts[piece], 1));
-            CHECK(writes_correctly(positions[at], counts[piece], 3));
+            CHECK(writes_correctly(positions[at], counts[piece], 1, false));
+            CHECK(writes_correctly(positions[at], counts[piece], 3, false));
+            CHECK(writes_correctly(positions[at], counts[piece], 3, true));
         }
     }
 }
 
-TEST(write_buffer, continues_after_a_mid_block_flush)
+TEST(data_writer, continues_after_a_mid_block_flush)
 {
     struct fixture fixture;
     static uint8_t data[2 * BLOCK_BYTES];
@@ -104,8 +128,7 @@ TEST(write_buffer, continues_after_a_mid_block_flush)
 
     for (int round = 0; round < 3; round++) {
         struct bytes part = {.data = data, .count = sizeof data - 100};
-        CHECK_INT(write_buffer_put(&fixture.stream, part), 0);
-        CHECK_INT(write_buffer_flush(&fixture.stream), 0);
+        CHECK_INT(append(&fixture, &part, 1), 0);
     }
 
     size_t count = 0;
@@ -118,22 +141,17 @@ TEST(write_buffer, continues_after_a_mid_block_flush)
     teardown(&fixture);
 }
 
-TEST(write_buffer, writes_adjacent_pieces_in_place_with_one_write)
+TEST(data_writer, writes_each_part_in_place_with_one_write)
 {
     static uint8_t data[] = "abcdefghi";
     struct fixture fixture;
     setup(&fixture, 1);
-    write_buffer_init(&fixture.stream, fixture.io, fixture.file, 1);
-    write_buffer_set_in_place(&fixture.stream);
+    fixture.start.direct = NULL;
     uint64_t writes = backend_is_real() ? 0 : sim_count(sim_of(fixture.io), SIM_WRITE);
 
-    static const size_t starts[] = {0, 2, 5, 7};
-    for (size_t index = 0; index < 4; index++) {
-        CHECK_INT(write_buffer_put(&fixture.stream, (struct bytes){data + starts[index], 2}), 0);
-    }
-    CHECK_INT(write_buffer_flush(&fixture.stream), 0);
+    CHECK_INT(append(&fixture, (struct bytes[]){{data, 4}, {data + 5, 4}}, 2), 0);
 
-    CHECK(!fixture.stream.buffer);
+    CHECK_INT(fixture.buffer[0], '?');
     CHECK(backend_is_real() || sim_count(sim_of(fixture.io), SIM_WRITE) == writes + 2);
     size_t count = 0;
     uint8_t *on_disk = log_case_load(fixture.io, fixture.path, &count);
@@ -147,26 +165,74 @@ TEST(write_buffer, writes_back_each_complete_chunk)
 {
     static uint8_t data[SEGMENT_WRITE_BACK_BYTES];
     struct fixture fixture;
+    struct write_buffer stream;
     setup(&fixture, 10);
-    write_buffer_init(&fixture.stream, fixture.io, fixture.file, 10);
+    write_buffer_init(&stream, fixture.io, fixture.file, 10);
 
-    CHECK_INT(write_buffer_put(&fixture.stream, (struct bytes){data, sizeof data}), 0);
+    CHECK_INT(write_buffer_put(&stream, (struct bytes){data, sizeof data}), 0);
     for (int round = 0; round < 5; round++) {
-        CHECK_INT(write_buffer_put(&fixture.stream, (struct bytes){data, sizeof data / 2}), 0);
-        CHECK_INT(write_buffer_flush(&fixture.stream), 0);
+        CHECK_INT(write_buffer_put(&stream, (struct bytes){data, sizeof data / 2}), 0);
+        CHECK_INT(write_buffer_flush(&stream), 0);
     }
 
     if (!backend_is_real()) {
         struct sim *sim = sim_of(fixture.io);
         CHECK_INT(sim_count(sim, SIM_WRITE_BACK), 3);
         sim_fault_add(sim, &(struct sim_fault){.kind = SIM_WRITE_BACK, .error = ENOSPC});
-        CHECK_INT(write_buffer_put(&fixture.stream, (struct bytes){data, sizeof data}), EIO);
+        CHECK_INT(write_buffer_put(&stream, (struct bytes){data, sizeof data}), EIO);
+    }
+    write_buffer_deinit(&stream);
+    teardown(&fixture);
+}
+
+/* SEG-16. The last, incomplete chunk is written back if the next append uses direct I/O. */
+TEST(data_writer, writes_back_each_chunk)
+{
+    static uint8_t data[2 * SEGMENT_WRITE_BACK_BYTES];
+    struct fixture fixture;
+    setup(&fixture, 10);
+    fixture.start.direct = NULL;
+
+    CHECK_INT(append(&fixture, &(struct bytes){data, sizeof data}, 1), 0);
+    for (int round = 0; round < 3; round++) {
+        CHECK_INT(append(&fixture, &(struct bytes){data, sizeof data / 4}, 1), 0);
+    }
+    CHECK(backend_is_real() || sim_count(sim_of(fixture.io), SIM_WRITE_BACK) == 3);
+    fixture.start.direct = fixture.direct;
+    fixture.start.follows_buffered = true;
+    CHECK_INT(append(&fixture, &(struct bytes){data, sizeof data}, 1), 0);
+
+    if (!backend_is_real()) {
+        struct sim *sim = sim_of(fixture.io);
+        CHECK_INT(sim_count(sim, SIM_WRITE_BACK), 4);
+        sim_fault_add(sim, &(struct sim_fault){.kind = SIM_WRITE_BACK, .error = ENOSPC});
+        fixture.start.direct = NULL;
+        CHECK_INT(append(&fixture, &(struct bytes){data, sizeof data}, 1), EIO);
     }
     teardown(&fixture);
 }
 
+TEST(data_writer, falls_back_if_a_direct_write_is_rejected)
+{
+    static uint8_t data[2 * BUFFER_BYTES];
+    struct fixture fixture;
+    memset(data, 'x', sizeof data);
+    setup(&fixture, 0);
+    if (!backend_is_real()) {
+        sim_fault_add(sim_of(fixture.io), &(struct sim_fault){.kind = SIM_WRITE, .error = EINVAL});
+    }
+
+    CHECK_INT(append(&fixture, &(struct bytes){data, sizeof data}, 1), 0);
+
+    size_t count = 0;
+    uint8_t *on_disk = log_case_load(fixture.io, fixture.path, &count);
+    CHECK(count == sizeof data && memcmp(on_disk, data, count) == 0);
+    free(on_disk);
+    teardown(&fixture);
+}
+
 /* Large batches use direct I/O, or buffered I/O if the file system lacks it. */
-TEST(write_buffer, writes_large_batches)
+TEST(data_writer, writes_large_batches)
 {
     for (int without = 0; without < 2; without++) {
         struct log_case log;
