@@ -173,6 +173,11 @@ struct config {
     struct config_node node;
     struct config_shard shard;
     struct config_topic topic;
+
+    /* Set by validation (config/validate.h). */
+    bool has_node_list; /* node.cluster_nodes was given, and is not empty. */
+    /* The replication factor and the quorums were not given, and should rise if nodes are added. */
+    bool has_growing_quorums;
 };
 
 /* One byte per key, so that sizeof gives the number of keys. */

@@ -135,6 +135,7 @@ void config_validate_node(struct config_target *target, struct config_problems *
     ASSERT(target->table == config_table());
 
     struct config_nodes *nodes = &config->node.cluster_nodes;
+    config->has_node_list = nodes->count > 0;
     if (nodes->count > 0 && config_nodes_find(nodes, config->node.node_id) == nodes->count) {
         config_report_invalid(target, "node.node_id", "an id listed in node.cluster_nodes",
                               problems);

@@ -70,36 +70,6 @@ enum pyr_err cluster_node_decommission(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
-enum pyr_err cluster_remove_drained_nodes(const struct controller_ctx *ctx,
-                                          const struct node_id *seed_nodes,
-                                          uint32_t count,
-                                          struct controller_result *ret_result,
-                                          struct pyr_error *reterr)
-{
-    struct controller_result result;
-    struct metadata_record record = {.kind = METADATA_RECORD_NODE};
-    enum pyr_err err = PYR_OK;
-
-    controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
-    while (err == PYR_OK && metadata_image_next_node(ctx->meta, &record.as.node)) {
-        bool is_removable = record.as.node.is_decommissioning &&
-                            metadata_image_node_load(ctx->meta, record.as.node.id).hosted == 0;
-        for (uint32_t seed = 0; seed < count; seed++) {
-            is_removable = is_removable && !node_id_equal(seed_nodes[seed], record.as.node.id);
-        }
-        if (is_removable) {
-            record.is_tombstone = true;
-            err = controller_result_add(&result, &record, reterr);
-            record.is_tombstone = false;
-        }
-    }
-    if (err == PYR_OK) {
-        controller_result_finish(&result);
-        *ret_result = result;
-    }
-    return err;
-}
-
 /* -- Moving replicas off a node -- */
 
 /* State while planning reassignments. */

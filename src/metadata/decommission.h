@@ -2,7 +2,7 @@
 /*
  * Decommissioning: moves all replicas off a node and then removes it from the cluster.
  *
- *     active <--> decommissioning --> empty --> removed, once it is no longer a seed node
+ *     active <--> decommissioning --> empty --> removed (node/controller/node_list.h)
  *
  * The state is stored in the node's metadata record, so a new controller continues where the
  * previous one stopped. The controller chooses a replacement node for each partition and limits the
@@ -58,13 +58,5 @@ MUST_CHECK enum pyr_err cluster_topic_apply_replication_factor(const struct cont
                                                                const struct cluster_topic *topic,
                                                                struct controller_result *result,
                                                                struct pyr_error *reterr);
-
-/** Remove the records of decommissioned nodes that host no replicas and are not among the @count
- * seed nodes at @seed_nodes. */
-MUST_CHECK enum pyr_err cluster_remove_drained_nodes(const struct controller_ctx *ctx,
-                                                     const struct node_id *seed_nodes,
-                                                     uint32_t count,
-                                                     struct controller_result *ret_result,
-                                                     struct pyr_error *reterr);
 
 #endif /* METADATA_DECOMMISSION_H */

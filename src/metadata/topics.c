@@ -641,6 +641,29 @@ enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
+void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
+                                      const char *name,
+                                      struct controller_result *ret_result)
+{
+    struct controller_result result;
+    struct cluster_topic topic;
+
+    if (!metadata_image_topic_by_name(ctx->meta, name, &topic) ||
+        topic.rules.voter_count >= REPLICAS_DEFAULT ||
+        cluster_active_node_count(ctx->meta) < REPLICAS_DEFAULT) {
+        return;
+    }
+    topic.initial_rules = topic.rules;
+    alter_quorums(&topic, &(struct quorum_rules){.voter_count = REPLICAS_DEFAULT});
+    controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
+    const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = topic};
+    if (controller_result_add(&result, &record, NULL) == PYR_OK &&
+        cluster_topic_apply_replication_factor(ctx, &topic, &result, NULL) == PYR_OK) {
+        controller_result_finish(&result);
+        *ret_result = result;
+    }
+}
+
 enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
                                   const struct cluster_topic_selector *selector,
                                   struct controller_result *ret_result,

@@ -153,6 +153,13 @@ MUST_CHECK enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
                                             struct controller_result *ret_result,
                                             struct pyr_error *reterr);
 
+/** If the internal topic @name was created when the cluster had fewer nodes than the default
+ * replication factor, raise its factor to that default. @ret_result is left unchanged if there is
+ * nothing to do, or if too few nodes are up. */
+void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
+                                      const char *name,
+                                      struct controller_result *ret_result);
+
 /** Delete the topic selected by @selector. PYR_ERR_NOT_FOUND: no such active topic. */
 MUST_CHECK enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
                                              const struct cluster_topic_selector *selector,

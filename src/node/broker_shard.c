@@ -364,7 +364,8 @@ enum pyr_err broker_health(const struct broker_shard *broker, struct pyr_error *
                        "out of memory while applying a change to the cluster metadata; "
                        "free some memory and restart the node");
     }
-    return shard_health(broker->shard, reterr);
+    enum pyr_err err = broker->manager ? bootstrap_check_alone(broker, reterr) : PYR_OK;
+    return err == PYR_OK ? shard_health(broker->shard, reterr) : err;
 }
 
 /* -- Open and close -- */

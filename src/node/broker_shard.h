@@ -138,6 +138,7 @@ struct broker_node {
     const char *rack;
     const struct seed_node *seeds; /* The `cluster_nodes` setting, with this node, sorted by id. */
     uint32_t seed_count;
+    bool can_grow; /* The setting is not empty, so nodes may be added to the cluster. */
 
     /* Defaults for new topics. Zeros select the defaults of metadata/topics.h. */
     struct quorum_rules topic_rules;
@@ -211,6 +212,10 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker);
 /** Encode the peer handshake (WIRE_HELLO) into @out, with @lane in the shard field of its header.
  * Return its size, or 0 if it does not fit. */
 size_t broker_handshake(const struct broker_node *node, uint32_t lane, struct bytes_mut out);
+
+/** Report that the host has refused the handshake of @sender because that node is not in the node
+ * list. This can make broker_health fail (FRM-4). Any thread may call this. */
+void broker_on_unknown_peer(const struct broker_node *node, const struct frame_sender *sender);
 
 /** Handle an untrusted @frame from a peer and take ownership of it. The caller must deliver a
  * handshake to every shard, and split a node heartbeat (node_heartbeat_split). Any other frame

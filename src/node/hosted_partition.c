@@ -260,6 +260,8 @@ static void register_partition(struct hosted_partition *hosted)
     }
     broker->all = hosted;
     broker->hosted_count++;
+    /* A replica on a single node needs no confirmation, even if a node is added right away. */
+    hosted->is_confirmed = broker->node->identity->node_count == 1;
     heartbeats_update(hosted);
     hosted_wake(hosted);
 }

@@ -41,6 +41,9 @@ struct identity {
     _Atomic bool is_metadata_stale;
     /* The nodes that this node knows, including itself (controller/node_list.h). Not persisted. */
     _Atomic uint32_t node_count;
+    /* A node that was refused although it counts this node as a member of its cluster (FRM-4), or
+     * 0. Any thread may set it. Not persisted. */
+    _Atomic int32_t refused_node;
     bool has_peers;      /* The node has been part of a cluster with other nodes. */
     struct node_id node; /* The node that owns the data directory. */
     struct cluster_id cluster;

@@ -177,7 +177,8 @@ void reassignment_update_metadata_log(struct metadata_manager *manager)
     struct replica_id members[METADATA_MEMBERS_MAX];
     int32_t epoch = 0;
 
-    if (!replica_leads(manager->log->replica, &epoch)) {
+    /* A controller that is still replaying the log would drop the voters that it has not seen. */
+    if (!replica_leads(manager->log->replica, &epoch) || !manager_is_caught_up(manager)) {
         return;
     }
     /* The nodes that stay come first, so that a node that is leaving is never a voter. */
@@ -188,7 +189,7 @@ void reassignment_update_metadata_log(struct metadata_manager *manager)
         struct cluster_node node;
         bool is_second_pass = index >= EPOCH_NODES;
         bool has_joined = entry->address[0] && metadata_image_node(manager->meta, entry->id, &node);
-        if (!has_joined && entry->address[0] && entry->version == 0) {
+        if (!has_joined && entry->address[0] && manager->node_list.version == 0) {
             return; /* A configured node has not registered yet. */
         }
         if (has_joined && node.is_decommissioning == is_second_pass) {

@@ -192,7 +192,8 @@ static void fill_settings(const struct dev_cluster *dev_cluster,
     strbuf_format(&text, "log.file=%s/node%" PRId64 ".log", options->dir, index + 1);
     text = add_setting(node_settings);
     strbuf_put(&text, "node.cluster_nodes=");
-    for (int64_t node = 0; node < options->nodes; node++) {
+    /* A single node gets no list, so that it does not wait for peers at startup (FRM-4). */
+    for (int64_t node = 0; node < options->nodes && options->nodes > 1; node++) {
         strbuf_format(&text, "%s%" PRId64 "=127.0.0.1:%" PRId64, node > 0 ? "," : "", node + 1,
                       port_at(dev_cluster, node, PORT_USE_PEERS));
     }
@@ -208,7 +209,8 @@ static void fill_settings(const struct dev_cluster *dev_cluster,
     text = add_setting(node_settings);
     strbuf_put(&text, "network.kafka_advertised_address=");
     text = add_setting(node_settings);
-    strbuf_put(&text, "network.peer_address=");
+    strbuf_format(&text, "network.peer_address=127.0.0.1:%" PRId64,
+                  port_at(dev_cluster, index, PORT_USE_PEERS));
     text = add_setting(node_settings);
     strbuf_put(&text, "network.advertised_address=");
     if (options->secure_dir) {

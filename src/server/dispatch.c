@@ -99,7 +99,11 @@ static enum pyr_err validate_handshake(struct network *network,
                        "both nodes have id %d: node.node_id must be unique", node);
     }
     enum pyr_err err = check_member(network, hello->sender.node, reterr);
-    return err == PYR_OK ? claim_node_id(network, &hello->sender, reterr) : err;
+    if (err != PYR_OK) {
+        broker_on_unknown_peer(network->node, &hello->sender);
+        return err;
+    }
+    return claim_node_id(network, &hello->sender, reterr);
 }
 
 /* Return a handshake response that carries @error, or NULL if out of memory. It has the oldest
@@ -324,6 +328,17 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
 
 /* -- Connection events -- */
 
+/* Return the handshake for a connection to @peer_lane, or NULL if out of memory. */
+static struct transport_buffer *encode_handshake(const struct network *network, uint32_t peer_lane)
+{
+    struct transport_buffer *buffer = transport_buffer_acquire(network->transport, HANDSHAKE_BYTES);
+    if (buffer) {
+        buffer->count = (uint32_t)broker_handshake(network->node, peer_lane,
+                                                   (struct bytes_mut){buffer->data, buffer->count});
+    }
+    return buffer;
+}
+
 static void on_open(void *ctx, const struct transport_from *from)
 {
     const struct network *network = ctx;
@@ -341,6 +356,12 @@ static void on_closed(void *ctx, const struct transport_from *from, const char *
     } else if (from->lane == TRANSPORT_LANE_CONTROL) {
         LOG(network->logger, LOGGER_WARNING, "peer_lost", LOGGER_NUMBER("peer", from->node.value),
             LOGGER_STRING("address", from->address), LOGGER_STRING("reason", reason));
+        /* This node may have joined since the last handshake, which then had no cluster id. The
+         * peer needs that id if it has lost its disk (FRM-4). */
+        struct transport_buffer *handshake = encode_handshake(network, TRANSPORT_LANE_CONTROL);
+        if (handshake) {
+            transport_peer_set_handshake(network->transport, from->node, handshake);
+        }
     }
 }
 
@@ -384,17 +405,6 @@ static struct transport_buffer *trim_buffer(const struct send_buffer *space)
     struct transport_buffer *buffer = space->handle;
     ASSERT(space->bytes.count <= buffer->count);
     buffer->count = (uint32_t)space->bytes.count;
-    return buffer;
-}
-
-/* Return the handshake for a connection to @peer_lane, or NULL if out of memory. */
-static struct transport_buffer *encode_handshake(const struct network *network, uint32_t peer_lane)
-{
-    struct transport_buffer *buffer = transport_buffer_acquire(network->transport, HANDSHAKE_BYTES);
-    if (buffer) {
-        buffer->count = (uint32_t)broker_handshake(network->node, peer_lane,
-                                                   (struct bytes_mut){buffer->data, buffer->count});
-    }
     return buffer;
 }
 

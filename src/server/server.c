@@ -345,6 +345,7 @@ static void node_fill(struct server *server)
         .topic_partitions = (uint32_t)config->topic_partitions,
         .auto_create_topics = config->auto_create_topics,
         .seeds = server->seeds,
+        .can_grow = server->options.config->has_node_list,
         .use_mmap = config->use_mmap,
         .table_bytes_max = (uint64_t)config->table_bytes_max,
         .topic_rules = settings_quorums(server->options.config),
@@ -362,6 +363,10 @@ static void node_fill(struct server *server)
                            .retention_ms = (uint64_t)topic->retention_ms,
                            .retention_bytes = (uint64_t)topic->retention_bytes},
     };
+    if (server->options.config->has_growing_quorums) {
+        server->node.topic_rules =
+            (struct quorum_rules){.unclean_election = topic->unclean_election};
+    }
     memcpy(server->node.self.storage.value, server->dir.storage_id, STORAGE_ID_BYTES);
     /* The shards expect the nodes sorted by id. */
     for (int64_t id = 1; id < EPOCH_NODES; id++) {

@@ -172,13 +172,16 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
         link_failed(transport, link, "too many connections", now_ns);
         return;
     }
+    io_mutex_lock(&transport->lock);
+    struct transport_buffer *handshake = transport_buffer_retain(link->handshake);
+    io_mutex_unlock(&transport->lock);
     struct connection_options options = {
         .kind = TRANSPORT_PEER_OUT,
         .node = link->route.node,
         .link = link,
         .socket = socket,
         .host = address_host(&link->address),
-        .handshake = link->handshake,
+        .handshake = handshake,
     };
     atomic_store(&link->is_refused, false);
     atomic_store(&link->has_peer_connected, false);
@@ -189,6 +192,7 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
     if (transport_open(transport, &options) == 0) {
         link_failed(transport, link, "too many connections", now_ns);
     }
+    transport_buffer_release(handshake);
 }
 
 /* Return whether the connection of @link should be open. */
@@ -384,6 +388,19 @@ enum pyr_err transport_peer_set(struct transport *transport,
         transport_wake(transport);
     }
     return err;
+}
+
+void transport_peer_set_handshake(struct transport *transport,
+                                  struct node_id node,
+                                  struct transport_buffer *handshake)
+{
+    struct link *link = link_of(transport, node);
+
+    io_mutex_lock(&transport->lock);
+    struct transport_buffer *old = link->handshake;
+    link->handshake = handshake;
+    io_mutex_unlock(&transport->lock);
+    transport_buffer_release(old);
 }
 
 bool transport_route_add(struct transport *transport,

@@ -260,6 +260,12 @@ MUST_CHECK enum pyr_err transport_peer_set(struct transport *transport,
                                            struct transport_buffer *handshake,
                                            struct pyr_error *reterr);
 
+/** Send @handshake on later connections to the added @node. Takes over the caller's reference. Any
+ * thread may call this. */
+void transport_peer_set_handshake(struct transport *transport,
+                                  struct node_id node,
+                                  struct transport_buffer *handshake);
+
 /**
  * Keep a connection open for the new @route, whenever the control connection to its peer is open.
  * Until the peer has accepted it, the route's frames use the control connection. @handshake must

@@ -459,8 +459,8 @@ TEST(admin, commands_on_a_single_node)
     check_failed(PROGRAM("pyralog", "cluster", "remove", "one", server), 2,
                  "pyralog: cluster remove: NODE: 'one' is not a whole number\n");
     check_failed(PROGRAM("pyralog", "cluster", "add", "2", "b:9193", server), 1,
-                 "pyralog: cluster add: a cluster of one node needs a restart to grow: list node 2 "
-                 "in node.cluster_nodes, and restart the node\n");
+                 "pyralog: cluster add: this node has no address for other nodes: list it in "
+                 "node.cluster_nodes, and restart it\n");
     check_prints(PROGRAM("pyralog", "cluster", "rebalance", server),
                  "nothing to do: the cluster is balanced");
 

@@ -304,7 +304,7 @@ class Growth(unittest.TestCase):
             next(first.data.glob("wal/*/run")).unlink()
             return json.loads(offline("repair", "--yes", "--json", first.data).stdout)
 
-        first.configure({1: seeds[1]}, {})
+        first.configure({}, {})
         cluster.launch(1)
         cluster.wait_ready(1)
         self.assertNotIn("set_aside", repair())

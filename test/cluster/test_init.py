@@ -62,35 +62,52 @@ class Init(unittest.TestCase):
                 return first.number
 
     def follow(self, output):
-        """Run the indented commands of @output."""
+        """Run the indented commands of @output, and return the nodes that they start."""
         export = re.search("export .*", output)[0]
         log = self.enterContext(open(self.directory / "log", "ab"))
+        nodes = []
         for command in re.findall(r"^  ((?:pyralog|kcat) .*)", output, re.M):
             if command.startswith("pyralog serve"):
-                self.start(command, stdout=log, stderr=log)
+                nodes.append(self.start(command, stdout=log, stderr=log))
             elif command.startswith("pyralog cluster add"):
                 self.succeeds(f"{export}; {command}")
             else:  # The nodes may not listen yet.
                 harness.wait_for(command, lambda: self.execute(f"{export}; {command}").returncode == 0)
+        return nodes
 
     def test_localhost(self):
-        """init: the printed steps start a secure cluster on one machine, and then add a node to it"""
-        port = self.reserve_ports(4)
-        output = self.succeeds(f"pyralog cluster init --port={port} --name=trial localhost localhost localhost")
+        """init: the printed steps start a secure node and add two more, after which the first can lose its disk"""
+        port = self.reserve_ports(3)
+        output = self.succeeds(f"pyralog cluster init --port={port} --name=trial localhost")
         self.assertNotIn((self.files / "admin.password").read_text().strip(), output)
-        self.follow(output)
+        (first,) = self.follow(output)
         self.fails(f"pyralog topic list -b localhost:{port} --tls-ca=pyralog-cluster/ca.crt", "requires a login")
-        self.succeeds("export PYRALOG_PROFILE=pyralog-cluster/node2/profile.json; pyralog topic create orders -r 3")
+        self.succeeds("export PYRALOG_PROFILE=pyralog-cluster/node1/profile.json; pyralog topic create orders")
         self.succeeds("echo hello | kcat -F pyralog-cluster/kcat.conf -m60 -P -t orders")
-        self.assertEqual(self.succeeds("pyralog consume --profile=pyralog-cluster/profile.json orders"), "hello\n")
+        self.assertEqual(self.succeeds("pyralog consume --profile=pyralog-cluster/profile.json --group=app orders"), "hello\n")
         context = ssl.create_default_context(cafile=self.files / "ca.crt")
         context.verify_flags |= ssl.VERIFY_X509_STRICT
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
         opener.open(re.search(r"https://\S+/", output)[0], timeout=SECONDS_MAX).close()
 
-        self.follow(self.succeeds("pyralog cluster init --update localhost"))
-        harness.wait_for("node 4 serves Kafka clients", lambda: "4 brokers" in self.execute(
-            f"kcat -F pyralog-cluster/kcat.conf -b localhost:{port + 33} -L").stdout)
+        self.follow(self.succeeds("rm pyralog-cluster/profile.json; pyralog cluster init --update localhost localhost"))
+        harness.wait_for("node 3 serves Kafka clients", lambda: "3 brokers" in self.execute(
+            f"kcat -F pyralog-cluster/kcat.conf -b localhost:{port + 23} -L").stdout)
+        self.environment["PYRALOG_PROFILE"] = "pyralog-cluster/profile.json"
+        self.succeeds("pyralog topic alter --replicas=3 orders; pyralog topic create later")
+
+        def is_replicated(topic):
+            rows = json.loads(self.execute(f"pyralog topic describe --json {topic}").stdout or "{}").get("partitions", [])
+            return rows and all(len(row["replicas"]) == 3 and not row.get("is_moving") for row in rows)
+        for topic in "orders", "later", "__offsets":
+            harness.wait_for(f"{topic} has three replicas", lambda topic=topic: is_replicated(topic))
+        harness.wait_for("the cluster is healthy", lambda: self.execute("pyralog cluster check 1").returncode == 0)
+        harness.wait_for("the audit log has the addition", lambda: "node_add node 3 at " in (self.directory / "log").read_text())
+        first.kill()
+        first.wait()
+        self.fails("rm -r pyralog-cluster/node1/data; pyralog serve --config=pyralog-cluster/node1/node.json",
+                   "list the other nodes in node.cluster_nodes")  # FRM-4
+        self.assertEqual(self.succeeds("echo again | pyralog produce orders >&2; pyralog consume --group=app orders"), "again\n")
 
     def test_hosts(self):
         """init: the files for other machines are private, suit the package, and are never overwritten"""

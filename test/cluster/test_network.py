@@ -339,6 +339,19 @@ class ErrorFrames(Case):
 
 
 class Startup(Case):
+    def test_handshake_after_joining(self):
+        """network: a node that joined after its start sends the cluster id when it connects again (FRM-4)"""
+        cluster = self.start(2, {"network.backend": "socket"})
+        cluster.kill(1)
+        with socket.create_server((harness.HOST, cluster.nodes[1].peer.number)) as listener:
+            listener.settimeout(SECONDS_MAX)
+            lane = 1
+            while lane != 0:  # Skip the connections of shards.
+                with listener.accept()[0] as peer:
+                    head = peer.recv(44, socket.MSG_WAITALL)
+                lane = struct.unpack_from("<I", head, 12)[0] if len(head) == 44 else 1
+        self.assertNotEqual(head[28:], bytes(16))
+
     def test_duplicate_node_id(self):
         """network: a second process with a live node's id is refused and exits, and the node stays in the cluster"""
         cluster = self.start(3, {})

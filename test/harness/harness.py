@@ -281,7 +281,7 @@ class Cluster:
         if with_proxy and count > 1:
             self.network = proxy.Network({number: node.peer.number for number, node in self.nodes.items()})
         for number, node in self.nodes.items():
-            node.configure({other: self.address(number, other) for other in self.nodes} if count > 1 else {1: node.peer},
+            node.configure({other: self.address(number, other) for other in self.nodes} if count > 1 else {},
                            settings)
 
     def address(self, source, target):

@@ -129,6 +129,14 @@ static enum pyr_err node_add(struct cli_session *reach,
     if (err == PYR_OK) {
         print_config(options, &call.response.as.node_add_response);
     }
+    if (err == PYR_OK && !options->reach.is_json &&
+        call.response.as.node_add_response.node_count == 1) {
+        (void)fprintf(stderr, "the cluster had one node: list the new nodes in its "
+                              "node.cluster_nodes, so that it can rejoin if it loses its disk (no "
+                              "restart is needed)\n"
+                              "existing topics have one replica: raise that with pyralog topic "
+                              "alter --replicas\n");
+    }
     client_call_release(reach->client, &call);
     if (err == PYR_OK && !options->reach.is_json) {
         (void)fprintf(stderr, "node %" PRId32 " was added: start it with this configuration\n%s",

@@ -205,11 +205,6 @@ static void print_steps(const struct init *init)
     if (init->old_count == setup->host_count) {
         return;
     }
-    if (init->is_update) {
-        (void)printf(
-            "If you have removed nodes from the cluster, delete them from cluster_nodes in the "
-            "new node.json.\n");
-    }
     (void)printf("\nStart each %snode:\n\n", init->is_update ? "new " : "");
     for (size_t index = init->old_count; index < setup->host_count; index++) {
         if (is_here) {

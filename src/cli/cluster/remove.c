@@ -126,10 +126,7 @@ static void outcome_print(struct node_id node,
         (void)printf("node %" PRId32 " is being decommissioned: moving %s to other nodes\n",
                      node.value, plural(remaining->held - remaining->deleted, "partition").text);
     } else {
-        (void)printf(
-            "node %" PRId32 " is decommissioned: stop it and remove it from "
-            "node.cluster_nodes on the other nodes, unless it was added with pyralog cluster add\n",
-            node.value);
+        (void)printf("node %" PRId32 " is decommissioned: you can stop it now\n", node.value);
         if (remaining->deleted > 0) {
             (void)printf("It still hosts %s of deleted topics, which will be one replica short if "
                          "restored.\n",

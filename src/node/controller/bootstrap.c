@@ -5,9 +5,14 @@
 #include <string.h>
 
 #include "base/strbuf.h"
+#include "base/time_units.h"
+#include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 
 #define REPEAT_NS UINT64_C(500000000)
+
+/* How long a single node waits for unknown peers: three of their connection attempts. */
+#define AWAIT_PEERS_NS (NS_PER_MS * 3 * TRANSPORT_RETRY_MS_MAX_DEFAULT)
 
 /* A node's incarnation counts its starts and must never repeat, even if its disk is lost. A node
  * that joins a cluster with an empty disk therefore continues from Unix time in ms / START_MS. That
@@ -192,37 +197,89 @@ static void broadcast_form_response(struct broker_shard *broker)
     }
 }
 
-/* For a single-node cluster that is growing: wait until all other configured nodes are reachable,
- * then record on disk that this node is no longer alone (FRM-3). */
+/* -- A single node that gets peers -- */
+
+static void persist_has_peers(struct broker_shard *broker)
+{
+    struct identity identity = *broker->node->identity;
+    struct pyr_error error;
+
+    identity.has_peers = true;
+    if (identity_save(broker->node->dir, &identity, &error) == PYR_OK) {
+        broker->node->identity->has_peers = true;
+    } else {
+        broker_log(broker, "bootstrap_failed", "%s", error.message);
+    }
+}
+
+/* Wait until all other configured nodes are reachable, then record on disk that this node is no
+ * longer alone (FRM-3). */
 static void await_first_peers(struct bootstrap *bootstrap)
 {
     struct broker_shard *broker = bootstrap->broker;
     const struct broker_node *node = broker->node;
-    struct identity identity = *node->identity;
-    struct pyr_error error;
     uint32_t missing = node->seed_count - 1;
     for (uint32_t seed = 0; seed < node->seed_count; seed++) {
         const struct peer *peer = broker_find_peer(broker, node->seeds[seed].node);
         missing -= peer && peer_is_alive(peer);
     }
-    identity.has_peers = true;
     if (missing > 0 && missing != bootstrap->logged_missing) {
         broker_log(broker, "bootstrap_waiting",
                    "this node last ran alone and now has peers, so all nodes must be up for this "
                    "start; %" PRIu32 " of %" PRIu32 " have not connected yet",
                    missing, node->seed_count);
-    } else if (missing == 0 && identity_save(node->dir, &identity, &error) != PYR_OK) {
-        broker_log(broker, "bootstrap_failed", "%s", error.message);
     } else if (missing == 0) {
-        node->identity->has_peers = true;
+        persist_has_peers(broker);
     }
     bootstrap->logged_missing = missing;
 }
 
-bool bootstrap_is_pending(const struct broker_node *node)
+void bootstrap_record_peers(struct bootstrap *bootstrap)
 {
+    struct broker_shard *broker = bootstrap->broker;
+
+    if (!broker->node->identity->has_peers && bootstrap->next_ns <= broker->now_ns &&
+        replica_consensus(broker->manager->log->replica)->set.member_count > 1) {
+        bootstrap->next_ns = broker->now_ns + REPEAT_NS;
+        persist_has_peers(broker);
+    }
+}
+
+void broker_on_unknown_peer(const struct broker_node *node, const struct frame_sender *sender)
+{
+    struct identity *identity = node->identity;
+    /* A node that is about to be added has no cluster id yet. */
+    bool has_joined = !cluster_equal(&(struct cluster_id){{0}}, sender->cluster.value);
+    bool is_ours = identity->state != IDENTITY_FORMED ||
+                   cluster_equal(&identity->cluster, sender->cluster.value);
+
+    if (node->can_grow && identity->node_count == 1 && epoch_node_is_valid(sender->node) &&
+        has_joined && is_ours) {
+        identity->refused_node = sender->node.value;
+    }
+}
+
+enum pyr_err bootstrap_check_alone(const struct broker_shard *broker, struct pyr_error *reterr)
+{
+    int32_t other = broker->node->identity->refused_node;
+
+    /* A node that has a record in the list was removed, and proves nothing. */
+    if (other == 0 || broker->manager->node_list.nodes[other].version > 0) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_FOREIGN,
+                   "this node is in a cluster with node %" PRId32 ", but its data directory is "
+                   "empty or out of date: list the other nodes in node.cluster_nodes",
+                   other);
+}
+
+/* -- Steps -- */
+
+bool bootstrap_is_pending(const struct bootstrap *bootstrap)
+{
+    const struct broker_node *node = bootstrap->broker->node;
     bool is_new_to_peers = node->seed_count > 1 && !node->identity->has_peers;
-    return node->identity->state != IDENTITY_FORMED ||
+    return node->identity->state != IDENTITY_FORMED || bootstrap->awaits_peers ||
            (is_new_to_peers && !MUTANT(single_node_backup_leads));
 }
 
@@ -232,7 +289,12 @@ bool bootstrap_step(struct bootstrap *bootstrap)
     const struct broker_node *node = broker->node;
     const struct identity *identity = node->identity;
 
-    if (!bootstrap_is_pending(node)) {
+    if (bootstrap->awaits_peers) { /* FRM-4 */
+        bootstrap->next_ns =
+            bootstrap->next_ns > 0 ? bootstrap->next_ns : broker->now_ns + AWAIT_PEERS_NS;
+        bootstrap->awaits_peers = bootstrap->next_ns > broker->now_ns;
+    }
+    if (!bootstrap_is_pending(bootstrap)) {
         return true;
     }
     if (bootstrap->next_ns > broker->now_ns) {
@@ -241,7 +303,7 @@ bool bootstrap_step(struct bootstrap *bootstrap)
     bootstrap->next_ns = broker->now_ns + REPEAT_NS;
     if (identity->state == IDENTITY_FORMED) {
         await_first_peers(bootstrap);
-        return !bootstrap_is_pending(node);
+        return !bootstrap_is_pending(bootstrap);
     }
     bool is_lowest = node_id_equal(node->seeds[0].node, node->self.node);
     bool is_new = identity->state == IDENTITY_BLANK || proposal_is_old(bootstrap);
@@ -265,6 +327,11 @@ struct pyr_error bootstrap_pending_error(const struct broker_shard *shard)
     char buffer[PYR_ERROR_MESSAGE_MAX];
     struct strbuf missing = strbuf_of(buffer, sizeof buffer);
     uint32_t count = 0;
+    if (shard->manager && shard->manager->bootstrap.awaits_peers) {
+        (void)err_set(&error, PYR_ERR_BUSY,
+                      WIRE_NOT_FORMED ": waiting a few seconds for other nodes to connect");
+        return error;
+    }
     for (uint32_t index = 0; index < node->seed_count; index++) {
         struct node_id id = node->seeds[index].node;
         if (!node_id_equal(id, node->self.node) && shard->peer_numbers[id.value] == 0) {

@@ -32,6 +32,10 @@
  * all of them. Either the cluster is growing, or the directory is a backup from before it grew.
  * Only the other nodes can tell which (replication/rollback_check.c).
  *
+ * If nodes were added to a single node, its configuration may still list no others. With an empty
+ * disk or an old backup, it would then run a second cluster. The other nodes keep connecting to it,
+ * so it waits for their handshakes when it starts, and exits if one arrives. See decision 0063.
+ *
  * Invariants:
  *   FRM-1  a new cluster is formed only from nodes whose data directories are empty, or hold
  *          nothing more than an earlier, unfinished attempt to form this cluster
@@ -39,6 +43,8 @@
  *          form the cluster
  *   FRM-3  a node that has always been alone does not open the metadata log until it reaches every
  *          other configured node
+ *   FRM-4  a node that could have peers but knows of none gives them time to connect before it
+ *          opens the metadata log, and exits if one does
  *
  * Threads: shard 0's thread only. See docs/internals/node.md.
  */
@@ -52,6 +58,7 @@ struct bootstrap {
     uint64_t next_ns; /* Time of the next retransmission. */
     /* Whether each initial voter has accepted the proposed cluster id and list of voters. */
     bool has_accepted[CLUSTER_FOUNDERS_MAX];
+    bool awaits_peers;       /* The node is waiting for peers that it does not know (FRM-4). */
     uint32_t logged_missing; /* Number of missing nodes last logged. */
 };
 
@@ -59,8 +66,16 @@ struct bootstrap {
  * the identity file. */
 bool bootstrap_step(struct bootstrap *bootstrap);
 
-/** Return whether @node still waits for other nodes before it opens the metadata log. */
-bool bootstrap_is_pending(const struct broker_node *node);
+/** Return whether the node still waits for other nodes before it opens the metadata log. */
+bool bootstrap_is_pending(const struct bootstrap *bootstrap);
+
+/** Once the open metadata log has further voters, record on disk that this node has had peers, so
+ * that later starts need not wait for all of them (FRM-3). Blocks while doing so. */
+void bootstrap_record_peers(struct bootstrap *bootstrap);
+
+/** Fail if this node knows of no peers, but one has connected (FRM-4). */
+MUST_CHECK enum pyr_err bootstrap_check_alone(const struct broker_shard *broker,
+                                              struct pyr_error *reterr);
 
 /** Return the PYR_ERR_BUSY error that names the nodes an unformed cluster is waiting for. */
 struct pyr_error bootstrap_pending_error(const struct broker_shard *shard);

@@ -7,7 +7,7 @@
  * appended only if the log has not grown meanwhile; otherwise the request is evaluated again. The
  * response and the next change wait until the records are committed and applied (DCN-1 in
  * metadata/result.h). Periodic tasks register the cluster and its nodes, allocate producer ids,
- * advance reassignments and purge deleted topics.
+ * advance reassignments, replicate `__offsets` and purge deleted topics.
  */
 #include <stdio.h>
 #include <string.h>
@@ -192,7 +192,7 @@ static enum pyr_err evaluate_reassignment(struct metadata_manager *manager,
 /* Return @op as a struct topic_op, or NULL if it is of another kind. */
 static struct topic_op *as_topic_op(struct op *op)
 {
-    return op->kind == OP_DECOMMISSION ? NULL : (struct topic_op *)op;
+    return op->kind == OP_DECOMMISSION || op->kind == OP_NODE_ADD ? NULL : (struct topic_op *)op;
 }
 
 static enum pyr_err evaluate_request(struct metadata_manager *manager,
@@ -231,10 +231,12 @@ static enum pyr_err register_node(struct metadata_manager *manager,
     const struct peer *peer = broker_find_peer(broker, entry->id);
     struct cluster_node node = {.id = entry->id};
     bool is_self = node_id_equal(entry->id, self->self.node);
-    /* The handshake may be that of a removed node which had the same id, so an added node must
-     * first acknowledge the current node list. */
-    bool is_unconfirmed = peer && entry->version > 0 &&
-                          peer->node_list_version != manager->node_list.version &&
+    /* Once the node list has records, a new node needs one too: other nodes may not have it in
+     * their configurations. It must also acknowledge the current list, because the handshake may be
+     * that of a removed node which had the same id. */
+    uint64_t version = manager->node_list.version;
+    bool is_unconfirmed = peer && version > 0 &&
+                          (entry->version == 0 || peer->node_list_version != version) &&
                           !metadata_image_node(ctx->meta, entry->id, &(struct cluster_node){0});
     if ((!is_self && !peer) || is_unconfirmed) {
         manager->change.batch.count = 0;
@@ -331,6 +333,9 @@ static bool evaluate_periodic_tasks(struct metadata_manager *manager)
     }
     if (err == PYR_OK && manager->change.batch.count == 0) {
         err = drain_nodes(manager, &error);
+    }
+    if (err == PYR_OK && manager->change.batch.count == 0) {
+        cluster_replicate_internal_topic(&ctx, OFFSETS_TOPIC, &manager->change);
     }
     if (err == PYR_OK && manager->change.batch.count == 0) {
         err = cluster_purge_expired_topics(&ctx, (int64_t)(node->delete_grace_ns / NS_PER_MS),
@@ -515,9 +520,8 @@ void controller_step(struct metadata_manager *manager)
         return;
     }
     /* Until all configured nodes are registered, a new topic would get too few replicas. */
-    bool has_all_nodes =
-        metadata_image_counts(manager->meta).nodes >= manager->node_list.configured_count &&
-        !(manager->admin_requests.first && append_registrations(manager));
+    bool has_all_nodes = !node_list_awaits_nodes(manager) &&
+                         !(manager->admin_requests.first && append_registrations(manager));
     if (!has_all_nodes) {
         expire_requests(manager);
     }

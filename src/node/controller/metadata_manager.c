@@ -516,6 +516,7 @@ bool manager_step(struct metadata_manager *manager)
         return false;
     }
     node_list_step(manager);
+    bootstrap_record_peers(&manager->bootstrap);
     /* Compaction removes intermediate records, so the in-memory metadata is inconsistent until the
      * whole compacted part of the log has been applied. */
     int64_t cleaned_end = segment_log_cleaned_end(manager->log->partition->segments);
@@ -555,7 +556,10 @@ enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr)
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");
     }
     enum pyr_err err = metadata_image_create(io, prng_next(&broker->prng), &manager->meta, reterr);
-    return err == PYR_OK ? node_list_open(manager, reterr) : err;
+    err = err == PYR_OK ? node_list_open(manager, reterr) : err;
+    manager->bootstrap.awaits_peers =
+        broker->node->can_grow && broker->node->identity->node_count == 1;
+    return err;
 }
 
 void manager_close(struct metadata_manager *manager)

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/time_units.h"
 #include "io/full_io.h"
 #include "node/controller/metadata_manager.h"
 #include "segment/writer.h"
@@ -11,16 +12,17 @@
 #define FILE_NAME "pyralog.peers"
 #define REPEAT_NS UINT64_C(500000000)
 
+/* A drained node of the configuration is removed once it has been down for this long. */
+#define REMOVE_AFTER_NS (120 * NS_PER_S)
+
 static void count_nodes(struct metadata_manager *manager)
 {
     const struct broker_node *self = manager->broker->node;
-    struct node_list *list = &manager->node_list;
+    const struct node_list *list = &manager->node_list;
     uint32_t count = 1;
 
-    list->configured_count = 0;
     for (int32_t id = 1; id < EPOCH_NODES; id++) {
         count += list->nodes[id].address[0] && id != self->self.node.value;
-        list->configured_count += list->nodes[id].address[0] && list->nodes[id].version == 0;
     }
     self->identity->node_count = count;
 }
@@ -192,6 +194,12 @@ void node_list_on_message(struct metadata_manager *manager, const struct wire_me
 
 /* -- The controller's decisions -- */
 
+bool node_list_awaits_nodes(const struct metadata_manager *manager)
+{
+    return manager->node_list.version == 0 &&
+           metadata_image_counts(manager->meta).nodes < manager->broker->node->seed_count;
+}
+
 /* Build the records that give node @id the peer @address, or remove the node if that is empty. */
 static enum pyr_err build_change(struct metadata_manager *manager,
                                  const struct controller_ctx *ctx,
@@ -207,7 +215,8 @@ static enum pyr_err build_change(struct metadata_manager *manager,
     controller_result_init(&manager->change, ctx->meta, ctx->now_ms, ctx->memory);
     enum pyr_err err = controller_result_add(&manager->change, &record, reterr);
     record = (struct metadata_record){.kind = METADATA_RECORD_NODE, .is_tombstone = true};
-    if (err == PYR_OK && metadata_image_node(ctx->meta, id, &record.as.node)) {
+    if (err == PYR_OK && address.count == 0 &&
+        metadata_image_node(ctx->meta, id, &record.as.node)) {
         err = controller_result_add(&manager->change, &record, reterr);
     }
     if (err == PYR_OK) {
@@ -216,21 +225,18 @@ static enum pyr_err build_change(struct metadata_manager *manager,
     return err;
 }
 
-/* Check that the new node @id can be added at @address. */
+/* Check that a new node can be added at @address. */
 static enum pyr_err check_addition(const struct metadata_manager *manager,
-                                   struct node_id id,
                                    struct bytes address,
                                    struct pyr_error *reterr)
 {
     uint32_t count = manager->broker->node->identity->node_count;
     char text[WIRE_ADDRESS_BYTES_MAX + 1];
 
-    /* If the node were restored from a backup, it would not know that it has peers (FRM-3). */
-    if (count == 1) {
+    if (!manager->broker->node->can_grow) { /* FRM-4 */
         return err_set(reterr, PYR_ERR_CONDITION,
-                       "a cluster of one node needs a restart to grow: list node %" PRId32
-                       " in node.cluster_nodes, and restart the node",
-                       id.value);
+                       "this node has no address for other nodes: list it in node.cluster_nodes, "
+                       "and restart it");
     }
     if (count >= CONFIG_NODES_MAX) {
         return err_set(reterr, PYR_ERR_CONDITION, "the cluster already has the maximum of %d nodes",
@@ -261,7 +267,7 @@ enum pyr_err node_list_evaluate(struct metadata_manager *manager,
     bool has_joined = metadata_image_node(ctx->meta, op->node, &node);
     bool is_expected = entry->version > 0 && entry->address[0] && !has_joined;
 
-    if (!op->is_addition) {
+    if (op->op.kind == OP_DECOMMISSION) {
         return is_expected && !op->is_undo
                    ? build_change(manager, ctx, op->node, (struct bytes){0}, reterr)
                    : cluster_node_decommission(ctx, op->node, op->is_undo, &manager->change,
@@ -271,18 +277,21 @@ enum pyr_err node_list_evaluate(struct metadata_manager *manager,
         return err_set(reterr, PYR_ERR_INVALID, "a node id must be between 1 and %d",
                        EPOCH_NODES - 1);
     }
-    bool is_retry = is_expected && bytes_equal(op->address, string_bytes(entry->address));
+    /* The list already has the node if this is a retry, which can arrive after the node has joined,
+     * or if this node's configuration was written before the addition. */
+    bool is_retry = entry->address[0] && bytes_equal(op->address, string_bytes(entry->address)) &&
+                    (!has_joined || (entry->version > 0 && !node.is_decommissioning));
     if (!is_retry && (has_joined || entry->address[0])) {
         return err_set(reterr, PYR_ERR_EXISTS,
                        "node %" PRId32 " is already in the cluster, at '%s'; choose another id",
                        op->node.value, has_joined ? node.peer_address : entry->address);
     }
     /* A retry writes the record again, because only an append proves that the list is current. */
-    enum pyr_err err = is_retry ? PYR_OK : check_addition(manager, op->node, op->address, reterr);
+    enum pyr_err err = is_retry ? PYR_OK : check_addition(manager, op->address, reterr);
     return err == PYR_OK ? build_change(manager, ctx, op->node, op->address, reterr) : err;
 }
 
-/* Return whether the added node @id can be disconnected without weakening a quorum. */
+/* Return whether node @id can be disconnected without weakening a quorum. */
 static bool is_drained(const struct metadata_manager *manager, struct node_id id)
 {
     const struct quorum_set *voters = &replica_consensus(manager->log->replica)->set;
@@ -301,17 +310,14 @@ enum pyr_err node_list_remove_drained(struct metadata_manager *manager,
                                       const struct controller_ctx *ctx,
                                       struct pyr_error *reterr)
 {
-    struct node_id listed[EPOCH_NODES];
-    uint32_t count = 0;
-
     for (int32_t id = 1; id < EPOCH_NODES; id++) {
         const struct cluster_peer *entry = &manager->node_list.nodes[id];
-        if (entry->version > 0 && is_drained(manager, entry->id)) {
-            return build_change(manager, ctx, entry->id, (struct bytes){0}, reterr);
-        }
-        if (entry->address[0]) {
-            listed[count++] = entry->id;
+        uint64_t down_ns = manager->unreachable_ns[id];
+        bool is_configured = entry->version == 0 && entry->address[0];
+        bool has_stopped = down_ns > 0 && manager->broker->now_ns - down_ns >= REMOVE_AFTER_NS;
+        if ((!is_configured || has_stopped) && is_drained(manager, (struct node_id){id})) {
+            return build_change(manager, ctx, (struct node_id){id}, (struct bytes){0}, reterr);
         }
     }
-    return cluster_remove_drained_nodes(ctx, listed, count, &manager->change, reterr);
+    return PYR_OK;
 }

@@ -2,14 +2,14 @@
 /*
  * The node list: the nodes that this node connects to and accepts, with their peer addresses.
  *
- * The list starts as `node.cluster_nodes`. Each node that `pyralog cluster add` has added has a
- * record in the metadata log, which overrides the configuration and stays when the node is removed.
- * The record's version counts the changes for that node id, and the highest version wins.
+ * The list starts as `node.cluster_nodes`. Each node that was added or removed has a record in the
+ * metadata log, which overrides the configuration. The record's version counts the changes for that
+ * node id, and the highest version wins.
  *
  * A node may need an added node in order to read the metadata log at all, because that node may be
  * the controller. So the list also takes committed records from the file pyralog.peers, which has
  * those that this node knew before it restarted, and from peers, which send all of theirs until
- * this node acknowledges them. See decision 0057.
+ * this node acknowledges them. See decisions 0057 and 0063.
  *
  * Threads: shard 0's thread only.
  */
@@ -23,11 +23,10 @@ struct node_list {
     /* By node id. A node is in the list if it has an address. Version 0 means that the entry comes
      * from the configuration. */
     struct cluster_peer nodes[EPOCH_NODES];
-    uint32_t configured_count; /* The nodes in the list that have version 0. */
-    uint64_t version;          /* The sum of all versions, which grows with every change. */
-    uint64_t saved_version;    /* The last `version` that the file and the host have received. */
-    uint32_t image_version;    /* cluster_counts.peer_versions when the image was last read. */
-    uint64_t next_ns;          /* When to send the list, or retry saving it. */
+    uint64_t version;       /* The sum of all versions, which grows with every change. */
+    uint64_t saved_version; /* The last `version` that the file and the host have received. */
+    uint32_t image_version; /* cluster_counts.peer_versions when the image was last read. */
+    uint64_t next_ns;       /* When to send the list, or retry saving it. */
 };
 
 /** Fill the list of @manager from the configuration and the data directory. Blocks. */
@@ -40,14 +39,18 @@ void node_list_step(struct metadata_manager *manager);
 /** Handle an ADDED_NODES or ADDED_NODES_RESPONSE message. */
 void node_list_on_message(struct metadata_manager *manager, const struct wire_message *message);
 
+/** Return whether the controller must wait for configured nodes to register. It never does once a
+ * node has been added or removed, because the configuration may be out of date from then on. */
+bool node_list_awaits_nodes(const struct metadata_manager *manager);
+
 /** On the controller, evaluate @op, which adds or decommissions a node, into manager->change. */
 MUST_CHECK enum pyr_err node_list_evaluate(struct metadata_manager *manager,
                                            const struct controller_ctx *ctx,
                                            const struct node_op *op,
                                            struct pyr_error *reterr);
 
-/** On the controller, build in manager->change the records that remove decommissioned nodes which
- * are no longer needed. A configured node stays until it has left the configuration. */
+/** On the controller, build in manager->change the records that remove a decommissioned node which
+ * is no longer needed, if there is one. A configured node stays until it has been stopped. */
 MUST_CHECK enum pyr_err node_list_remove_drained(struct metadata_manager *manager,
                                                  const struct controller_ctx *ctx,
                                                  struct pyr_error *reterr);

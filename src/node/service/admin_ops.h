@@ -67,14 +67,14 @@ struct replicas_op {
     uint32_t node_count;
 };
 
-/* Arguments of three operations. OP_DECOMMISSION decommissions `node`. OP_LEADER_MOVE makes `node`
- * the leader of `op.log`. OP_LEADER_REQUEST does the same, but may be submitted on any node, which
- * forwards it to the current leader, and it never reports a failure. */
+/* Arguments of four operations. OP_NODE_ADD adds `node` at the peer `address`, and OP_DECOMMISSION
+ * decommissions it. OP_LEADER_MOVE makes `node` the leader of `op.log`. OP_LEADER_REQUEST does the
+ * same, but may be submitted on any node, which forwards it to the current leader, and it never
+ * reports a failure. */
 struct node_op {
     struct op op;
     struct node_id node;
-    bool is_undo;     /* Cancel the decommissioning of the node. */
-    bool is_addition; /* OP_DECOMMISSION instead adds `node` at the peer `address`. */
+    bool is_undo; /* Cancel the decommissioning of the node. */
     struct bytes address;
 };
 

@@ -336,12 +336,12 @@ static void put_subject(const struct op *op, struct strbuf *text)
 {
     const struct topic_op *admin = is_topic_op(op) ? (const struct topic_op *)op : NULL;
     int32_t partition = -1;
-    if (op->kind == OP_DECOMMISSION) {
+    if (op->kind == OP_DECOMMISSION || op->kind == OP_NODE_ADD) {
         const struct node_op *node = (const struct node_op *)op;
         strbuf_format(text, " node %" PRId32 "%s", node->node.value,
-                      node->is_undo       ? " (undo)"
-                      : node->is_addition ? " (added instead) at "
-                                          : "");
+                      node->is_undo             ? " (undo)"
+                      : op->kind == OP_NODE_ADD ? " at "
+                                                : "");
         strbuf_put_bytes(text, node->address);
         return;
     }

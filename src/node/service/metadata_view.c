@@ -527,7 +527,7 @@ static void status_read(struct broker_shard *broker, struct view_status *ret_sta
 
     if (node->identity->is_metadata_stale) { /* NOD-6 */
         reason = "this node's disk has lost metadata; ask another node";
-    } else if (bootstrap_is_pending(node)) {
+    } else if (bootstrap_is_pending(&manager->bootstrap)) {
         error = bootstrap_pending_error(broker);
         reason = error.message;
     } else if (metadata_image_end(manager->meta) < manager->known_end ||

@@ -106,6 +106,8 @@ static const struct op_rules rules[OP_KIND_COUNT] = {
                            .start = leader_request_start, AUDITED},
     [OP_DECOMMISSION] = {.name = "decommission", NEEDS(ALTER, CLUSTER),
                          .start = controller_enqueue, .needs_shard_0 = true, AUDITED},
+    [OP_NODE_ADD] = {.name = "node_add", NEEDS(ALTER, CLUSTER),
+                     .start = controller_enqueue, .needs_shard_0 = true, AUDITED},
     [OP_LOG_USAGE] = {.name = "log_usage", NEEDS(DESCRIBE, CLUSTER), .start = log_usage_start,
                       .is_read = true},
     [OP_NODE_STATUS] = {.name = "node_status", LISTING, .start = node_status_start,

@@ -81,6 +81,7 @@ enum op_kind {
     OP_LEADER_MOVE,       /* struct node_op */
     OP_LEADER_REQUEST,    /* struct node_op */
     OP_DECOMMISSION,      /* struct node_op */
+    OP_NODE_ADD,          /* struct node_op */
     OP_NODE_STATUS,       /* struct node_status_op */
     OP_LOG_USAGE,         /* struct log_usage_op */
     OP_METADATA,          /* struct metadata_op */

@@ -417,9 +417,8 @@ static void other_request_in(struct native_request *request, const struct wire_m
         request->as.node.is_undo = message->as.node_leave.is_back;
         break;
     case WIRE_NODE_ADD:
-        address(op, OP_DECOMMISSION, NULL, message->as.node_add.timeout_ms);
+        address(op, OP_NODE_ADD, NULL, message->as.node_add.timeout_ms);
         request->as.node.node = message->as.node_add.node;
-        request->as.node.is_addition = true;
         request->as.node.address = message->as.node_add.address;
         break;
     case WIRE_NODE_STATUS:

@@ -179,6 +179,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .rack = "",
                              .seeds = cluster->seats,
                              .seed_count = cluster->seed_count,
+                             .can_grow = cluster->options.can_grow,
                              .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
                              .requests_max = cluster->options.requests_max};
     memcpy(node->node.self.storage.value, node->dir.storage_id, STORAGE_ID_BYTES);

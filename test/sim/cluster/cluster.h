@@ -53,6 +53,7 @@ struct cluster_sim_options {
     /* Like real nodes, two nodes are connected only while each has the other in its configuration
      * or has learned that it was added. */
     bool refuses_unknown_nodes;
+    bool can_grow; /* See struct broker_node. */
 
     /** Receives the response to a cluster_sim_post() request, valid only during the call. Must not
      * run the simulation. */

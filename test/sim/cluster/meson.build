@@ -38,7 +38,7 @@ if dep_cmocka.found()
   test('many_partitions', executable('test_many_partitions', 'client.c', 'test_many_partitions.c',
     dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
-  test('large_cluster', executable('test_large_cluster', 'client.c', 'test_add_nodes.c', 'test_large_cluster.c',
+  test('large_cluster', executable('test_large_cluster', 'client.c', 'group_clients.c', 'test_add_nodes.c', 'test_large_cluster.c',
     dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   # The sanitizers replace memcpy themselves.

@@ -179,6 +179,13 @@ void links_handshake(struct cluster_sim *cluster, int32_t from, int32_t to)
     size_t count =
         broker_handshake(&cluster->nodes[from].node, 0, (struct bytes_mut){data, BLOCK_BYTES});
     ASSERT(count > 0);
+    if (cluster->options.refuses_unknown_nodes && !cluster->is_cut[from][to] &&
+        cluster->nodes[from].knows[to] && !cluster->nodes[to].knows[from]) {
+        struct frame hello;
+        enum pyr_err err = frame_open((struct bytes){data, count}, &hello, NULL);
+        ASSERT(err == PYR_OK);
+        broker_on_unknown_peer(&cluster->nodes[to].node, &hello.sender);
+    }
     uint8_t one = cluster->nodes[from].versions_behind;
     uint8_t other = cluster->nodes[to].versions_behind;
     downgrade_handshake((struct bytes_mut){data, count}, one > other ? one : other);

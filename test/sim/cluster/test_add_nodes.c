@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests adding nodes to a running cluster, and removing them. Covers node/controller/node_list.c.
+ * Tests adding nodes to a running cluster, and removing them. Covers node/controller/node_list.c,
+ * and the growth of a single node in node/controller/bootstrap.c.
  *
- * The configuration of the first three nodes lists only those three. That of a further node lists
+ * The configuration of a founder lists only the founders. That of a further node lists
  * the nodes up to itself. PYRALOG_SIM_SEED varies the first test.
  */
 #include <stdio.h>
@@ -11,23 +12,34 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/controller/metadata_manager.h"
+#include "node/reassignment.h"
 #include "sim/cluster/client.h"
+#include "sim/cluster/group_clients.h"
 
 enum { FOUNDERS = 3, SETTLE_SECONDS_MAX = 60 };
 
 struct growing {
     struct cluster_sim *cluster;
     int32_t nodes;
+    int32_t founders;
     uint8_t topic_count;
 };
 
 static void start(const struct growing *growing, int32_t number)
 {
-    cluster_sim_configure(growing->cluster, number < FOUNDERS ? FOUNDERS : number + 1);
+    cluster_sim_configure(growing->cluster,
+                          number < growing->founders ? growing->founders : number + 1);
     cluster_sim_start(growing->cluster, number);
 }
 
-static struct growing growing_start(int32_t nodes, uint64_t seed)
+static void on_exit_of_first(void *ctx, int32_t number, const struct pyr_error *error)
+{
+    (void)ctx;
+    CHECK_INT(number, 0);
+    CHECK(strstr(error->message, "list the other nodes in node.cluster_nodes"));
+}
+
+static struct growing growing_start_from(int32_t founders, int32_t nodes, uint64_t seed)
 {
     const struct cluster_sim_options options = {.nodes = nodes,
                                                 .seed = seed,
@@ -35,14 +47,23 @@ static struct growing growing_start(int32_t nodes, uint64_t seed)
                                                 .shards = {1, 2, 1, 2},
                                                 .metadata_segment_bytes = 16 * KIB,
                                                 .refuses_unknown_nodes = true,
+                                                .can_grow = true,
+                                                .on_exit = on_exit_of_first,
                                                 .is_verbose =
                                                     getenv("PYRALOG_SIM_VERBOSE") != NULL};
-    struct growing growing = {.cluster = cluster_sim_create(&options), .nodes = nodes};
-    for (int32_t number = 0; number < FOUNDERS; number++) {
+    struct growing growing = {.cluster = cluster_sim_create(&options),
+                              .nodes = nodes,
+                              .founders = founders};
+    for (int32_t number = 0; number < founders; number++) {
         start(&growing, number);
     }
     cluster_sim_run(growing.cluster, 3 * NS_PER_S);
     return growing;
+}
+
+static struct growing growing_start(int32_t nodes, uint64_t seed)
+{
+    return growing_start_from(FOUNDERS, nodes, seed);
 }
 
 static enum pyr_err add_at(const struct growing *growing, int32_t id, struct bytes address)
@@ -251,5 +272,234 @@ TEST(add_nodes, checks_requests_and_does_not_wait_for_a_node_that_never_starts)
     start(&growing, 3);
     cluster_sim_run(growing.cluster, 3 * NS_PER_S);
     CHECK(!cluster_sim_has_formed(growing.cluster, 3));
+    cluster_sim_destroy(growing.cluster);
+}
+
+TEST(add_nodes, forgets_a_founder_that_was_decommissioned_and_stopped)
+{
+    struct growing growing = growing_start(5, 6);
+    grow(&growing, FOUNDERS, 4);
+    CHECK(settle(&growing, 4));
+    create_topic(&growing, 4);
+    decommission(&growing, 1);
+    cluster_sim_run(growing.cluster, 130 * NS_PER_S);
+    CHECK(is_settled(&growing, 4));
+    cluster_sim_crash(growing.cluster, 1);
+    cluster_sim_run(growing.cluster, 110 * NS_PER_S);
+    CHECK(is_settled(&growing, 4));
+    CHECK(settle(&growing, 3));
+
+    /* Every configuration lists node 2, even that of the next node. */
+    start(&growing, 1);
+    grow(&growing, 4, 5);
+    cluster_sim_run(growing.cluster, 10 * NS_PER_S);
+    cluster_sim_crash(growing.cluster, 1);
+    create_topic(&growing, 1);
+    CHECK(settle(&growing, 4));
+    CHECK_INT(replica_consensus(manager_of(&growing, 4)->log->replica)->set.member_count, 4);
+    cluster_sim_destroy(growing.cluster);
+}
+
+TEST(add_nodes, controller_ignores_a_removed_founder_in_its_configuration)
+{
+    struct growing growing = growing_start_from(4, 4, 7);
+    decommission(&growing, 3);
+    cluster_sim_run(growing.cluster, 5 * NS_PER_S);
+    for (int32_t number = 0; number < 4; number++) {
+        cluster_sim_crash(growing.cluster, number);
+    }
+    for (growing.founders = 3; growing.founders <= 4; growing.founders++) {
+        for (int32_t number = 0; number < 3; number++) {
+            start(&growing, number);
+        }
+        create_topic(&growing, 1);
+        CHECK(settle(&growing, 3));
+        for (int32_t number = 0; number < 3; number++) {
+            cluster_sim_crash(growing.cluster, number);
+        }
+    }
+    cluster_sim_destroy(growing.cluster);
+}
+
+/* `cluster init --update` lists all new hosts at once, before they are added. */
+TEST(add_nodes, controller_ignores_a_configured_node_until_it_is_added)
+{
+    struct growing growing = growing_start(5, 8);
+    add(&growing, 3);
+    growing.founders = 5;
+    for (int32_t number = 0; number < FOUNDERS; number++) {
+        cluster_sim_crash(growing.cluster, number);
+        start(&growing, number);
+    }
+    start(&growing, 3);
+    create_topic(&growing, 1);
+    CHECK(settle(&growing, 4));
+    cluster_sim_run(growing.cluster, 5 * NS_PER_S);
+    CHECK_INT(replica_consensus(manager_of(&growing, 3)->log->replica)->set.member_count, 4);
+
+    start(&growing, 4);
+    cluster_sim_run(growing.cluster, 5 * NS_PER_S);
+    CHECK_INT(view_of(&growing, 0)->node_count, 4);
+    add(&growing, 4);
+    CHECK(settle(&growing, 5));
+    add(&growing, 4); /* A late retry. */
+    CHECK(is_settled(&growing, 5));
+    cluster_sim_destroy(growing.cluster);
+}
+
+/* Start a single node whose topic0 has the record "a", in @ret_log. */
+static struct growing single_start(uint64_t seed, struct log_id *ret_log)
+{
+    struct growing growing = growing_start_from(1, 3, seed);
+    CHECK(settle(&growing, 1));
+    create_topic(&growing, 1);
+    CHECK(settle(&growing, 1));
+    CHECK(ask_partition(growing.cluster, 0, "topic0", ret_log, &(int32_t){0}));
+    CHECK_INT(ask_produce(growing.cluster, 0, ret_log, "a").error, PYR_OK);
+    return growing;
+}
+
+/* Add two nodes to the single node, and give them replicas of @log. */
+static void single_grow(const struct growing *growing, const struct log_id *log)
+{
+    const struct topic_id topic = cluster_log_topic(log, &(int32_t){0});
+    struct wire_message request = {
+        .kind = WIRE_TOPIC_ALTER,
+        .as.topic_alter = {.request = {{9}}, .settings.replication_factor = 3, .timeout_ms = 5000}};
+    memcpy(request.as.topic_alter.topic.value, topic.value, sizeof topic.value);
+    grow(growing, 1, 3);
+    CHECK_INT(ask_produce(growing->cluster, 0, log, "b").error, PYR_OK);
+    CHECK(settle(growing, 3));
+    CHECK_INT(ask_topic_change(growing->cluster, 3, &request), PYR_OK);
+    cluster_sim_run(growing->cluster, 10 * NS_PER_S);
+}
+
+static void check_values(const struct growing *growing, const struct log_id *log, const char *all)
+{
+    char values[256];
+    cluster_sim_run(growing->cluster, NS_PER_S);
+    ask_read(growing->cluster, 1, log, values);
+    CHECK_TEXT(values, all);
+}
+
+TEST(add_nodes, single_node_grows_and_can_then_be_lost)
+{
+    static struct readers readers;
+    struct log_id log;
+    struct growing growing = single_start(9, &log);
+    readers_begin(&readers, growing.cluster, 1, "app");
+    growing.topic_count++;
+    while (readers.commit_count == 0) {
+        (void)reader_step(&readers, 0);
+    }
+    int64_t offset = readers_offset(&readers, 0);
+    CHECK(offset >= 0);
+
+    single_grow(&growing, &log);
+    cluster_sim_crash(growing.cluster, 0);
+    cluster_sim_run(growing.cluster, 5 * NS_PER_S);
+
+    CHECK(ask_append(growing.cluster, 3, &log, "c") >= 0);
+    check_values(&growing, &log, "abc");
+    readers.nodes = 3;
+    CHECK_INT(readers_offset(&readers, 0), offset);
+    create_topic(&growing, 1);
+
+    /* Whether or not its configuration lists the others, node 1 needs only one of them. */
+    cluster_sim_crash(growing.cluster, 2);
+    for (growing.founders = 1; growing.founders <= 3; growing.founders += 2) {
+        start(&growing, 0);
+        create_topic(&growing, 1);
+        CHECK(settle(&growing, 3));
+        cluster_sim_crash(growing.cluster, 0);
+    }
+    cluster_sim_destroy(growing.cluster);
+}
+
+static void isolate_first(const struct growing *growing, bool is_cut)
+{
+    cluster_sim_cut(growing->cluster, 0, 1, is_cut);
+    cluster_sim_cut(growing->cluster, 0, 2, is_cut);
+}
+
+/* FRM-4: neither the disk nor the configuration of node 1 shows that it has peers. */
+TEST(add_nodes, former_single_node_does_not_run_a_second_cluster)
+{
+    struct log_id log;
+    struct growing growing = single_start(10, &log);
+    struct cluster_sim *cluster = growing.cluster;
+    struct sim_disk *backup = sim_disk_crash(cluster_sim_disk(cluster, 0), SIM_CRASH_NONE, 0);
+    single_grow(&growing, &log);
+    cluster_sim_crash(cluster, 0);
+
+    /* The others connect late: to the backup in time, then too late, and then to an empty disk. */
+    for (int32_t round = 0; round < 3; round++) {
+        cluster_sim_disk_restore(cluster, 0, backup);
+        if (round == 2) {
+            cluster_sim_disk_replace(cluster, 0);
+        }
+        isolate_first(&growing, true);
+        start(&growing, 0);
+        cluster_sim_run(cluster, (round == 1 ? 10 : 2) * NS_PER_S);
+        CHECK(round == 1 || !manager_of(&growing, 0)->log);
+        isolate_first(&growing, false);
+        cluster_sim_run(cluster, NS_PER_S);
+        CHECK(!cluster_sim_is_up(cluster, 0));
+    }
+
+    growing.founders = 3;
+    start(&growing, 0);
+    CHECK(settle(&growing, 3));
+    check_values(&growing, &log, "ab");
+    sim_disk_destroy(backup);
+    cluster_sim_destroy(cluster);
+}
+
+/* FRM-4 does not apply to a node that is about to be added, or to one that was removed. */
+TEST(add_nodes, single_node_ignores_other_nodes_that_it_refuses)
+{
+    struct log_id log;
+    struct growing growing = single_start(11, &log);
+    start(&growing, 1);
+    cluster_sim_run(growing.cluster, NS_PER_S);
+    add(&growing, 1);
+    CHECK(settle(&growing, 2));
+    cluster_sim_run(growing.cluster, 5 * NS_PER_S);
+    decommission(&growing, 1);
+    cluster_sim_run(growing.cluster, 10 * NS_PER_S);
+    CHECK_INT(view_of(&growing, 0)->node_count, 1);
+
+    cluster_sim_crash(growing.cluster, 0);
+    start(&growing, 0);
+    cluster_sim_run(growing.cluster, 5 * NS_PER_S);
+    CHECK_INT(ask_produce(growing.cluster, 0, &log, "b").error, PYR_OK);
+    cluster_sim_destroy(growing.cluster);
+}
+
+/* A new controller may have applied only the records from before the cluster grew. */
+TEST(add_nodes, controller_that_is_behind_keeps_the_added_voters)
+{
+    struct log_id log;
+    struct growing growing = single_start(12, &log);
+    single_grow(&growing, &log);
+    int32_t number = view_of(&growing, 0)->controller.value - 1;
+    struct metadata_manager *manager = cluster_sim_broker(growing.cluster, number, 0)->manager;
+    struct metadata_image *current = manager->meta;
+    struct cluster_node first;
+    struct controller_result result;
+    CHECK(metadata_image_node(current, (struct node_id){1}, &first));
+    CHECK_INT(metadata_image_create(manager->broker->io, 1, &manager->meta, NULL), PYR_OK);
+    const struct controller_ctx ctx = {.meta = manager->meta,
+                                       .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX}};
+    CHECK_INT(cluster_node_register(&ctx, &first, &result, NULL), PYR_OK);
+    batch_set_offset_and_epoch(result.batch, 0, 1);
+    const struct bytes batch = {result.batch.data, result.batch.count};
+    CHECK_INT(metadata_image_apply_batches(manager->meta, batch, NULL), PYR_OK);
+
+    reassignment_update_metadata_log(manager);
+
+    CHECK(!manager->log->has_target);
+    metadata_image_destroy(manager->meta);
+    manager->meta = current;
     cluster_sim_destroy(growing.cluster);
 }

@@ -195,7 +195,6 @@ TEST(cluster_drain_nodes, empties_decommissioned_nodes)
     static const bool is_lost[EPOCH_NODES] = {false};
     const struct metadata_image *meta = setup.fixture->meta;
     const struct controller_ctx ctx = fixture_controller_ctx(setup.fixture);
-    const struct node_id seed_nodes[] = {{1}, {2}, {3}, {5}};
     struct controller_result result;
     struct pyr_error error;
     CHECK_INT(decommission(&setup, 4, false, &error), PYR_OK);
@@ -213,10 +212,6 @@ TEST(cluster_drain_nodes, empties_decommissioned_nodes)
     complete(&setup, current_partition(&setup).reassignments);
     CHECK_INT(metadata_image_node_load(meta, (struct node_id){1}).hosted, 0);
 
-    CHECK_INT(cluster_remove_drained_nodes(&ctx, seed_nodes, 4, &result, &error), PYR_OK);
-    CHECK(fixture_commit(setup.fixture, &result));
-    /* Node 4 is removed; node 1 is still a seed node. */
-    CHECK_INT(metadata_image_counts(meta).nodes, NODES - 1);
     CHECK_INT(decommission(&setup, 1, true, &error), PYR_OK);
     CHECK_INT(cluster_active_node_count(meta), 4);
     fixture_destroy(setup.fixture);
