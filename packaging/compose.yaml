@@ -23,35 +23,42 @@ x-node: &node
 
 services:
   # Writes the certificates, the password of the user admin and the configurations, at the first start.
+  # Each node mounts only its own directory of this volume.
   init:
     <<: *container
     entrypoint: [sh, -ec]
     command: ["test -e kcat.conf || pyralog cluster init --dir=. --config-dir=/cluster/node%n node1 node2 node3"]
-    volumes: ["cluster:/var/lib/pyralog"]
+    volumes: [{type: volume, source: cluster, target: /var/lib/pyralog}]
   node1:
     <<: *node
     command: [serve, --config=/cluster/node1/node.json]
     environment:
-      PYRALOG_PROFILE: /cluster/profile.json
+      PYRALOG_PROFILE: /cluster/node1/profile.json
       PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS: 127.0.0.1:9092
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:9194:9194"]
-    volumes: ["data1:/var/lib/pyralog", "cluster:/cluster:ro"]
+    volumes:
+      - {type: volume, source: data1, target: /var/lib/pyralog}
+      - {type: volume, source: cluster, target: /cluster/node1, read_only: true, volume: {subpath: node1}}
   node2:
     <<: *node
     command: [serve, --config=/cluster/node2/node.json]
     environment:
-      PYRALOG_PROFILE: /cluster/profile.json
+      PYRALOG_PROFILE: /cluster/node2/profile.json
       PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS: 127.0.0.1:9102
     ports: ["127.0.0.1:9102:9092", "127.0.0.1:9204:9194"]
-    volumes: ["data2:/var/lib/pyralog", "cluster:/cluster:ro"]
+    volumes:
+      - {type: volume, source: data2, target: /var/lib/pyralog}
+      - {type: volume, source: cluster, target: /cluster/node2, read_only: true, volume: {subpath: node2}}
   node3:
     <<: *node
     command: [serve, --config=/cluster/node3/node.json]
     environment:
-      PYRALOG_PROFILE: /cluster/profile.json
+      PYRALOG_PROFILE: /cluster/node3/profile.json
       PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS: 127.0.0.1:9112
     ports: ["127.0.0.1:9112:9092", "127.0.0.1:9214:9194"]
-    volumes: ["data3:/var/lib/pyralog", "cluster:/cluster:ro"]
+    volumes:
+      - {type: volume, source: data3, target: /var/lib/pyralog}
+      - {type: volume, source: cluster, target: /cluster/node3, read_only: true, volume: {subpath: node3}}
 
 volumes:
   cluster:

@@ -119,7 +119,7 @@ class Containers(Case):
             self.launch(name, **container)
             self.wait_ready(**probe)
         self.assertIn("hello\n", self.execute(last, "pyralog consume orders"))
-        self.assertIn("requires a login", self.execute(last, "! env -u PYRALOG_PROFILE pyralog topic list --tls-ca=/cluster/node1/ca.crt"))
+        self.assertIn("requires a login", self.execute(first, "! env -u PYRALOG_PROFILE pyralog topic list --tls-ca=/cluster/node1/ca.crt"))
         listing = json.loads(run(*self.options[first]["network"].enter, "kcat", "-qLJ", "-m60", "-F", files / "kcat.conf", "-Xlog_level=0",
                                  f"-Xssl.ca.location={files}/ca.crt", "-b", "127.0.0.1:9092").splitlines()[-1])
         return sorted(broker["name"] for broker in listing["brokers"])
@@ -147,15 +147,17 @@ class Containers(Case):
             self.assertTrue((PACKAGING / service["build"]["context"] / service["build"]["dockerfile"]).exists())
             self.assertNotIn("user", service)
             self.assertTrue(all(port.startswith("127.0.0.1:") for port in service.get("ports", [])))
-            volumes = [volume.split(":") for volume in service["volumes"]]
-            self.assertLessEqual({volume[0] for volume in volumes}, set(compose["volumes"]))
-            service["mounts"] = {target: self.volume(name) for name, target, *_ in volumes}
+            self.assertLessEqual({volume["source"] for volume in service["volumes"]}, set(compose["volumes"]))
+            service["mounts"] = {volume["target"]: self.volume(volume["source"]) / volume.get("volume", {}).get("subpath", "")
+                                 for volume in service["volumes"]}
             self.assertIn(self.image["VOLUME"], service["mounts"])
         init = services.pop("init")
         for _ in range(2):  # Compose runs it at every start.
             run(*self.chroot.command(init["entrypoint"] + init["command"], user=self.image["USER"],
                                      directory=self.image["WORKDIR"], mounts=init["mounts"]))
-        for service in services.values():
+        for name, service in services.items():
+            keys = [path for mount in service["mounts"].values() for path in mount.rglob("*.key")]
+            self.assertEqual(keys, [self.volume("cluster") / name / "node.key"])
             self.assertNotIn("entrypoint", service)
             self.assertEqual(service["depends_on"], {"init": {"condition": "service_completed_successfully"}})
         brokers = self.check_cluster({name: {"arguments": service["command"], "environment": service["environment"], "mounts": service["mounts"]}
