@@ -245,6 +245,8 @@ static enum pyr_err open_replica(struct hosted_partition *hosted,
                                  struct pyr_error *reterr)
 {
     options.ctx = hosted;
+    options.self = hosted->self;
+    options.is_urgent = hosted->is_internal;
     return replica_open(hosted->partition, &options, &hosted->replica, reterr);
 }
 
@@ -275,6 +277,23 @@ bool hosted_is_unconfirmed(const struct hosted_partition *hosted)
            broker->node->identity->node_count > 1 && !hosted_is_metadata(hosted);
 }
 
+/* Implements replica_options.other_node with the replicas that the cluster metadata lists. */
+static struct node_id other_node(void *ctx, uint64_t turn)
+{
+    const struct hosted_partition *hosted = ctx;
+    const struct view_partition *partition =
+        view_partition_by_log(service_metadata(hosted->broker), &hosted->id);
+    struct node_id others[VIEW_REPLICAS_MAX] = {{0}};
+    uint32_t count = 0;
+
+    for (int32_t index = 0; partition && index < partition->replica_count; index++) {
+        if (!node_id_equal(partition->replicas[index], hosted->self.node)) {
+            others[count++] = partition->replicas[index];
+        }
+    }
+    return others[count > 0 ? turn % count : 0];
+}
+
 enum pyr_err hosted_open(struct broker_shard *broker,
                          const char *name,
                          const struct partition_options *options,
@@ -299,6 +318,7 @@ enum pyr_err hosted_open(struct broker_shard *broker,
         .changed = on_replica_changed,
         .is_watched = heartbeats_are_watched,
         .is_down = heartbeats_have_stopped,
+        .other_node = other_node,
     };
     struct hosted_partition *hosted =
         io_alloc(broker->io, sizeof *hosted, _Alignof(struct hosted_partition));
@@ -323,8 +343,6 @@ enum pyr_err hosted_open(struct broker_shard *broker,
         .node = broker->node->self.node,
         .storage = storage_id_for_assignment(&broker->node->self.storage,
                                              hosted->partition->assignment_epoch)}; /* NOD-5 */
-    member_options.self = hosted->self;
-    member_options.is_urgent = hosted->is_internal;
     err = open_replica(hosted, member_options, reterr);
     if (err != PYR_OK) {
         goto fail_release;

@@ -85,9 +85,10 @@ static uint64_t now_of(const struct replica *replica)
  * If it fell back to an older configuration, voters that have since been removed could elect it.
  *
  * Configurations are stored in the log, so the replica requests the corrupt range of its log. It
- * asks the log's original members, and any peer that sends it batches. A peer returns the range or,
- * if it has deleted the range, a snapshot as of its commit offset. Committed state is the same
- * everywhere, so one response suffices. The snapshot is accepted only if it extends past the
+ * asks the log's original members, any peer that sends it batches, and the nodes that the cluster
+ * metadata lists, which may be unable to elect a leader without this replica. A peer returns the
+ * range or, if it has deleted the range, a snapshot as of its commit offset. Committed state is the
+ * same everywhere, so one response suffices. The snapshot is accepted only if it extends past the
  * damage, so that its configuration is at least as new as any unreadable one (BLD-1). A damaged
  * local snapshot is also replaced with a peer's snapshot.
  *
@@ -351,14 +352,15 @@ static void repair_on_seek_done(struct replica *replica)
 }
 
 /* Return how many repair requests to send before giving up: a fixed number for each node to ask. If
- * the current list of voters is corrupt, this replica's known peers may no longer be voters, so the
- * node that it believes to be the leader counts as one more node to ask. */
+ * the current list of voters is corrupt, this replica's known peers may no longer be voters, so it
+ * asks two more nodes: the one that it believes to be the leader, and one that its host names. */
 static uint32_t requests_max(const struct replica *replica)
 {
     ASSERT(replica->consensus.peer_count <= CONSENSUS_PEERS_MAX);
 
+    uint32_t others = replica->options.other_node ? 2 : 1;
     return REQUESTS_PER_PEER *
-           ((uint32_t)replica->consensus.peer_count + replica->is_config_unknown);
+           ((uint32_t)replica->consensus.peer_count + (replica->is_config_unknown ? others : 0));
 }
 
 static bool is_self(const struct replica *replica, const struct replica_id *id)
@@ -399,9 +401,17 @@ static void repair_request(struct replica *replica)
         repair_give_up(replica);
         return;
     }
-    int32_t peer = (int32_t)(repair->requests % (requests_max(replica) / REQUESTS_PER_PEER));
+    uint32_t target_count = requests_max(replica) / REQUESTS_PER_PEER;
+    int32_t peer = (int32_t)(repair->requests % target_count);
     const struct replica_id *to =
         peer < consensus->peer_count ? consensus_peer(consensus, peer) : &replica->presumed_leader;
+    struct replica_id other = {0};
+    if (peer > consensus->peer_count) {
+        other.node = replica->options.other_node(
+            replica->options.ctx,
+            REQUESTS_PER_PEER * replica->counts.repairs_failed + repair->requests / target_count);
+        to = &other;
+    }
     repair->requests++;
     repair->asked_ns = now_of(replica);
     if (to->node.value > 0 && !is_self(replica, to)) {

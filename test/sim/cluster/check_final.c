@@ -16,6 +16,7 @@
 #include "base/checksum.h"
 #include "base/strbuf.h"
 #include "node/controller/metadata_manager.h"
+#include "partition/replica/internal.h"
 #include "sim/cluster/fuzz_internal.h"
 
 enum { READ_BYTES = 1024 * 1024, LOG_BYTES_MAX = 64 * 1024 * 1024 };
@@ -233,6 +234,11 @@ static void trace_replica(struct fuzz *fuzz, const struct hosted_partition *host
     struct replica_config now;
     char line[512];
     struct strbuf text = strbuf_of(line, sizeof line);
+    if (hosted->replica->is_config_unknown) {
+        fuzz_trace(fuzz, "log '%s' on node %d cannot read its configuration", log->name,
+                   hosted->self.node.value);
+        return;
+    }
     replica_config(hosted->replica, &now);
     put_config(&text, &(struct quorum_config){.rules.voter_count = 1, .voters = {hosted->self}});
     strbuf_format(&text,

@@ -107,6 +107,43 @@ static void await_move(struct cluster_sim *cluster, int32_t cluster_sim_nodes, i
     }
 }
 
+/* The damaged replica knows only its original peers, which no longer have the log. With the third
+ * replica down, there is no leader that could make itself known. */
+TEST(cluster_sim, repairs_the_configuration_of_a_moved_partition_without_a_leader)
+{
+    const int32_t nodes = 2 * REPLICAS - 1;
+    struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 31);
+    char value[100] = {0};
+    memset(value, 'x', sizeof value - 1);
+    CHECK_INT(ask_create(cluster, nodes, ASK_TOPIC, 1), PYR_OK);
+    cluster_sim_run(cluster, 5 * S);
+    const struct assignment first = get_assignment(cluster, 0);
+    int32_t targets[REPLICAS] = {first.nodes[0]};
+    for (int32_t number = 0, count = 1; number < nodes; number++) {
+        if (!is_holder(&first, number)) {
+            targets[count++] = number;
+        }
+    }
+    for (int count = 0; count < 50; count++) { /* Enough for a segment file. */
+        CHECK(ask_append(cluster, nodes, &first.log, value) >= 0);
+    }
+    CHECK_INT(move(cluster, nodes, targets, 0), PYR_OK);
+    await_move(cluster, nodes, 0);
+
+    cluster_sim_crash(cluster, targets[1]);
+    cluster_sim_stop(cluster, targets[0]);
+    cluster_sim_run(cluster, 10 * S);
+    struct sim_disk *disk = cluster_sim_disk(cluster, targets[0]);
+    CHECK(sim_disk_flip(disk, "/data/" ASK_TOPIC "-0/00000000000000000000.log", 2000, 0));
+    cluster_sim_start(cluster, targets[0]);
+    cluster_sim_run(cluster, 60 * S);
+
+    int32_t leader = get_assignment(cluster, targets[2]).leader;
+    CHECK(leader >= 0);
+    CHECK_INT(ask_produce(cluster, leader, &first.log, "y").error, PYR_OK);
+    cluster_sim_destroy(cluster);
+}
+
 /* Each node in turn, including the leader, is removed and later added back. No record is lost, and
  * a removed node keeps no data. */
 TEST(cluster_sim, moves_a_partition_around)
