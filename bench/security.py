@@ -7,6 +7,7 @@
 """
 import argparse
 import contextlib
+import gzip
 import json
 import multiprocessing
 import os
@@ -99,6 +100,13 @@ def connection_abusers(cluster):
                 client.ask("LOGIN", mechanism="PLAIN", message=f"\0abuser\0{password}")
         return attempt
 
+    def send_bomb(node):
+        with wire.Client(str(node.client), 60, context=plain, source=ABUSER_ADDRESS) as client:
+            client.call("LOGIN", mechanism="PLAIN", message=f"\0abuser\0{harness.PASSWORD}")
+            row = client.call("METADATA", topics=[{"name": "filled"}])[0]["topics"][0]["partitions"][0]
+            while True:
+                client.ask("PRODUCE", bomb, log=row["log"], acks=2, timeout_ms=5000, token=-1, expected_end=-1)
+
     def shake_hands(port, context):
         return lambda node: context.wrap_socket(connect(getattr(node, port)), server_hostname=harness.HOST).close()
 
@@ -124,10 +132,11 @@ def connection_abusers(cluster):
     chained.set_ecdh_curve("X25519")
     costly.set_ecdh_curve("secp384r1")
     hello, costly_hello = client_hello(plain), client_hello(costly)
+    bomb = wire.seal(gzip.compress(wire.encode_records([bytes(60 << 20)])), 1, int(time.time() * 1000), attributes=1)
     chain = cluster.directory / "chain.crt"
     chain.write_text(Path(cluster.security.native.cert).read_text() * 30)
     chained.load_cert_chain(chain, cluster.security.native.key)
-    return {"wrong passwords": log_in("a wrong password"), "logins": log_in(harness.PASSWORD),
+    return {"wrong passwords": log_in("a wrong password"), "logins": log_in(harness.PASSWORD), "compressed zeros": send_bomb,
             **{f"handshakes, {port} port": shake_hands(port, plain) for port in ("client", "kafka", "http", "peer")},
             "aborted handshakes": abort("client", 1), "aborted handshakes, without waiting": abort("client", 0),
             "ClientHellos at once, peer port": flood_peer_port,

@@ -209,9 +209,9 @@ class WithTls(Case):
         self.assertEqual(len(self.succeeds(*self.kcat("admin", "PLAIN", "-C", "-e", "-t", "bulk")).split()), 500)
 
     def test_quota_of_compressed_batches(self):
-        """auth: a batch of 16 KB that expands to 16 MB uses 500 KB of a quota"""
+        """auth: a batch of 4 KB that expands to 4 MB uses 500 KB of a quota"""
         self.add(*credentials("dog"), allow("dog", WRITE, TOPIC, "zeros"), {"kind": QUOTA, "user": "dog", "number": 200_000}, topic="zeros")
-        batch = wire.seal(gzip.compress(wire.encode_records([bytes(16_000_000)])), 1, 0, attributes=1)
+        batch = wire.seal(gzip.compress(wire.encode_records([bytes(4_130_000)])), 1, 0, attributes=1)
         with self.log_in("dog") as client:
             start = time.monotonic()
             client.ask("PRODUCE", batch, acks=2, timeout_ms=5000)

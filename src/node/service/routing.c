@@ -184,7 +184,7 @@ static size_t batch_quota_bytes(struct bytes batch)
 {
     /* A zstd stream that does not declare its size is estimated in blocks of 128 KiB. The estimate
      * for LZ4 is even coarser, but LZ4 is fast and expands at most 255 times. */
-    enum { RATIO_MAX = 32, FREE_BYTES = 128 << 10 };
+    enum { RATIO_MAX = 8, FREE_BYTES = 128 << 10 };
     struct batch_header header;
     size_t bytes = 0;
     if (batch_header_read(batch, &header, NULL) != PYR_OK ||
