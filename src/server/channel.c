@@ -595,6 +595,19 @@ static void on_tls_failed(struct channel *channel)
     schedule_flush(channel);
 }
 
+/* Exempt @channel from pacing if it comes from this node's HTTP server. Otherwise anyone who
+ * guesses passwords over HTTP would delay all other logins there. */
+static void exempt_own_node(struct channel *channel)
+{
+    const struct socket_server_options *options = &channel->processor->server->options;
+    struct pyr_error error;
+    channel->service->is_own_node =
+        tls_check_node(channel->stream.tls, options->node->self.node.value, &error) == PYR_OK;
+    if (channel->service->is_own_node && options->pacer) {
+        pacer_refund(options->pacer, channel->address, io_now_mono_ns(options->io));
+    }
+}
+
 static void on_tls_established(struct channel *channel)
 {
     const char *principal = tls_principal(channel->stream.tls);
@@ -604,6 +617,7 @@ static void on_tls_established(struct channel *channel)
     schedule_flush(channel);
     if (principal && channel->state == CHANNEL_OPEN && channel->service) {
         session_set_certificate(channel->service, principal);
+        exempt_own_node(channel);
         LOG(channel->processor->server->options.logger, LOGGER_DEBUG, "client_authenticated",
             LOGGER_STRING("address", channel->address), LOGGER_STRING("principal", principal));
     }

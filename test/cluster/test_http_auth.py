@@ -259,6 +259,15 @@ class HttpAuth(Secured):
                       "Bearer " + "x" * 9000, "Digest a", basic("u" * 256, "p")["Authorization"], basic("u", "p" * 512)["Authorization"]):
             self.assertEqual(self.status({"Authorization": value}), 401, value)
 
+    def test_guessing_from_many_addresses(self):
+        """http: wrong passwords do not count against the node's own address"""
+        def guess(number):
+            return self.status(basic("admin", f"wrong-{number}"), source=f"127.0.1.{number + 1}")
+
+        with ThreadPoolExecutor(8) as pool:
+            self.assertEqual(set(pool.map(guess, range(24))), {401})
+        self.assertNotRegex(self.node.log.read_text(), r"client_paced address=127\.0\.0\.1:")
+
     def test_damaged_headers(self):
         """http: randomly damaged credentials and cookies never log in, and never stop the node"""
         generator = random.Random(1)

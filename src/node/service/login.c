@@ -177,8 +177,10 @@ static void fail(struct login_op *login, const char *reason)
     login->is_refusal_final =
         service_metadata(session->broker)->is_current; /* See session_check. */
     uint64_t now_ns = io_now_mono_ns(session->broker->io);
-    pacer_count_failure(&session->broker->node->access->pacer, session->address, now_ns,
-                        FAILURE_DELAY_NS);
+    if (!session->is_own_node) {
+        pacer_count_failure(&session->broker->node->access->pacer, session->address, now_ns,
+                            FAILURE_DELAY_NS);
+    }
     begin_wait(login);
     login->delay = (struct io_timer){.fire = on_delay_end, .ctx = login};
     io_timer_start(session->broker->loop, &login->delay, now_ns + FAILURE_DELAY_NS);

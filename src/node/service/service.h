@@ -101,6 +101,8 @@ struct session {
     const char *address; /* The client's address, for messages. Valid as long as the session. */
     char *user;          /* Who has logged in, or NULL; see ACC-3 in access_ops.h. */
     uint64_t resume_ns;  /* The client is over a quota, and must not be read before this time. */
+    /* The client is this node's HTTP server, which limits logins by the caller's real address. */
+    bool is_own_node;
 
     /* Private to the service. */
     struct list ops;  /* The submitted operations that have not completed. */
