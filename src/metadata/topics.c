@@ -648,8 +648,7 @@ void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
     struct controller_result result;
     struct cluster_topic topic;
 
-    if (!metadata_image_topic_by_name(ctx->meta, name, &topic) ||
-        topic.rules.voter_count >= REPLICAS_DEFAULT ||
+    if (!metadata_image_topic_by_name(ctx->meta, name, &topic) || topic.rules.voter_count > 1 ||
         cluster_active_node_count(ctx->meta) < REPLICAS_DEFAULT) {
         return;
     }

@@ -153,9 +153,9 @@ MUST_CHECK enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
                                             struct controller_result *ret_result,
                                             struct pyr_error *reterr);
 
-/** If the internal topic @name was created when the cluster had fewer nodes than the default
- * replication factor, raise its factor to that default. @ret_result is left unchanged if there is
- * nothing to do, or if too few nodes are up. */
+/** If the internal topic @name has a single replica, raise its replication factor to the default.
+ * A topic with two keeps them, or a cluster of two could not replace a node by adding a third.
+ * @ret_result is left unchanged if there is nothing to do, or if too few nodes are up. */
 void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
                                       const char *name,
                                       struct controller_result *ret_result);

@@ -263,8 +263,10 @@ enum pyr_err bootstrap_check_alone(const struct broker_shard *broker, struct pyr
 {
     int32_t other = broker->node->identity->refused_node;
 
-    /* A node that has a record in the list was removed, and proves nothing. */
-    if (other == 0 || broker->manager->node_list.nodes[other].version > 0) {
+    /* A removed node proves nothing. It has a record in the list, unless it was only deleted from
+     * the configuration of a cluster that has shrunk to this node. */
+    if (other == 0 || broker->node->identity->has_peers ||
+        broker->manager->node_list.nodes[other].version > 0) {
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_FOREIGN,
