@@ -458,13 +458,7 @@ TEST(add_nodes, former_single_node_does_not_run_a_second_cluster)
 /* Node 2 was only deleted from the configuration, so the node list has no record of it. */
 TEST(add_nodes, node_that_had_peers_ignores_one_that_is_no_longer_configured)
 {
-    struct cluster_sim *cluster =
-        cluster_sim_create(&(struct cluster_sim_options){.nodes = 2,
-                                                         .seed = 1,
-                                                         .link_ns = NS_PER_MS,
-                                                         .refuses_unknown_nodes = true});
-    cluster_sim_start(cluster, 0);
-    cluster_sim_start(cluster, 1);
+    struct cluster_sim *cluster = growing_start_from(2, 2, 12).cluster;
     cluster_sim_run(cluster, 10 * NS_PER_S);
 
     cluster_sim_crash(cluster, 0);
