@@ -260,6 +260,29 @@ TEST(bypass, power_loss_at_any_point_loses_nothing_durable)
     (void)printf("# %" PRIu64 " images\n", images);
 }
 
+/* PAR-12: until a checkpoint covers a new segment, recovery may discard its file. */
+TEST(bypass, new_segment_waits_for_a_checkpoint)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    CHECK_INT(rig_open(&rig, disk, true, 1), PYR_OK);
+    for (int round = 0; round < 3; round++) {
+        CHECK_INT(flush_now(rig.fixture.shard, rig.log, NULL), PYR_OK);
+        append(&rig, LARGE, 1);
+        CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+        commit(&rig, rig.log->offset_end);
+    }
+    int64_t floor = rig.log->offset_end;
+    shard_case_crash(&rig.fixture);
+
+    for (uint64_t seed = 0; seed < 8; seed++) {
+        struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, seed);
+        sim_disk_destroy(check_image(image, true, &floor, seed));
+        sim_disk_destroy(image);
+    }
+    sim_disk_destroy(disk);
+}
+
 /* Append 60 times @batches batches of @records, and return the bytes written per 100 appended. */
 static uint64_t written_percent(bool is_replicated, size_t records, size_t batches)
 {
