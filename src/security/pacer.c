@@ -5,7 +5,7 @@
 
 void pacer_init(struct pacer *pacer, uint32_t rate)
 {
-    pacer->connection_ns = rate > 0 ? NS_PER_S / rate : 0;
+    pacer->connection_ns = rate > 0 ? (uint64_t)NS_PER_S / rate : 0;
     pacer->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
 }
 

@@ -57,8 +57,9 @@ static void try_http(struct bytes input)
                                                {0}};
     static struct http_request request;
     char *lines[LINE_COUNT] = {0};
-    char *text = strndup((const char *)input.data, input.count);
-    char *rest = text;
+    char *text = calloc(1, input.count + 1);
+    ASSERT(text);
+    char *rest = memcpy(text, input.data, input.count);
     for (size_t index = 0; index < LINE_COUNT && rest; index++) {
         lines[index] = strdup(strsep(&rest, "\n")); /* Lets the sanitizer see each line's end. */
     }
