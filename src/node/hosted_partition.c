@@ -262,7 +262,8 @@ static void register_partition(struct hosted_partition *hosted)
     }
     broker->all = hosted;
     broker->hosted_count++;
-    /* A replica on a single node needs no confirmation, even if a node is added right away. */
+    /* In a cluster of one node, the partition cannot have moved elsewhere, so the replica need not
+     * wait for current metadata (NOD-7). That stays true if a node is added afterward. */
     hosted->is_confirmed = broker->node->identity->node_count == 1;
     heartbeats_update(hosted);
     hosted_wake(hosted);

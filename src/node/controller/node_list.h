@@ -24,7 +24,7 @@ struct node_list {
      * from the configuration. */
     struct cluster_peer nodes[EPOCH_NODES];
     uint64_t version;       /* The sum of all versions, which grows with every change. */
-    uint64_t saved_version; /* The last `version` that the file and the host have received. */
+    uint64_t saved_version; /* The last `version` saved to disk and given to the transport. */
     uint32_t image_version; /* cluster_counts.peer_versions when the image was last read. */
     uint64_t next_ns;       /* When to send the list, or retry saving it. */
 };
