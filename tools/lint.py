@@ -210,6 +210,7 @@ def mutable_symbols(object_path):
 STATE_ALLOWED = {
     "src/server/map_guard.c": {"this_thread"},  # A signal handler takes no context.
     "src/profile/sampler.c": {"samplers"},  # The same, for SIGPROF.
+    "src/transport/nng_stream.c": {"nng_once"},  # nng is initialized once per process.
     "src/sql/extension.c": {"sqlite3_api"},  # SQLite requires this global of every extension.
 }
 

@@ -10,6 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "transport/stream.h"
+
 enum { POLL_MS = 100, CHUNK_BYTES = 4096 };
 
 /* The nng objects of one call. Functions that return int return an nng error number. */
@@ -156,6 +158,7 @@ enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr)
     if (call->tls) {
         return http_call_tls(call, reterr);
     }
+    ensure_nng_initialized();
     struct transfer transfer = {.call = call, .deadline_ms = nng_clock() + call->timeout_ms};
     if (strncmp(call->url, "http://", strlen("http://")) != 0 ||
         nng_url_parse(&transfer.url, call->url) != 0) {

@@ -12,6 +12,7 @@
  *   a write on a closed stream hangs          call stream_cancel until the write's callback runs
  *   loopback addresses may not resolve        url_for_nng rewrites the URL
  *   freeing objects can block on nng threads  nng callbacks free only streams, which is safe
+ *   initialization on first use is racy       call ensure_nng_initialized first
  *
  * nng runs completion callbacks on a task thread even if the operation finished immediately, which
  * costs a needless thread switch per write. stream_write_now therefore uses an operation without a
@@ -23,12 +24,31 @@
 #include <arpa/inet.h>
 #include <netdb.h>
 #include <nng/nng.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/assert.h"
 #include "transport/stream.h"
 #include "transport/transport.h"
+
+/* -- Initialization -- */
+
+/* nng 1.x has no public function that initializes it; its first allocation does. If that fails,
+ * the next call into nng tries again and reports the error. */
+static void initialize_nng(void)
+{
+    nng_aio *aio = NULL;
+    if (nng_aio_alloc(&aio, NULL, NULL) == 0) {
+        nng_aio_free(aio);
+    }
+}
+
+void ensure_nng_initialized(void)
+{
+    static pthread_once_t nng_once = PTHREAD_ONCE_INIT;
+    (void)pthread_once(&nng_once, initialize_nng);
+}
 
 /* -- Streams -- */
 
@@ -264,6 +284,7 @@ static enum pyr_err listen_at(struct stream_listener *listener,
                               struct pyr_error *reterr)
 {
     char buffer[URL_BYTES];
+    ensure_nng_initialized();
     int error = nng_aio_alloc(&listener->accept, listener_accepted, listener);
     if (error == 0) {
         error = nng_stream_listener_alloc(&listener->nng, url_for_nng(url, buffer));
@@ -327,6 +348,7 @@ static void dialer_close(struct stream_dialer *dialer)
 static enum pyr_err dial(struct stream_dialer *dialer, const char *url)
 {
     char buffer[URL_BYTES];
+    ensure_nng_initialized();
     int error = nng_aio_alloc(&dialer->dial, dialer_dialed, dialer);
     if (error == 0) {
         error = nng_stream_dialer_alloc(&dialer->nng, url_for_nng(url, buffer));

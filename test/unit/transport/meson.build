@@ -18,3 +18,7 @@ foreach carrier : ['nng', 'socket']
   test('transport_' + carrier, test_transport, env: {'PYRALOG_TEST_CARRIER': carrier},
     protocol: 'tap', suite: ['unit', 'threads'], timeout: 120)
 endforeach
+
+test('nng_start', executable('test_nng_start', 'test_nng_start.c',
+    dependencies: [base_dep, io_dep, transport_dep, case_dep, dep_threads]),
+  protocol: 'tap', suite: ['unit', 'threads'])
