@@ -8,6 +8,9 @@ void http_auth_format(struct client_login login, char ret_value[HTTP_AUTHORIZATI
     char data[HTTP_AUTHORIZATION_BYTES];
     struct strbuf pair = strbuf_of(data, sizeof data);
     struct strbuf value = strbuf_of(ret_value, HTTP_AUTHORIZATION_BYTES);
+    if (login.caller) {
+        strbuf_format(&value, "Forwarded %s ", login.caller);
+    }
     if (login.token) {
         strbuf_format(&value, "Bearer %s", login.token);
     } else if (login.user && login.password) {

@@ -38,6 +38,7 @@ static void api_client_free(struct pyr_client *client)
 static enum pyr_err api_client_init(struct pyr_client *client,
                                     const char *addresses,
                                     const struct pyr_client_options *options,
+                                    const struct client_login *login,
                                     struct tls_context *tls,
                                     struct pyr_error *reterr)
 {
@@ -51,23 +52,23 @@ static enum pyr_err api_client_init(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
-    const struct client_options inner = {
-        .io = client->io,
-        .addresses = addresses,
-        .name = options->name,
-        .tls = tls,
-        .login = {options->user, options->password, options->mechanism, options->token},
-        .connections = options->connections,
-        .timeout_ms = options->timeout_ms,
-        .memory_bytes_max = options->memory_bytes_max,
-        /* Avoid the nng backend: its threads outlive the client,
+    const struct client_options inner = {.io = client->io,
+                                         .addresses = addresses,
+                                         .name = options->name,
+                                         .tls = tls,
+                                         .login = *login,
+                                         .connections = options->connections,
+                                         .timeout_ms = options->timeout_ms,
+                                         .memory_bytes_max = options->memory_bytes_max,
+                                         /* Avoid the nng backend: its threads outlive the client,
                                           * and it aborts a forked child that opens a client. */
-        .backend = TRANSPORT_BACKEND_SOCKET};
+                                         .backend = TRANSPORT_BACKEND_SOCKET};
     return client_open(&inner, &client->client, reterr);
 }
 
 enum pyr_err api_client_open(const char *addresses,
                              const struct pyr_client_options *options,
+                             const struct client_login *login,
                              struct tls_context *tls,
                              struct pyr_client **ret_client,
                              struct pyr_error *reterr)
@@ -85,7 +86,7 @@ enum pyr_err api_client_open(const char *addresses,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }
     (void)pthread_mutex_init(&client->lock, NULL);
-    enum pyr_err err = api_client_init(client, addresses, given, tls, reterr);
+    enum pyr_err err = api_client_init(client, addresses, given, login, tls, reterr);
     if (err != PYR_OK) {
         api_client_free(client);
         return err;
@@ -106,14 +107,14 @@ enum pyr_err pyr_client_open(const char *addresses,
         .path = given.profile,
         .addresses = addresses,
         .tls = {given.tls_ca_file, given.tls_cert_file, given.tls_key_file},
-        .login = {given.user, given.password, given.mechanism, given.token}};
+        .login = {given.user, given.password, given.mechanism, given.token, NULL}};
     struct profile_storage storage;
     struct tls_context *tls = NULL;
 
     enum pyr_err err = client_profile_load(&profile, &storage, reterr);
-    api_options_set_login(&given, profile.login);
     err = err ? err : tls_context_open(&(struct tls_options){.files = profile.tls}, &tls, reterr);
-    err = err ? err : api_client_open(profile.addresses, &given, tls, ret_client, reterr);
+    err = err ? err
+              : api_client_open(profile.addresses, &given, &profile.login, tls, ret_client, reterr);
     tls_context_release(tls);
     secret_erase(storage.secret, sizeof storage.secret);
     return err;

@@ -41,10 +41,11 @@ struct pyr_client {
 /** Make @options point to the strings of @login. */
 void api_options_set_login(struct pyr_client_options *options, struct client_login login);
 
-/** Like pyr_client_open, but use @tls, which may be NULL, instead of the TLS files and the profile
- * in @options. */
+/** Like pyr_client_open, but use @login and @tls, which may be NULL, instead of the credentials,
+ * the TLS files and the profile in @options. */
 MUST_CHECK enum pyr_err api_client_open(const char *addresses,
                                         const struct pyr_client_options *options,
+                                        const struct client_login *login,
                                         struct tls_context *tls,
                                         struct pyr_client **ret_client,
                                         struct pyr_error *reterr);

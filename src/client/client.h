@@ -52,6 +52,7 @@ struct client_login {
     const char *password;
     const char *mechanism; /* "SCRAM-SHA-256", which NULL selects, or "SCRAM-SHA-512". */
     const char *token;     /* Needs TLS. */
+    const char *caller;    /* Only for a node: the "host:port" of the HTTP client that it serves. */
 };
 
 /* Zero selects the default from base/limits.h. */

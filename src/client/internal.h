@@ -139,6 +139,7 @@ struct client {
     enum credential_type login_type; /* 0: the client does not log in. */
     char user[WIRE_USER_BYTES_MAX + 1];
     char secret[SECRET_BYTES_MAX]; /* The password or the token. */
+    char caller[WIRE_CALLER_BYTES_MAX + 1];
 };
 
 /** Lock @client. */

@@ -2,6 +2,8 @@
 /*
  * Logs in on each new connection. No call is sent on a connection until its login is complete.
  */
+#include <stdio.h>
+
 #include "client/internal.h"
 #include "security/scram.h"
 
@@ -37,6 +39,7 @@ enum pyr_err login_configure(struct client *client,
     }
     client->login_type = login->token ? CREDENTIAL_TOKEN : type;
     memcpy(client->secret, secret, strlen(secret) + 1);
+    (void)snprintf(client->caller, sizeof client->caller, "%s", login->caller ? login->caller : "");
     if (login->user) {
         memcpy(client->user, login->user, strlen(login->user) + 1);
     }
@@ -45,15 +48,17 @@ enum pyr_err login_configure(struct client *client,
 
 struct client_login client_login_of(const struct client *client)
 {
+    const char *caller = client->caller[0] ? client->caller : NULL;
     if (client->login_type == CREDENTIAL_TOKEN) {
-        return (struct client_login){.token = client->secret};
+        return (struct client_login){.token = client->secret, .caller = caller};
     }
     if (client->login_type == 0) {
         return (struct client_login){0};
     }
     return (struct client_login){.user = client->user,
                                  .password = client->secret,
-                                 .mechanism = credential_names[client->login_type]};
+                                 .mechanism = credential_names[client->login_type],
+                                 .caller = caller};
 }
 
 static enum pyr_err send_message(struct client *client,
@@ -63,8 +68,9 @@ static enum pyr_err send_message(struct client *client,
 {
     const struct wire_message message = {
         .kind = WIRE_LOGIN,
-        .version = WIRE_VERSION_MIN,
-        .as.login = {bytes_of_text(credential_names[client->login_type]), bytes_of_text(text)}};
+        .version = client->caller[0] ? WIRE_VERSION_LOGIN_CALLER : WIRE_VERSION_MIN,
+        .as.login = {bytes_of_text(credential_names[client->login_type]), bytes_of_text(text),
+                     bytes_of_text(client->caller)}};
     return link_send_urgent(client, connection, &message, reterr);
 }
 

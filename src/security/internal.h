@@ -48,6 +48,9 @@ MUST_CHECK enum pyr_err tls_context_check_node(const struct tls_context *context
                                                int32_t node,
                                                struct pyr_error *reterr);
 
+/** Return whether @cert names any node in the cluster of the node's @context. */
+bool tls_context_is_node(const struct tls_context *context, const X509 *cert);
+
 /** Return the reason of this thread's oldest OpenSSL error, and clear all of its errors. */
 const char *tls_take_error(void);
 

@@ -42,29 +42,44 @@ const char *tls_take_error(void)
     return reason ? reason : "unknown error";
 }
 
+/* Return whether @cert, which may be NULL, has the subject alternative name @uri, or with
+ * @is_prefix one that starts with @uri. */
+static bool has_uri(const X509 *cert, const char *uri, bool is_prefix)
+{
+    bool is_named = false;
+    GENERAL_NAMES *names = cert ? X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL) : NULL;
+    for (int index = 0; index < sk_GENERAL_NAME_num(names) && !is_named; index++) {
+        int type = 0;
+        const ASN1_STRING *name =
+            GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(names, index), &type);
+        size_t count = type == GEN_URI ? (size_t)ASN1_STRING_length(name) : 0;
+        is_named = (is_prefix ? count > strlen(uri) : count == strlen(uri)) &&
+                   memcmp(ASN1_STRING_get0_data(name), uri, strlen(uri)) == 0;
+    }
+    GENERAL_NAMES_free(names);
+    return is_named;
+}
+
+bool tls_context_is_node(const struct tls_context *context, const X509 *cert)
+{
+    char prefix[128];
+    (void)snprintf(prefix, sizeof prefix, "pyralog://%s/node/", context->options.cluster_name);
+    return has_uri(cert, prefix, true);
+}
+
 enum pyr_err tls_context_check_node(const struct tls_context *context,
                                     const X509 *cert,
                                     int32_t node,
                                     struct pyr_error *reterr)
 {
     char uri[128];
-    bool is_named = false;
     (void)snprintf(uri, sizeof uri, "pyralog://%s/node/%d", context->options.cluster_name, node);
-    GENERAL_NAMES *names = cert ? X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL) : NULL;
-    for (int index = 0; index < sk_GENERAL_NAME_num(names) && !is_named; index++) {
-        int type = 0;
-        const ASN1_STRING *name =
-            GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(names, index), &type);
-        is_named = type == GEN_URI && bytes_equal(bytes_of_text(uri),
-                                                  (struct bytes){ASN1_STRING_get0_data(name),
-                                                                 (size_t)ASN1_STRING_length(name)});
-    }
-    GENERAL_NAMES_free(names);
-    return is_named ? PYR_OK
-                    : err_set(reterr, PYR_ERR_FOREIGN,
-                              "the certificate is not that of node %d: it lacks the subject "
-                              "alternative name URI:%s",
-                              node, uri);
+    return has_uri(cert, uri, false)
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_FOREIGN,
+                         "the certificate is not that of node %d: it lacks the subject "
+                         "alternative name URI:%s",
+                         node, uri);
 }
 
 static enum pyr_err load_key(SSL_CTX *ssl, const char *path, struct pyr_error *reterr)

@@ -219,6 +219,18 @@ static bool expect_host(struct tls_session *session, struct bytes host)
              SSL_set_tlsext_host_name(session->ssl, session->host) == 1));
 }
 
+/* The list is only a hint. A long one is omitted, because it might not fit the socket's buffer. */
+static void list_cas(SSL *ssl)
+{
+    enum { CAS_MAX = 16 };
+
+    STACK_OF(X509) *cas = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(SSL_get_SSL_CTX(ssl)));
+    for (int index = 0; index < sk_X509_num(cas) && sk_X509_num(cas) <= CAS_MAX; index++) {
+        (void)SSL_add_client_CA(ssl, sk_X509_value(cas, index));
+    }
+    sk_X509_pop_free(cas, X509_free);
+}
+
 struct tls_session *tls_open(struct tls_context *context, const struct tls_session_options *options)
 {
     struct tls_session *session = OPENSSL_malloc(sizeof *session);
@@ -250,6 +262,9 @@ struct tls_session *tls_open(struct tls_context *context, const struct tls_sessi
         SSL_set_verify(session->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, on_verify);
     } else if (options->accepts_cert) {
         SSL_set_verify(session->ssl, SSL_VERIFY_PEER, on_verify);
+    }
+    if (options->lists_cas) {
+        list_cas(session->ssl);
     }
     if (is_client) {
         SSL_set_connect_state(session->ssl);
@@ -451,6 +466,15 @@ const char *tls_error(const struct tls_session *session)
 const char *tls_principal(const struct tls_session *session)
 {
     return session->principal;
+}
+
+bool tls_is_node(const struct tls_session *session)
+{
+    ASSERT(session->is_established);
+    const X509 *cert = SSL_get0_peer_certificate(session->ssl);
+    /* The certificate of a cluster's only node need not name it. */
+    return cert && (tls_context_is_node(session->context, cert) ||
+                    X509_cmp(cert, SSL_get_certificate(session->ssl)) == 0);
 }
 
 enum pyr_err tls_check_node(const struct tls_session *session,

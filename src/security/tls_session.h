@@ -37,6 +37,8 @@ struct tls_session_options {
     int32_t node;       /* If not 0, the other end's certificate must name this node. */
     bool requires_cert; /* Reject a client that has no certificate. */
     bool accepts_cert;  /* Ask the client for a certificate, and verify it if there is one. */
+    /* Tell the client which CAs count. Otherwise a browser would offer unrelated certificates. */
+    bool lists_cas;
 
     /* Move ciphertext. Both store 0 in *@ret_bytes if they would block. If they are NULL, the
      * session uses the socket @fd, and reports the end of its input as ECONNRESET. */
@@ -90,6 +92,10 @@ const char *tls_error(const struct tls_session *session);
 /** Return the subject of the client's certificate as in RFC 2253, such as "CN=alice,O=Example", or
  * NULL if there is none. It is valid as long as @session. */
 const char *tls_principal(const struct tls_session *session);
+
+/** Return whether the client of a node's established @session has the certificate of a node of the
+ * same cluster. */
+bool tls_is_node(const struct tls_session *session);
 
 /** Return PYR_OK if the other end of the established @session has the certificate of @node, or else
  * PYR_ERR_FOREIGN. Thread-safe. */

@@ -595,15 +595,13 @@ static void on_tls_failed(struct channel *channel)
     schedule_flush(channel);
 }
 
-/* Exempt @channel from pacing if it comes from this node's HTTP server. Otherwise anyone who
+/* Exempt @channel from pacing if it comes from a node's HTTP server. Otherwise anyone who
  * guesses passwords over HTTP would delay all other logins there. */
-static void exempt_own_node(struct channel *channel)
+static void exempt_node(struct channel *channel)
 {
     const struct socket_server_options *options = &channel->processor->server->options;
-    struct pyr_error error;
-    channel->service->is_own_node =
-        tls_check_node(channel->stream.tls, options->node->self.node.value, &error) == PYR_OK;
-    if (channel->service->is_own_node && options->pacer) {
+    channel->service->is_node = tls_is_node(channel->stream.tls);
+    if (channel->service->is_node && options->pacer) {
         pacer_refund(options->pacer, channel->address, io_now_mono_ns(options->io));
     }
 }
@@ -615,9 +613,12 @@ static void on_tls_established(struct channel *channel)
     channel->stream.is_writable = true;
     channel->request = (struct progress){.bytes = 0};
     schedule_flush(channel);
-    if (principal && channel->state == CHANNEL_OPEN && channel->service) {
+    if (channel->state != CHANNEL_OPEN || !channel->service) {
+        return;
+    }
+    exempt_node(channel); /* A node's certificate need not have a subject. */
+    if (principal) {
         session_set_certificate(channel->service, principal);
-        exempt_own_node(channel);
         LOG(channel->processor->server->options.logger, LOGGER_DEBUG, "client_authenticated",
             LOGGER_STRING("address", channel->address), LOGGER_STRING("principal", principal));
     }

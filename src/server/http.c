@@ -14,6 +14,8 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/strbuf.h"
+#include "node/service/access_ops.h"
+#include "protocol/http/authorization.h"
 #include "protocol/http/login.h"
 
 enum { BACKLOG = 1024, TIMEOUT_S = 10, PORT_BYTES = 16, BODY_BYTES_MAX = 4 * MIB };
@@ -27,11 +29,11 @@ static const uint32_t requests_max[] =
 struct http {
     struct http_options options;
     struct MHD_Daemon *daemon;
-    struct tls_relay *relay;   /* NULL without TLS. */
     _Atomic size_t body_bytes; /* Total size of the large bodies in memory. */
     char address[CONFIG_TEXT_BYTES_MAX];
 
-    pthread_mutex_t lock; /* Guards the fields below. */
+    pthread_mutex_t lock;    /* Guards the fields below. */
+    struct tls_relay *relay; /* NULL without TLS, and while the server stops. */
     /* The connections that may be closed to admit a new one, least recently active first. A
      * connection is not listed while its request counts against requests_max. */
     struct MHD_Connection *connections[HTTP_CONNECTIONS_MAX];
@@ -248,6 +250,27 @@ static void store_remote_address(struct http_request *request, struct MHD_Connec
     socket_address_text(&remote, request->address, sizeof request->address);
 }
 
+/* Log @request in. If a node has forwarded it, it gets the address of that node's client. */
+static enum pyr_err log_in(struct http *http,
+                           struct http_request *request,
+                           struct MHD_Connection *connection,
+                           struct pyr_error *reterr)
+{
+    (void)pthread_mutex_lock(&http->lock);
+    bool is_node = http->relay && tls_relay_is_node(http->relay, request->socket);
+    (void)pthread_mutex_unlock(&http->lock);
+    request->authorization = header_of(connection, "Authorization");
+    request->cookies = header_of(connection, "Cookie");
+    if (is_node && request->authorization) { /* ACC-4 */
+        request->authorization =
+            http_forwarded_parse(request->authorization, request->address, sizeof request->address);
+    }
+    (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
+    enum pyr_err err = http_login_begin(http->options.logins, request, reterr);
+    (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, (unsigned)TIMEOUT_S);
+    return err;
+}
+
 /* Find the route, check the headers and log in, before the request body is read. */
 static enum pyr_err exchange_start(struct exchange *exchange,
                                    struct MHD_Connection *connection,
@@ -281,12 +304,25 @@ static enum pyr_err exchange_start(struct exchange *exchange,
                            ? PYR_OK
                            : route_check_access(request, &headers, options->hosts, reterr);
     if (err == PYR_OK && options->logins && kind != HTTP_ROUTE_PROBE && kind != HTTP_ROUTE_STATIC) {
-        request->authorization = header_of(connection, "Authorization");
-        request->cookies = header_of(connection, "Cookie");
-        (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
-        err = http_login_begin(options->logins, request, reterr);
-        (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT,
-                                        (unsigned)TIMEOUT_S);
+        err = log_in(exchange->http, request, connection, reterr);
+    }
+    return err;
+}
+
+/* Without logins, all requests share one client, so the service layer audits their changes with the
+ * node's address. Add a line that has the caller's. */
+static enum pyr_err run_handler(struct exchange *exchange, struct pyr_error *reterr)
+{
+    const struct access_control *access = exchange->http->options.access;
+    struct http_request *request = &exchange->request;
+    bool is_audited = access && access->audit && !request->login && exchange->table->has_changes &&
+                      strcmp(request->method, "GET") != 0;
+    enum pyr_err err = exchange->route->handle(request, reterr);
+    if (is_audited && (err == PYR_OK || err == PYR_ERR_TIMEOUT)) {
+        char text[2 * PYR_ERROR_MESSAGE_MAX];
+        (void)snprintf(text, sizeof text, "HTTP %.16s %.400s%s", request->method, request->path,
+                       err == PYR_OK ? "" : " (the outcome is unknown)");
+        access->audit(access->ctx, "change", "", request->address, text);
     }
     return err;
 }
@@ -309,7 +345,7 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
                                                          !table->is_for_any_user, reterr)
                                       : PYR_OK;
     err = err == PYR_OK && table->prepare ? table->prepare(request, reterr) : err;
-    err = err == PYR_OK ? exchange->route->handle(request, reterr) : err;
+    err = err == PYR_OK ? run_handler(exchange, reterr) : err;
     (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, (unsigned)TIMEOUT_S);
     (void)fflush(request->out);
     if (!request->next) { /* A client that reads slowly does not keep its place. */
@@ -558,11 +594,15 @@ enum pyr_err http_open(const struct http_options *options,
                                             .logger = options->logger,
                                             .tls = options->tls,
                                             .requires_cert = options->requires_cert,
+                                            .accepts_cert = options->logins != NULL,
                                             .handshake_rate = options->handshake_rate,
                                             .listener = file,
                                             .on_accept = on_relayed,
                                             .ctx = http};
-    if (http->daemon && options->tls && tls_relay_open(&relay, &http->relay) != 0) {
+    (void)pthread_mutex_lock(&http->lock);
+    int error = http->daemon && options->tls ? tls_relay_open(&relay, &http->relay) : 0;
+    (void)pthread_mutex_unlock(&http->lock);
+    if (error != 0) {
         MHD_stop_daemon(http->daemon);
         http->daemon = NULL;
     }
@@ -586,7 +626,11 @@ void http_close(struct http *http)
     if (!http) {
         return;
     }
-    tls_relay_close(http->relay);
+    (void)pthread_mutex_lock(&http->lock);
+    struct tls_relay *relay = http->relay;
+    http->relay = NULL; /* Handlers may still be running. */
+    (void)pthread_mutex_unlock(&http->lock);
+    tls_relay_close(relay);
     MHD_stop_daemon(http->daemon); /* Shuts down every socket, and joins the threads. */
     ASSERT(http->body_bytes == 0);
     (void)pthread_mutex_destroy(&http->lock);

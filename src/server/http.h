@@ -19,6 +19,7 @@
 
 enum { HTTP_TABLES_MAX = 8 };
 
+struct access_control;
 struct http;
 
 /* Everything that the options point to must outlive the server. */
@@ -30,7 +31,8 @@ struct http_options {
     bool requires_cert;
     uint32_t handshake_rate;
     struct logger *logger;
-    struct http_logins *logins; /* NULL: no request needs a login. */
+    struct http_logins *logins;          /* NULL: no request needs a login. */
+    const struct access_control *access; /* For its audit log. May be NULL. */
 
     struct http_table tables[HTTP_TABLES_MAX];
 };

@@ -646,12 +646,14 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
         .handshake_rate = (uint32_t)config->host_handshake_rate,
         .logger = server->options.logger,
         .logins = server->logins,
+        .access = &server->access.control,
         .tables = {{.routes = pages_routes, .ctx = &server->pages},
                    {.routes = tracer_routes, .ctx = server->tracer},
                    {http_node_routes, &server->api, http_api_prepare, .is_for_any_user = false},
-                   {http_api_routes, &server->api, http_api_prepare, .is_for_any_user = true},
+                   {http_api_routes, &server->api, http_api_prepare, true, .has_changes = true},
+                   {http_record_routes, &server->api, http_api_prepare, .is_for_any_user = true},
                    {http_table_routes, &server->api, http_table_prepare, .is_for_any_user = true},
-                   {http_user_routes, &server->api, http_api_prepare, .is_for_any_user = true},
+                   {http_user_routes, &server->api, http_api_prepare, true, .has_changes = true},
                    {http_session_routes, server->logins, NULL, .is_for_any_user = true}}};
     err = err ? err : pages_start_history(&server->pages, reterr);
     if (err != PYR_OK) {

@@ -31,6 +31,9 @@ struct relayed {
     struct tls_session *session;
     int client_fd;
     int server_fd;
+    int given_fd; /* The HTTP server's end; -1 once a newer connection has the same number. */
+    bool is_identified;
+    bool is_node;
     char address[ADDRESS_BYTES];
     bool has_input_ended;
     uint64_t close_ns; /* IO_TIME_NEVER until the HTTP server has closed its end. */
@@ -53,6 +56,8 @@ struct tls_relay {
     struct pacer pacer;
     size_t waiting_count;
     struct accepted waiting[WAITING_MAX];
+    /* The relay's thread holds this to change the list of connections or their identities. */
+    pthread_mutex_t lock;
     size_t count;
     struct relayed *connections[RELAYED_MAX];
     /* The client's and the server's socket of each connection, and then the listener. */
@@ -62,12 +67,24 @@ struct tls_relay {
 static void connection_free(struct tls_relay *relay, size_t index)
 {
     struct relayed *connection = relay->connections[index];
+    (void)pthread_mutex_lock(&relay->lock);
+    relay->connections[index] = relay->connections[--relay->count];
+    (void)pthread_mutex_unlock(&relay->lock);
     tls_end_output(connection->session);
     tls_close(connection->session);
     (void)close(connection->client_fd);
     (void)close(connection->server_fd);
     io_free(relay->options.io, connection);
-    relay->connections[index] = relay->connections[--relay->count];
+}
+
+static struct relayed *connection_find(const struct tls_relay *relay, int given_fd)
+{
+    for (size_t index = 0; index < relay->count; index++) {
+        if (relay->connections[index]->given_fd == given_fd) {
+            return relay->connections[index];
+        }
+    }
+    return NULL;
 }
 
 /* If the table is full, close the connection that the HTTP server has given up first. The server
@@ -94,9 +111,11 @@ static bool connection_start(struct tls_relay *relay, const struct accepted *acc
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     struct relayed *connection =
         io_alloc(options->io, sizeof *connection, _Alignof(struct relayed));
-    struct tls_session *session =
-        tls_open(options->tls,
-                 &(struct tls_session_options){.requires_cert = options->requires_cert, .fd = fd});
+    struct tls_session *session = tls_open(
+        options->tls, &(struct tls_session_options){.requires_cert = options->requires_cert,
+                                                    .accepts_cert = options->accepts_cert,
+                                                    .lists_cas = true,
+                                                    .fd = fd});
     if (!connection || !session ||
         socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair) != 0) {
         tls_close(session);
@@ -107,10 +126,17 @@ static bool connection_start(struct tls_relay *relay, const struct accepted *acc
     connection->session = session;
     connection->client_fd = fd;
     connection->server_fd = pair[0];
+    connection->given_fd = pair[1];
     connection->close_ns = IO_TIME_NEVER;
     socket_address_text(&accepted->remote, connection->address, sizeof connection->address);
     evict_if_full(relay);
+    (void)pthread_mutex_lock(&relay->lock);
+    struct relayed *lingering = connection_find(relay, pair[1]);
+    if (lingering) {
+        lingering->given_fd = -1;
+    }
     relay->connections[relay->count++] = connection;
+    (void)pthread_mutex_unlock(&relay->lock);
     options->on_accept(options->ctx, pair[1], &accepted->remote);
     return true;
 }
@@ -168,7 +194,7 @@ static bool is_empty(const struct buffer *buffer)
 }
 
 /* Move one buffer from the client to the server. Return false if TLS has failed. */
-static bool relay_request(struct relayed *connection)
+static bool relay_request(struct tls_relay *relay, struct relayed *connection)
 {
     struct buffer *buffer = &connection->request;
     if (is_empty(buffer) && !connection->has_input_ended) {
@@ -180,6 +206,12 @@ static bool relay_request(struct relayed *connection)
             (void)shutdown(connection->server_fd, SHUT_WR);
             return error != TLS_FAILED;
         }
+    }
+    if (!is_empty(buffer) && !connection->is_identified) {
+        connection->is_identified = true;
+        (void)pthread_mutex_lock(&relay->lock);
+        connection->is_node = tls_is_node(connection->session);
+        (void)pthread_mutex_unlock(&relay->lock);
     }
     if (!is_empty(buffer)) {
         ssize_t bytes = send(connection->server_fd, buffer->data + buffer->start,
@@ -256,7 +288,7 @@ static bool serve(struct tls_relay *relay, size_t index, uint64_t now_ns)
     if (client_events == 0 && server_events == 0 && !has_work(connection)) {
         return now_ns < connection->close_ns;
     }
-    if (!relay_request(connection)) {
+    if (!relay_request(relay, connection)) {
         LOG(relay->options.logger, LOGGER_WARNING, "client_dropped",
             LOGGER_STRING("address", connection->address), LOGGER_STRING("protocol", "http"),
             LOGGER_STRING("reason", tls_error(connection->session)));
@@ -300,6 +332,7 @@ int tls_relay_open(const struct tls_relay_options *options, struct tls_relay **r
         return ENOMEM;
     }
     relay->options = *options;
+    (void)pthread_mutex_init(&relay->lock, NULL);
     pacer_init(&relay->pacer, options->handshake_rate);
     int error = kernel_thread_start(&relay->thread, "pyr-https", relay_run, relay);
     if (error != 0) {
@@ -308,6 +341,15 @@ int tls_relay_open(const struct tls_relay_options *options, struct tls_relay **r
     }
     *ret_relay = relay;
     return 0;
+}
+
+bool tls_relay_is_node(struct tls_relay *relay, int fd)
+{
+    (void)pthread_mutex_lock(&relay->lock);
+    const struct relayed *connection = connection_find(relay, fd);
+    bool is_node = connection && connection->is_node;
+    (void)pthread_mutex_unlock(&relay->lock);
+    return is_node;
 }
 
 void tls_relay_close(struct tls_relay *relay)
@@ -325,5 +367,6 @@ void tls_relay_close(struct tls_relay *relay)
         (void)close(relay->waiting[--relay->waiting_count].fd);
     }
     (void)close(relay->options.listener);
+    (void)pthread_mutex_destroy(&relay->lock);
     io_free(relay->options.io, relay);
 }

@@ -25,6 +25,7 @@ struct tls_relay_options {
     struct logger *logger;
     struct tls_context *tls;
     bool requires_cert;
+    bool accepts_cert;
     uint32_t handshake_rate; /* Per second and address; 0 means no limit. */
     int listener;            /* A nonblocking listening socket. */
     /** Take ownership of @fd, which carries the plaintext of a new connection from @remote. */
@@ -36,6 +37,10 @@ struct tls_relay_options {
  * tls_relay_close. */
 MUST_CHECK int tls_relay_open(const struct tls_relay_options *options,
                               struct tls_relay **ret_relay);
+
+/** Return whether the client at the other end of @fd, which `on_accept` has received and which is
+ * still open, has a node's certificate. Thread-safe. */
+bool tls_relay_is_node(struct tls_relay *relay, int fd);
 
 /** Close the listener and all connections, and free @relay (NULL does nothing). */
 void tls_relay_close(struct tls_relay *relay);

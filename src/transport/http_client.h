@@ -15,7 +15,8 @@
 
 struct tls_context;
 
-enum { HTTP_AUTHORIZATION_BYTES = 1040 }; /* Enough for the longest user name and password. */
+/* Enough for the longest user name and password, and the address that a node puts before them. */
+enum { HTTP_AUTHORIZATION_BYTES = 1112 };
 
 struct http_call {
     struct tls_context

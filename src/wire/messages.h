@@ -51,6 +51,9 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #define WIRE_ACCESS_CHANGES_MAX 4096
 #define WIRE_ACCESS_ENTRIES_MAX 16384
 
+/* The size of the address for which a node logs in: an IPv6 address in brackets, and a port. */
+#define WIRE_CALLER_BYTES_MAX 55
+
 /* Limits of a NODE_HEARTBEAT: the number of its parts, and the size of each. */
 #define WIRE_HEARTBEAT_PARTS_MAX      256
 #define WIRE_HEARTBEAT_PART_BYTES_MAX 16384
@@ -59,9 +62,10 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #define WIRE_VERSION_MIN 1
 #define WIRE_VERSION     5
 
-/* The versions that added the last field of topic settings, and NODE_HEARTBEAT. */
+/* The versions that added the last field of topic settings, NODE_HEARTBEAT, and LOGIN's caller. */
 #define WIRE_VERSION_TOPIC_SETTINGS 4
 #define WIRE_VERSION_NODE_HEARTBEAT 5
+#define WIRE_VERSION_LOGIN_CALLER   5
 
 /* Until the cluster is formed, nodes reject requests with PYR_ERR_BUSY and a message that starts
  * with this text. */

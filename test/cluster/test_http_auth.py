@@ -97,8 +97,8 @@ class Secured(unittest.TestCase):
         return path
 
     @classmethod
-    def connect(cls, node=1, source="127.0.0.1"):
-        connection = http.client.HTTPSConnection(str(cls.cluster.nodes[node].http), timeout=SECONDS_MAX, context=cls.context,
+    def connect(cls, node=1, source="127.0.0.1", context=None):
+        connection = http.client.HTTPSConnection(str(cls.cluster.nodes[node].http), timeout=SECONDS_MAX, context=context or cls.context,
                                                  source_address=(source, 0))
         cls.addClassCleanup(connection.close)
         return connection
@@ -160,9 +160,18 @@ class HttpAuth(Secured):
             path = re.sub(r"\{(.*?)\}", lambda found: ARGUMENTS[found[1]], pattern)
             yield method, pattern, self.send(method, path, headers, BODIES.get(pattern.rpartition("/")[2]))
 
-    def wait_logged(self, *parts):
+    def wait_logged(self, *parts, node=1):
+        log = self.directory / f"audit{node}"
         harness.wait_for(f"the audit log has {parts}", lambda: any(all(part in line for part in parts)
-                                                                   for line in (self.directory / "audit1").read_text().splitlines()))
+                                                                   for line in log.read_text().splitlines()))
+
+    def add_acls(self, user, *acls):
+        """Add @acls for @user, wait until both nodes have them, and return a login."""
+        for acl in acls:
+            self.admin("POST", "/acls", {"user": user, "resource": "topic", **acl})
+        login = bearer(self.create_token(user, "last"))
+        harness.wait_for("the nodes have the ACLs", lambda: all(self.status(login, node=node) == 200 for node in self.cluster.nodes))
+        return login
 
     def test_every_route_needs_a_login(self):
         """http: without a login, every route but the probes and the console's files is refused"""
@@ -201,6 +210,42 @@ class HttpAuth(Secured):
         self.admin("PATCH", "/users/reader/quotas", {"produce_bytes": 0, "fetch_bytes": 2000})
         self.assertEqual([user["quotas"] for user in self.admin("GET", "/users")["users"] if user["name"] == "reader"],
                          [{"fetch_bytes": 2000, "requests": 500}])
+
+    def test_acl_hosts(self):
+        """http: the host of an ACL is compared with the client's address on every node, and the audit log has that address"""
+        one, two = "127.0.0.21", "127.0.0.22"
+        cluster, topic = {"operation": "describe", "resource": "cluster"}, {"operation": "all", "name": "orders"}
+        allowed = self.add_acls("near", cluster | {"host": one}, topic | {"host": one})
+        denied = self.add_acls("far", cluster, topic, *(acl | {"host": two, "permission": "deny"} for acl in (cluster, topic)))
+        # The partition's leader and the controller are on another node for one of the two.
+        for login in (allowed, denied):
+            for node in self.cluster.nodes:
+                for path in ("/topics/orders/partitions/0/records", f"/nodes/{3 - node}/status", "/acls"):
+                    self.assertEqual([self.status(login, API + path, node=node, source=source) for source in (one, two)], [200, 403], path)
+        cookie = self.open_session(allowed)
+        self.assertEqual([self.status(cookie, "/status", source=source) for source in (one, two)], [200, 403])
+        doctor = self.send("GET", API + "/doctor?seconds=1", allowed, source=one)
+        self.assertEqual((doctor.status, "refused" in json.dumps(doctor.value)), (200, False))
+        self.assertEqual(self.send("PATCH", API + "/topics/orders", allowed, {"retention_ms": 1 << 40}, source=one).status, 200)
+        controller = self.admin("GET", "/cluster")["controller"]
+        self.wait_logged('"change"', '"near"', f'"{one}:0"', "topic_alter", node=controller)
+        self.wait_logged("access_denied", '"far"', f'"{two}:0"', node=controller)
+
+    def test_claimed_address(self):
+        """http: only a node can name another address (ACC-4)"""
+        claimed, source = "127.0.0.23", "127.0.0.24"
+        login = self.add_acls("liar", {"operation": "describe", "resource": "cluster", "host": claimed})
+        forwarded = {"Authorization": f"Forwarded {claimed}:1 {login['Authorization']}"}
+        headers = {**login, "X-Forwarded-For": claimed, "X-Real-IP": claimed, "Forwarded": f"for={claimed}"}
+        self.assertEqual(self.status(headers, "/status", source=source), 403)
+        node = certificates.Identity(self.authority.cert, self.directory / "node2.crt", self.directory / "node2.key").context()
+        foreign = self.authority.issue("foreign", host="URI:pyralog://other/node/1").context()
+        for context in (node, self.context, foreign):
+            self.assertEqual(self.status(forwarded, "/status", source=source, context=context), 200 if context is node else 401)
+            with wire.Client(str(self.node.client), SECONDS_MAX, context=context, source=source) as client:
+                response, _ = client.ask("LOGIN", mechanism="TOKEN", message=login["Authorization"].split()[1], caller=f"{claimed}:1")
+                self.assertEqual(response["message"], "" if context is node else "only a node may log in on behalf of another address")
+        self.wait_logged("login_failed", f'"{source}:', "only a node")
 
     def test_token(self):
         """http: a token scrapes this node and, forwarded, another one; deleting it also ends its stream"""
@@ -330,6 +375,33 @@ class HttpAuth(Secured):
         written = bundle + b"".join(file.read_bytes() for file in [*self.directory.glob("audit?"), self.node.log])
         for secret in (PASSWORD, ADMIN["Authorization"][6:], token, cookie, "guess-", "-password"):
             self.assertNotIn(secret.encode(), written)
+
+    def test_without_logins(self):
+        """http: without TLS and logins, the audit log has the address from which a change came"""
+        log = self.directory / "audit9"
+        with harness.Cluster(1, {"log.audit_file": str(log), "storage.wal.file_bytes": 4 << 20}, with_proxy=False) as cluster:
+            cluster.start()
+            with contextlib.closing(http.client.HTTPConnection(str(cluster.nodes[1].http), source_address=("127.0.0.25", 0))) as connection:
+                for path, body in ("/topics", {"topic": "a"}), ("/topics/a/records", {"value": "v"}), ("/topics", {"topic": "b"}):
+                    connection.request("POST", API + path, json.dumps(body), {"Content-Type": "application/json"})
+                    self.assertNotIn("error", json.load(connection.getresponse()))
+            harness.wait_for("the changes are logged", lambda: len(re.findall(r'"127.0.0.25:\d+","text":"HTTP POST /api/v1/topics"',
+                                                                              log.read_text())) == 2)
+            self.assertNotIn("records", log.read_text())
+
+    def test_unnamed_node(self):
+        """http: a single node whose certificate names no node can log in for its clients"""
+        settings = {"auth.enabled": True, "auth.admin_password_file": str(self.directory / "admin"), "storage.wal.file_bytes": 4 << 20}
+        with harness.Cluster(1, settings | self.authority.issue("single").settings(), with_proxy=False) as cluster:
+            cluster.launch()
+
+            def get():
+                connection = http.client.HTTPSConnection(str(cluster.nodes[1].http), context=self.context)
+                with contextlib.suppress(OSError), contextlib.closing(connection):
+                    connection.request("GET", API + "/topics", headers=ADMIN)
+                    return connection.getresponse().status == 200
+                return False
+            harness.wait_for("the node serves a request", get)
 
     def test_without_tls(self):
         """http: without TLS, a node refuses even the right password, and says why"""

@@ -9,8 +9,9 @@
  *   ACC-1  With authentication on, no operation but OP_LOGIN runs for a session without a user.
  *   ACC-2  An operation runs only if its user is a superuser, or the ACLs in this node's metadata
  *          allow it. An operation whose rules name no permission is left to superusers.
- *   ACC-3  The user of a session changes only while no other operation of it is pending, so the
- *          shard that runs an operation may read it.
+ *   ACC-3  The user and the address of a session change only while no other operation of it is
+ *          pending, so the shard that runs an operation may read them.
+ *   ACC-4  Only a client with a node's certificate can name an address other than its own.
  *
  * Threads: the session's shard, unless noted.
  */
@@ -60,6 +61,7 @@ struct login_op {
     struct op op;
     struct bytes mechanism; /* Used only in the first round. */
     struct bytes message;
+    struct bytes caller; /* If not empty, replaces the session's address in the first round. */
 
     /* Results. */
     struct bytes reply;

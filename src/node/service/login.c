@@ -177,7 +177,7 @@ static void fail(struct login_op *login, const char *reason)
     login->is_refusal_final =
         service_metadata(session->broker)->is_current; /* See session_check. */
     uint64_t now_ns = io_now_mono_ns(session->broker->io);
-    if (!session->is_own_node) {
+    if (!session->is_node) {
         pacer_count_failure(&session->broker->node->access->pacer, session->address, now_ns,
                             FAILURE_DELAY_NS);
     }
@@ -365,6 +365,17 @@ static void begin(struct login_op *login)
     }
 }
 
+/* Make @caller, unless it is empty, the address of @session. Return false if that is forbidden. */
+static bool adopt_caller(struct session *session, struct bytes caller)
+{
+    ASSERT_STATIC(sizeof session->caller > WIRE_CALLER_BYTES_MAX, "the address fits");
+    if (caller.count > 0 && session->is_node && session->login == LOGIN_NONE) {
+        string_copy(caller, session->caller, sizeof session->caller);
+        session->address = session->caller;
+    }
+    return caller.count == 0 || session->is_node; /* ACC-4 */
+}
+
 void login_start(struct broker_shard *broker, struct op *op)
 {
     struct login_op *login = (struct login_op *)op;
@@ -374,6 +385,10 @@ void login_start(struct broker_shard *broker, struct op *op)
     if (!is_alone || session->login >= LOGIN_DONE) { /* ACC-3 */
         op_fail_as(broker, op, STATUS_INVALID_REQUEST,
                    "a connection can log in only once, and while it has no other request pending");
+    } else if (!adopt_caller(session, login->caller)) {
+        const char *reason = "only a node may log in on behalf of another address";
+        session_audit(session, "login_failed", reason);
+        refuse(login, STATUS_CLUSTER_DENIED, reason);
     } else if (waiting_count(session) >= LOGINS_WAITING_MAX) {
         refuse(login, STATUS_BUSY, "too many slow or failed logins from this address; retry later");
     } else if (session->login == LOGIN_CHALLENGED) {

@@ -98,11 +98,11 @@ enum op_kind {
 struct session {
     struct broker_shard *broker; /* The shard that owns the connection. */
     uint64_t id;                 /* Unique on this node. */
-    const char *address; /* The client's address, for messages. Valid as long as the session. */
+    const char *address; /* The client's address, or `caller`. Valid as long as the session. */
     char *user;          /* Who has logged in, or NULL; see ACC-3 in access_ops.h. */
     uint64_t resume_ns;  /* The client is over a quota, and must not be read before this time. */
-    /* The client is this node's HTTP server, which limits logins by the caller's real address. */
-    bool is_own_node;
+    /* The client has a node's certificate. Its HTTP server limits failed logins itself. */
+    bool is_node;
 
     /* Private to the service. */
     struct list ops;  /* The submitted operations that have not completed. */
@@ -111,6 +111,7 @@ struct session {
     /* The login lasts only while the metadata has a credential whose key starts with key_start. */
     bool is_revocable;
     uint8_t key_start[16];
+    char caller[56]; /* The address of the HTTP client for which a node has logged in. */
 
     enum login_state { LOGIN_NONE, LOGIN_CHALLENGED, LOGIN_DONE, LOGIN_FAILED } login;
     struct scram *exchange; /* The login in progress, or NULL. */

@@ -38,8 +38,7 @@ enum pyr_err http_api_open_client(const struct http_api *api,
     options.timeout_ms = TIMEOUT_MS;
     /* Without a login, the client would have the permissions of the node's certificate. */
     ASSERT(!api->needs_login || login->password || login->token);
-    api_options_set_login(&options, *login);
-    return api_client_open(api->client_address, &options, api->tls, ret_client, reterr);
+    return api_client_open(api->client_address, &options, login, api->tls, ret_client, reterr);
 }
 
 enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *reterr)
@@ -461,6 +460,14 @@ const struct http_route http_node_routes[] = {
     {.pattern = NULL},
 };
 
+const struct http_route http_record_routes[] = {
+    {"POST", "/api/v1/topics/{topic}/records", HTTP_JSON, records_produce, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/topics/{topic}/partitions/{partition}/records", HTTP_JSON, records_fetch,
+     HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/topics/{topic}/tail", "text/event-stream", records_tail, HTTP_ROUTE_LONG},
+    {.pattern = NULL},
+};
+
 const struct http_route http_api_routes[] = {
     {"GET", "/api/v1/openapi.json", HTTP_JSON, get_openapi, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/cluster", HTTP_JSON, get_cluster, HTTP_ROUTE_NORMAL},
@@ -469,10 +476,6 @@ const struct http_route http_api_routes[] = {
     {"GET", "/api/v1/topics/{topic}", HTTP_JSON, get_topics, HTTP_ROUTE_NORMAL},
     {"PATCH", "/api/v1/topics/{topic}", HTTP_JSON, alter_topic, HTTP_ROUTE_NORMAL},
     {"DELETE", "/api/v1/topics/{topic}", HTTP_JSON, delete_topic, HTTP_ROUTE_NORMAL},
-    {"POST", "/api/v1/topics/{topic}/records", HTTP_JSON, records_produce, HTTP_ROUTE_NORMAL},
-    {"GET", "/api/v1/topics/{topic}/partitions/{partition}/records", HTTP_JSON, records_fetch,
-     HTTP_ROUTE_NORMAL},
-    {"GET", "/api/v1/topics/{topic}/tail", "text/event-stream", records_tail, HTTP_ROUTE_LONG},
     {"GET", "/api/v1/groups", HTTP_JSON, get_groups, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/groups/{group}", HTTP_JSON, get_group, HTTP_ROUTE_NORMAL},
     {"DELETE", "/api/v1/groups/{group}", HTTP_JSON, delete_group, HTTP_ROUTE_NORMAL},

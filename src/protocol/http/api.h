@@ -29,6 +29,7 @@ struct http_api {
 };
 
 extern const struct http_route http_api_routes[];
+extern const struct http_route http_record_routes[];
 
 /* The routes that show the state of nodes, which not every user may see. */
 extern const struct http_route http_node_routes[];

@@ -7,6 +7,17 @@
 
 #include "protocol/http/body.h"
 
+const char *http_forwarded_parse(const char *header, char *ret_address, size_t address_bytes)
+{
+    if (strncmp(header, "Forwarded ", strlen("Forwarded ")) != 0) {
+        return header;
+    }
+    const char *address = header + strlen("Forwarded ");
+    size_t bytes = strcspn(address, " ");
+    (void)snprintf(ret_address, address_bytes, "%.*s", (int)bytes, address);
+    return address + bytes + strspn(address + bytes, " ");
+}
+
 bool http_secret_parse(const char *header, struct http_secret *secret)
 {
     char text[2 * HTTP_SECRET_BYTES];

@@ -40,8 +40,10 @@ struct http_login {
     enum login_state state;
     struct digest key; /* Of the secret. */
     uint32_t references;
+    bool is_audited;
     uint64_t used_ns;
-    size_t host; /* Where the last request came from; see host_of. */
+    char caller
+        [HTTP_ADDRESS_BYTES]; /* The port is 0, because a host's connections share the login. */
     struct pyr_client *client;
     struct pyr_error error; /* Why a pending login was dropped. */
     char user[WIRE_USER_BYTES_MAX + 1];
@@ -135,14 +137,16 @@ static uint32_t count_of(const struct http_logins *logins, enum login_state stat
     return count;
 }
 
-/* Return a login in @state. It must have @key, unless that is NULL. */
+/* Return a login in @state. It must have @key and @caller, unless those are NULL. */
 static struct http_login *login_find(struct http_logins *logins,
                                      enum login_state state,
-                                     const struct digest *key)
+                                     const struct digest *key,
+                                     const char *caller)
 {
     for (size_t index = 0; index < LOGINS_MAX; index++) {
         struct http_login *login = &logins->logins[index];
-        if (login->state == state && (!key || digest_equal(&login->key, key))) {
+        if (login->state == state &&
+            (!key || (digest_equal(&login->key, key) && strcmp(login->caller, caller) == 0))) {
             return login;
         }
     }
@@ -261,6 +265,7 @@ static void login_verify(struct http_logins *logins,
         credentials =
             (struct client_login){.user = secret->text, .password = strchr(secret->text, '\0') + 1};
     }
+    credentials.caller = request->login->caller;
     enum pyr_err err = login_try(logins, request, &credentials);
     if (err == PYR_ERR_UNAUTHENTICATED && !secret->is_token) {
         /* Kafka's tools can store a password for only one of the two mechanisms. */
@@ -285,10 +290,14 @@ static enum pyr_err login_acquire(struct http_logins *logins,
 {
     uint64_t now_ns = kernel_now_mono_ns(NULL);
     struct digest key;
+    char caller[HTTP_ADDRESS_BYTES];
+    const char *port = strrchr(request->address, ':');
+    (void)snprintf(caller, sizeof caller, "%.*s:0", port ? (int)(port - request->address) : 0,
+                   request->address);
     if (!digest_of(logins, secret, sizeof *secret, &key)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory hashing the credentials");
     }
-    struct http_login *login = login_find(logins, LOGIN_READY, &key);
+    struct http_login *login = login_find(logins, LOGIN_READY, &key, caller);
     /* Even a cached password is refused, or the cache would confirm guesses at any rate. */
     if (paid_ns && *paid_ns > now_ns + (FAILURES_MAX - 1) * NS_PER_S &&
         !(login && secret->is_token)) {
@@ -296,13 +305,13 @@ static enum pyr_err login_acquire(struct http_logins *logins,
         return err_set(reterr, PYR_ERR_BUSY,
                        "too many failed logins from this address; retry in a second");
     }
-    login = login ? login : login_find(logins, LOGIN_PENDING, &key);
+    login = login ? login : login_find(logins, LOGIN_PENDING, &key, caller);
     bool is_new = !login;
     if (is_new && paid_ns) {
         *paid_ns = (*paid_ns > now_ns ? *paid_ns : now_ns) + NS_PER_S;
     }
     if (is_new && count_of(logins, LOGIN_PENDING) < PENDING_MAX) {
-        login = login_find(logins, LOGIN_FREE, NULL);
+        login = login_find(logins, LOGIN_FREE, NULL, NULL);
     }
     if (!login || (login->state == LOGIN_PENDING && login->references >= WAITERS_MAX)) {
         return err_set(reterr, PYR_ERR_BUSY, "too many concurrent logins; retry");
@@ -310,8 +319,8 @@ static enum pyr_err login_acquire(struct http_logins *logins,
     request->login = login;
     login->references++;
     if (is_new) {
-        *login =
-            (struct http_login){.state = LOGIN_PENDING, .key = key, .references = 1, .host = HOSTS};
+        *login = (struct http_login){.state = LOGIN_PENDING, .key = key, .references = 1};
+        memcpy(login->caller, caller, sizeof caller);
         login_verify(logins, request, secret);
     }
     while (login->state == LOGIN_PENDING) {
@@ -371,13 +380,13 @@ enum pyr_err http_login_begin(struct http_logins *logins,
     if (err == PYR_OK) {
         ASSERT(request->login);
         request->client = request->login->client;
-        if (request->login->host != host) {
+        if (!request->login->is_audited) {
             audit(logins, request, "login",
                   session           ? "session cookie"
                   : secret.is_token ? "token"
                                     : "password");
         }
-        request->login->host = host;
+        request->login->is_audited = true;
     }
     (void)pthread_mutex_unlock(&logins->lock);
     secret_erase(&secret, sizeof secret);

@@ -2,13 +2,13 @@
 /*
  * Logins over HTTP, with a password, a token or a session cookie (see decision 0059).
  *
- * This module verifies no secret. It opens a client of the cluster with the caller's credentials,
- * so the service layer authenticates and authorizes the caller like any other client. The clients
- * are cached by a hash of their credentials. Each request asks the cluster whether its credentials
- * are still valid.
+ * This module verifies no secret. It opens a client of the cluster with the caller's credentials
+ * and address, so the service layer authenticates and authorizes the caller like any other client.
+ * The clients are cached by that address and a hash of their credentials. Each request asks the
+ * cluster whether its credentials are still valid.
  *
- * The service layer sees only this node's address, so failed logins are limited here as well: for
- * each remote address, and in total to fewer than the service layer allows for one address.
+ * The cache answers without asking the service layer, so failed logins are limited here as well:
+ * for each remote address, and in total to fewer than the service layer allows for one address.
  *
  * Threads: the functions that take a request run concurrently, on the HTTP server's threads.
  */

@@ -118,6 +118,7 @@ struct http_table {
     enum pyr_err (*prepare)(struct http_request *request, struct pyr_error *reterr);
     /* Any user may call the handlers, because they act only through the request's client. */
     bool is_for_any_user;
+    bool has_changes; /* Every route that is not a GET makes an administrative change. */
 };
 
 /* The request headers that decide about access. Each is NULL if it is absent. */

@@ -440,6 +440,7 @@ static void access_in(struct native_request *request, const struct wire_message 
         op->kind = OP_LOGIN;
         request->as.login.mechanism = message->as.login.mechanism;
         request->as.login.message = message->as.login.message;
+        request->as.login.caller = message->as.login.caller;
     } else if (message->kind == WIRE_ACCESS_LIST) {
         op->kind = OP_ACCESS_LIST;
         request->as.access_list.only_caller = message->as.access_list.only_caller;

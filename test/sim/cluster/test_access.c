@@ -84,8 +84,9 @@ static enum pyr_err call(struct native *client, struct wire_message request)
 
 static enum pyr_err send_login(struct native *client, const char *mechanism, struct bytes message)
 {
-    return call(client, (struct wire_message){.kind = WIRE_LOGIN,
-                                              .as.login = {bytes_of_text(mechanism), message}});
+    return call(client,
+                (struct wire_message){.kind = WIRE_LOGIN,
+                                      .as.login = {bytes_of_text(mechanism), message, {0}}});
 }
 
 /* Connect the one native client to node @number, and log in as @user unless that is NULL. */
@@ -628,9 +629,10 @@ TEST(access, delays_failed_logins_and_limits_guesses)
     const struct cluster_sim_client guesser = {.protocol = &protocol_native,
                                                .shard = 1,
                                                .on_frame = ignore_frame};
-    const struct wire_message guess = {.kind = WIRE_LOGIN,
-                                       .version = WIRE_VERSION,
-                                       .as.login = {bytes_of_text("TOKEN"), bytes_of_text("x")}};
+    const struct wire_message guess = {
+        .kind = WIRE_LOGIN,
+        .version = WIRE_VERSION,
+        .as.login = {bytes_of_text("TOKEN"), bytes_of_text("x"), {0}}};
     world_open();
     uint64_t start_ns = cluster_sim_now_ns(world.cluster);
     struct native *client = connect_as(0, NULL);
@@ -673,7 +675,7 @@ static void send_hostile_login(struct native *client, struct kafka_peer *peer)
         cluster_sim_send_native(client->connection,
                                 &(struct wire_message){.kind = WIRE_LOGIN,
                                                        .version = 1,
-                                                       .as.login = {mechanism, text}});
+                                                       .as.login = {mechanism, text, {0}}});
     }
     if (!peer->is_closed && peer->client.request_count % 3 == 0) {
         kafka_client_send(&peer->client, KAFKA_API_SaslHandshake, 1,
