@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/access_setup.h"
 
-/* Each kind of event has its own limit, so a flood of refusals cannot hide a change. */
+/* For each kind of event, except changes. */
 enum { AUDIT_LINES_PER_SECOND = 1000 };
 
 static void audit(void *ctx,
@@ -15,12 +15,17 @@ static void audit(void *ctx,
                                           LOGGER_STRING("address", address),
                                           LOGGER_STRING("text", text),
                                           {.kind = LOGGER_KIND_END}};
-    if (strcmp(event, "access_change") == 0) {
-        /* With a rate limit, an administrator could hide a grant behind harmless changes. */
+    if (strcmp(event, "access_change") == 0 || strcmp(event, "change") == 0) {
+        /* With a rate limit, a user could hide one change behind many harmless ones. */
         logger_write_unlimited(ctx, LOGGER_INFO, event, fields);
     } else {
         logger_write(ctx, is_refusal ? LOGGER_WARNING : LOGGER_INFO, event, fields);
     }
+}
+
+static bool is_audit_behind(void *ctx)
+{
+    return logger_is_behind(ctx);
 }
 
 static enum pyr_err load_admin(struct access_control *control,
@@ -67,6 +72,7 @@ enum pyr_err server_access_open(struct server_access *access,
     control->requires_cert = config->tls_require_client_cert;
     control->super_users = config->super_users;
     control->audit = config->auth_enabled || access->audit_file ? audit : NULL;
+    control->is_audit_behind = is_audit_behind;
     control->ctx = access->audit_file ? access->audit_file : logger;
     return config->admin_password_file[0] ? load_admin(control, config->admin_password_file, reterr)
                                           : PYR_OK;

@@ -2,8 +2,8 @@
 /*
  * A thread that logs a line claims a free buffer by setting the buffer's flag, fills it, and queues
  * it. The logger thread writes the line out and releases the buffer. The search for a free buffer
- * is round-robin and gives up after a few probes. The queue can hold all buffers at once, so
- * queuing never fails.
+ * is round-robin and gives up after a few probes. A line that must be kept has a buffer from the
+ * heap instead. The queue is a linked list, so queuing never fails.
  *
  * Writes are at most PIPE_BUF bytes and follow a successful poll(). They cannot block on a pipe, so
  * the thread can always be stopped.
@@ -26,18 +26,20 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
-#include "base/mpsc_queue.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
 #include "io/system.h"
 
-#define PROBES_MAX   8U
-#define SINK_WAIT_MS 100
-#define FILE_MODE    0640
-#define COUNT_BITS   32U
-#define COUNT_MASK   UINT64_C(0xffffffff)
+#define BACKLOG_LINES_MAX 4096U
+#define PROBES_MAX        8U
+#define SINK_WAIT_MS      100
+#define FILE_MODE         0640
+#define COUNT_BITS        32U
+#define COUNT_MASK        UINT64_C(0xffffffff)
 
 struct logger_line {
+    struct logger_line *next;
+    struct logger_event *event; /* NULL if the line is from the heap. */
     _Atomic bool is_taken;
     uint32_t count;
     char data[LOGGER_LINE_BYTES_MAX];
@@ -49,6 +51,7 @@ struct logger_event {
     /* Upper 32 bits: the current second. Lower 32 bits: lines logged in that second. */
     _Atomic uint64_t second;
     _Atomic uint64_t suppressed;
+    _Atomic uint32_t taken_count; /* The buffers that its lines occupy. */
 };
 
 struct logger {
@@ -59,8 +62,9 @@ struct logger {
     uint32_t lines_per_second;
     _Atomic int level;
     struct logger_line *lines;
-    struct mpsc_queue ring;
-    struct mpsc_cell cells[LOGGER_LINES_MAX];
+    _Atomic(struct logger_line *) newest; /* The queue, in reverse order. */
+    _Atomic uint32_t taken_count;
+    _Atomic uint32_t heap_count;
     _Atomic uint32_t next; /* Where the search for a free buffer starts. */
     struct logger_event events[LOGGER_EVENTS_MAX];
     _Atomic uint64_t lost;
@@ -185,10 +189,9 @@ static struct logger_event *event_of(struct logger *logger, const char *event)
     return &logger->events[LOGGER_EVENTS_MAX - 1];
 }
 
-/* Count a line of @event, and return whether it exceeds the rate limit. */
-static bool is_rate_limited(struct logger *logger, const char *event)
+/* Count a line of the event in @row, and return whether it exceeds the rate limit. */
+static bool is_rate_limited(struct logger *logger, struct logger_event *row)
 {
-    struct logger_event *row = event_of(logger, event);
     uint64_t second = io_now_mono_ns(logger->io) / NS_PER_S;
     uint64_t before = atomic_load(&row->second);
     uint64_t after = 0;
@@ -196,7 +199,6 @@ static bool is_rate_limited(struct logger *logger, const char *event)
         bool is_same = before >> COUNT_BITS == (second & COUNT_MASK);
         after = is_same ? before + 1 : second << COUNT_BITS | 1;
         if (is_same && (before & COUNT_MASK) >= logger->lines_per_second) {
-            (void)atomic_fetch_add(&row->suppressed, 1);
             return true;
         }
     } while (!atomic_compare_exchange_weak(&row->second, &before, after));
@@ -204,22 +206,59 @@ static bool is_rate_limited(struct logger *logger, const char *event)
     return false;
 }
 
-static struct logger_line *line_acquire(struct logger *logger)
+static struct logger_line *line_acquire(struct logger *logger, struct logger_event *row)
 {
     for (uint32_t probe = 0; probe < PROBES_MAX; probe++) {
         uint32_t number = atomic_fetch_add(&logger->next, 1) % LOGGER_LINES_MAX;
         struct logger_line *line = &logger->lines[number];
         if (!atomic_exchange(&line->is_taken, true)) {
+            line->event = row;
+            row->taken_count++;
+            logger->taken_count++;
             return line;
         }
     }
     return NULL;
 }
 
+static void line_release(struct logger *logger, struct logger_line *line)
+{
+    if (!line->event) {
+        io_free(logger->io, line);
+        logger->heap_count--;
+        return;
+    }
+    line->event->taken_count--;
+    logger->taken_count--;
+    atomic_store(&line->is_taken, false);
+}
+
 /* Note that log lines were dropped, and wake the logger thread unless that was already noted. */
 static void flag_drops(struct logger *logger)
 {
     if (!atomic_exchange(&logger->has_drops, true)) {
+        wake(logger);
+    }
+}
+
+/* Fill and queue @line. If it is NULL, count it as lost. */
+static void line_queue(struct logger *logger,
+                       enum logger_level level,
+                       const char *event,
+                       const struct logger_field *fields,
+                       struct logger_line *line)
+{
+    if (!line) {
+        (void)atomic_fetch_add(&logger->lost, 1);
+        flag_drops(logger);
+        return; /* LOG-1 */
+    }
+    line_format(logger, level, event, fields, line);
+    struct logger_line *previous = atomic_load(&logger->newest);
+    do {
+        line->next = previous;
+    } while (!atomic_compare_exchange_weak(&logger->newest, &previous, line));
+    if (!previous) {
         wake(logger);
     }
 }
@@ -232,11 +271,15 @@ void logger_write(struct logger *logger,
     if (!logger || (int)level < atomic_load(&logger->level)) {
         return;
     }
-    if (is_rate_limited(logger, event)) {
+    struct logger_event *row = event_of(logger, event);
+    uint32_t own_count = row->taken_count;
+    bool has_its_share = own_count > 0 && own_count + logger->taken_count >= LOGGER_LINES_MAX;
+    if (has_its_share || is_rate_limited(logger, row)) {
+        (void)atomic_fetch_add(&row->suppressed, 1);
         flag_drops(logger);
         return;
     }
-    logger_write_unlimited(logger, level, event, fields);
+    line_queue(logger, level, event, fields, line_acquire(logger, row));
 }
 
 void logger_write_unlimited(struct logger *logger,
@@ -247,19 +290,15 @@ void logger_write_unlimited(struct logger *logger,
     if (!logger || (int)level < atomic_load(&logger->level)) {
         return;
     }
-    struct logger_line *line = line_acquire(logger);
-    if (!line) {
-        (void)atomic_fetch_add(&logger->lost, 1);
-        flag_drops(logger);
-        return; /* LOG-1 */
-    }
-    line_format(logger, level, event, fields, line);
-    bool must_wake = false;
-    bool has_space = mpsc_push(&logger->ring, line, &must_wake);
-    ASSERT(has_space); /* The queue has a slot for every buffer. */
-    if (must_wake) {
-        wake(logger);
-    }
+    struct logger_line *line = io_alloc(logger->io, sizeof *line, alignof(struct logger_line));
+    logger->heap_count += line != NULL;
+    line_queue(logger, level, event, fields,
+               line ? line : line_acquire(logger, event_of(logger, event)));
+}
+
+bool logger_is_behind(const struct logger *logger)
+{
+    return logger && logger->heap_count >= BACKLOG_LINES_MAX;
 }
 
 void logger_reopen(struct logger *logger)
@@ -395,9 +434,6 @@ static void sink_reopen(struct logger *logger)
 static void sleep_until_woken(struct logger *logger)
 {
     ASSERT(logger->gathered == 0);
-    if (!mpsc_arm(&logger->ring)) {
-        return;
-    }
     if (!atomic_load(&logger->has_drops)) {
         (void)sem_wait(&logger->wake); /* Spurious wakeups are harmless. */
     } else {
@@ -406,7 +442,19 @@ static void sleep_until_woken(struct logger *logger)
                                  .tv_nsec = (long)(until_ns % NS_PER_S)};
         (void)sem_clockwait(&logger->wake, CLOCK_MONOTONIC, &until);
     }
-    mpsc_disarm(&logger->ring);
+}
+
+/* Empty the queue, and return its lines, oldest first. */
+static struct logger_line *queue_take(struct logger *logger)
+{
+    struct logger_line *oldest = NULL;
+    for (struct logger_line *line = atomic_exchange(&logger->newest, NULL); line;) {
+        struct logger_line *older = line->next;
+        line->next = oldest;
+        oldest = line;
+        line = older;
+    }
+    return oldest;
 }
 
 static void *logger_run(void *ctx)
@@ -417,10 +465,11 @@ static void *logger_run(void *ctx)
         /* Read the flag first, so that all lines logged before the close are drained below. */
         is_last = atomic_load(&logger->is_closing);
         sink_reopen(logger);
-        for (struct logger_line *line = mpsc_pop(&logger->ring); line;
-             line = mpsc_pop(&logger->ring)) {
+        for (struct logger_line *line = queue_take(logger); line;) {
+            struct logger_line *next = line->next;
             out_add(logger, line);
-            atomic_store(&line->is_taken, false);
+            line_release(logger, line);
+            line = next;
         }
         if (logger->gathered > 0 && atomic_load(&logger->lost) > 0) {
             atomic_store(&logger->has_drops, true);
@@ -462,7 +511,6 @@ enum pyr_err logger_open(struct io *io,
         options->lines_per_second > 0 ? options->lines_per_second : LOGGER_LINES_PER_SECOND;
     logger->sink = options->sink > 0 ? options->sink : STDERR_FILENO;
     atomic_init(&logger->level, (int)options->level);
-    mpsc_init(&logger->ring, logger->cells, LOGGER_LINES_MAX);
     logger->lines =
         io_alloc(io, LOGGER_LINES_MAX * sizeof *logger->lines, alignof(struct logger_line));
     if (!logger->lines) {

@@ -8,7 +8,8 @@
  *
  * Callers format a line into one of LOGGER_LINES_MAX preallocated buffers, and a logger thread
  * writes it. If a slow sink uses up the buffers, lines are dropped and counted. Each event is
- * limited to LOGGER_LINES_PER_SECOND, and a summary line reports how many were suppressed.
+ * limited to LOGGER_LINES_PER_SECOND, and to as many buffers as remain free, so that it cannot
+ * crowd out the others. A summary line reports how many of its lines were suppressed.
  *
  * Invariants:
  *   LOG-1  logger_write never blocks on the sink or on another thread.
@@ -90,11 +91,15 @@ void logger_write(struct logger *logger,
                   const char *event,
                   const struct logger_field *fields);
 
-/** Like logger_write, but without the rate limit. */
+/** Like logger_write, but keep the line however slow the sink is. The line takes memory until it is
+ * written, so the caller must stop the source of such lines while logger_is_behind. */
 void logger_write_unlimited(struct logger *logger,
                             enum logger_level level,
                             const char *event,
                             const struct logger_field *fields);
+
+/** Return whether too many lines from logger_write_unlimited are waiting. @logger may be NULL. */
+bool logger_is_behind(const struct logger *logger);
 
 /** Write a line with the fields that follow: LOG(logger, LOGGER_INFO, "ready",
  * LOGGER_NUMBER("node", 1)). */

@@ -64,11 +64,11 @@ class Case(test_tls.Case):
     context = None
 
     @classmethod
-    def start(cls, settings, has_tls):
+    def start(cls, settings, has_tls, audit_file="audit.log"):
         secret = cls.authority.directory / "admin.password"
         secret.touch(0o600)
         secret.write_text(password_of("admin") + "\n")
-        settings |= {"auth.enabled": True, "auth.admin_password_file": str(secret), "log.audit_file": "audit.log"}
+        settings |= {"auth.enabled": True, "auth.admin_password_file": str(secret), "log.audit_file": audit_file}
         if has_tls:
             cls.cluster, cls.context = cls.configure(1, settings), cls.alice.context()
         else:
@@ -222,6 +222,44 @@ class WithTls(Case):
         """auth: a client that does not log in is disconnected"""
         self.assertEqual(read_all(self.silent), b"")
         harness.wait_for("the reason is logged", lambda: "did not log in in time" in self.node.log.read_text())
+
+
+class StalledAuditLog(Case):
+    def test_floods(self):
+        """auth: a stalled audit log loses no change, counts the other lines that it drops, and lets no event crowd out another"""
+        pipe = self.authority.directory / "audit.pipe"
+        os.mkfifo(pipe)
+        source = self.enterContext(open(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0))
+        self.start({"storage.shards": 1, "log.level": "info"}, has_tls=False, audit_file=str(pipe))
+        self.add(*credentials("ann"), topic="orders")
+        ann, admin = self.enterContext(self.log_in("ann")), self.enterContext(self.log_in("admin"))
+        trim = {"log": harness.wait_for("the topic has a leader", lambda: (row := admin.partition("orders", 0))["leader"] and row["log"]),
+                "timeout_ms": 30000}
+
+        def flood(client):
+            for _ in range(250):
+                client.send("LOG_TRIM", **trim)
+            return [client.response().fields for _ in range(250)]
+        refusals = sum("permission denied" in response["message"] for _ in range(8) for response in flood(ann))
+        responses = []
+        while not any("audit log" in response["message"] for response in responses[-250:]):
+            self.assertLess(len(responses), 20000)
+            responses += flood(admin)
+        changes = sum(response["error"] == 0 for response in responses)
+        self.assertGreater(min(refusals, changes), 1000)
+        with wire.Client(str(self.node.client), 60) as guesser:
+            guesser.ask("LOGIN", mechanism="SCRAM-SHA-256", message="malformed")
+        text = bytearray()
+
+        def counts():
+            while piece := source.read(1 << 16):
+                text.extend(piece)
+            events = list(map(json.loads, text.split(b"\n")[:-1]))
+            return (sum(event.get("text", "").startswith("delete_records") for event in events),
+                    sum(event.get("lines", 1) for event in events if "access_denied" in (event["event"], event.get("about"))),
+                    sum(event["event"] == "login_failed" for event in events))
+        harness.wait_for(f"the log has {changes} changes, {refusals} refusals and a failed login", lambda: counts() == (changes, refusals, 1), 30)
+        admin.call("LOG_TRIM", **trim)
 
 
 class WithoutTls(Case):

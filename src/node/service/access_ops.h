@@ -49,6 +49,8 @@ struct access_control {
                   const char *user,
                   const char *address,
                   const char *text);
+    /** Return whether changes must be refused until more of the log is written. May be NULL. */
+    bool (*is_audit_behind)(void *ctx);
     void *ctx;
 
     struct quota_slot slots[QUOTA_SLOTS];
@@ -130,6 +132,11 @@ MUST_CHECK enum status session_check(const struct session *session,
 uint32_t session_operations(const struct session *session,
                             enum acl_resource resource,
                             struct bytes name);
+
+/** Return PYR_ERR_BUSY if an administrative change must not begin, because the audit log of @access
+ * is too far behind. Thread-safe. */
+MUST_CHECK enum pyr_err audit_admit_change(const struct access_control *access,
+                                           struct pyr_error *reterr);
 
 /* -- Quotas -- */
 

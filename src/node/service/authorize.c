@@ -21,6 +21,16 @@ void session_audit(const struct session *session, const char *event, const char 
     }
 }
 
+enum pyr_err audit_admit_change(const struct access_control *access, struct pyr_error *reterr)
+{
+    if (access && access->is_audit_behind && access->is_audit_behind(access->ctx)) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "this node refuses administrative changes until it has written its audit "
+                       "log; retry, or check the log's output");
+    }
+    return PYR_OK;
+}
+
 void session_refuse(const struct session *session)
 {
     session_audit(session, "access_denied",
@@ -270,6 +280,11 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
         (void)err_set(reterr, PYR_ERR_UNAUTHENTICATED, "%s", status_text(STATUS_UNAUTHENTICATED));
         session_refuse(session);
         return STATUS_UNAUTHENTICATED;
+    }
+    bool is_dry_run = is_topic_op(op) && ((const struct topic_op *)op)->is_dry_run;
+    if (rule->is_audited && !is_dry_run && !session->is_internal &&
+        audit_admit_change(session->broker->node->access, reterr) != PYR_OK) {
+        return STATUS_BUSY;
     }
     if (op->kind == OP_LOGIN || session->is_trusted || rule->is_listing) {
         return STATUS_OK;
