@@ -101,8 +101,10 @@ void node_heartbeat_step(struct broker_shard *broker)
     }
     for (int32_t id = 0; id < EPOCH_NODES; id++) {
         struct heartbeat_part *parts = take_parts(outbox, id);
-        send_parts(broker, (struct node_id){id}, parts);
-        free_parts(broker, parts);
+        if (parts) {
+            send_parts(broker, (struct node_id){id}, parts);
+            free_parts(broker, parts);
+        }
     }
 }
 
