@@ -101,12 +101,11 @@ def collect_sources(path, seen):
                 break
 
 
-def tidy_key(path, command):
+def tidy_key(path, settings):
+    """Return the cache key of @path. @settings has the tool's version, configuration and options."""
     seen = {}
     collect_sources(path, seen)
-    state = hashlib.sha256()
-    for part in (run([CLANG_TIDY, "--version"])[1], (ROOT / ".clang-tidy").read_text(), command):
-        state.update(part.encode() + b"\0")
+    state = hashlib.sha256(settings.encode() + b"\0")
     for header in sorted(seen):
         state.update(name_of(header).encode() + b"\0" + seen[header].encode() + b"\0")
     return state.hexdigest()
@@ -121,6 +120,7 @@ def check_clang_tidy(tap, nodes=TIDY_NODES):
         if ROOT in path.parents and (ROOT / "build") not in path.parents:
             commands.setdefault(path, row["command"])
     used = set()
+    common_settings = run([CLANG_TIDY, "--version"])[1] + (ROOT / ".clang-tidy").read_text()
 
     def check(item):
         path, command = item
@@ -129,7 +129,7 @@ def check_clang_tidy(tap, nodes=TIDY_NODES):
         if (ROOT / "src") in path.parents:
             options = ("-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={nodes}") if nodes else ()
             checks = [f"--extra-arg={option}" for option in options]
-        key = tidy_key(path, command + " ".join(checks))
+        key = tidy_key(path, common_settings + command + " ".join(checks))
         used.add(key)
         cache_entry = CACHE / key
         if cache_entry.exists():

@@ -96,7 +96,9 @@ def cases(length):
 def compile_search(case, directory, is_shortest):
     """Generate and compile the verifier for @case as @directory/pan. Return an error message, or ""."""
     defines = dict(case.defines)
-    flags = ["-O2", "-w", "-DSAFETY", "-DNOREDUCE", f"-DMEMLIM={MEMORY_MIB}"]
+    # A search that stops at a counterexample takes less time than fully optimizing its verifier.
+    level = "-O2" if case.kind == "safe" or is_shortest else "-Og"
+    flags = [level, "-w", "-DSAFETY", "-DNOREDUCE", f"-DMEMLIM={MEMORY_MIB}"]
     if is_shortest:
         defines.pop("SYMMETRY", None)
         defines["BREADTH"] = None
