@@ -5,7 +5,8 @@
  *   replay_batch DIR [MUTATIONS [SEED]]
  *
  * The target runs on each file in DIR and on MUTATIONS random mutations of it. The output is TAP,
- * with one test per file. The same seed gives the same inputs.
+ * with one test per file. The same seed gives the same inputs. The default number of mutations is
+ * scaled by $PYRALOG_TEST_PERCENT, like the iterations of other randomized tests.
  */
 #include <dirent.h>
 #include <stdio.h>
@@ -135,7 +136,10 @@ int main(int argument_count, char **arguments)
         (void)fprintf(stderr, "usage: %s DIR [MUTATIONS [SEED]]\n", arguments[0]);
         return 2;
     }
-    uint64_t changes = argument_count > 2 ? strtoull(arguments[2], NULL, 10) : CHANGES_DEFAULT;
+    const char *percent = getenv("PYRALOG_TEST_PERCENT");
+    uint64_t changes = argument_count > 2 ? strtoull(arguments[2], NULL, 10)
+                       : percent          ? CHANGES_DEFAULT * strtoull(percent, NULL, 10) / 100
+                                          : CHANGES_DEFAULT;
     uint64_t seed = argument_count > 3 ? strtoull(arguments[3], NULL, 10) : 1;
     static char *names[FILES_MAX];
     size_t count = dir_list(arguments[1], names);

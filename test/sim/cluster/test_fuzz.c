@@ -43,7 +43,9 @@ TEST(fuzz, kafka_clients_produce_and_fetch)
 {
     uint64_t written = 0;
     uint64_t scans = 0;
-    for (uint64_t seed = 1; seed <= SEEDS_ALONE || (written < 50 && seed <= SEEDS); seed++) {
+    for (uint64_t seed = 1;
+         seed <= case_scale(SEEDS_ALONE) || ((written < 50 || scans < 2) && seed <= SEEDS);
+         seed++) {
         struct fuzz_options options;
         struct fuzz_result result;
         fuzz_options_draw(seed, &options);
@@ -60,11 +62,24 @@ TEST(fuzz, kafka_clients_produce_and_fetch)
     CHECK(written >= 50 && scans >= 2);
 }
 
+/* Return whether each kind of table operation has happened, according to @counts. */
+static bool covers_tables(const uint64_t *counts)
+{
+    for (int count = FUZZ_COUNT_table_reads; count <= FUZZ_COUNT_table_changes; count++) {
+        if (counts[count] == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* The history of a served table is linearizable, and its watcher misses nothing. */
 TEST(fuzz, table_history_is_linearizable)
 {
     uint64_t counts[FUZZ_COUNT_END] = {0};
-    for (uint64_t seed = 1; seed <= SEEDS_TABLE; seed++) {
+    for (uint64_t seed = 1;
+         seed <= case_scale(SEEDS_TABLE) || (seed <= SEEDS_TABLE && !covers_tables(counts));
+         seed++) {
         struct fuzz_options options;
         struct fuzz_result result;
         fuzz_options_draw(seed, &options);
@@ -87,8 +102,8 @@ TEST(fuzz, table_history_is_linearizable)
     }
     for (int count = FUZZ_COUNT_table_reads; count <= FUZZ_COUNT_table_changes; count++) {
         print_message("%s: %" PRIu64 "\n", fuzz_count_name((enum fuzz_count)count), counts[count]);
-        CHECK(counts[count] > 0);
     }
+    CHECK(covers_tables(counts));
 }
 
 /* With this seed, a follower of an idle log had promised a higher epoch than its leader's, and the
@@ -118,7 +133,7 @@ TEST(fuzz, passes_regression_seeds)
         {5254, "a replica whose known peers had all left did not vote for any leader"},
     };
 
-    for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row++) {
+    for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row += case_step()) {
         struct fuzz_options options;
         fuzz_options_draw(rows[row].seed, &options);
         options.is_relaxed = false; /* As when the bugs were found. */
@@ -160,7 +175,7 @@ TEST(fuzz, controller_uses_complete_metadata)
 /* Determinism is what makes violations reproducible. */
 TEST(fuzz, repeats_a_seed_frame_for_frame)
 {
-    for (uint64_t seed = 1; seed <= SEEDS_TWICE; seed++) {
+    for (uint64_t seed = 1; seed <= case_scale(SEEDS_TWICE); seed++) {
         struct fuzz_options options;
         struct fuzz_result first;
         struct fuzz_result again;

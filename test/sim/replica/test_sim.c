@@ -210,7 +210,7 @@ TEST(world, passes_early_regression_seeds)
         {70457, true, "the checker assumed a truncation that a failed replica had not applied"},
     };
 
-    for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row++) {
+    for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row += case_step()) {
         struct world_options options = options_of_old(rows[row].seed);
         for (int fault = WORLD_FAULT_reconfigure; rows[row].keeps_disks && fault < WORLD_FAULT_END;
              fault++) {
@@ -229,7 +229,7 @@ TEST(world, passes_disk_regression_seeds)
         9234, /* A swapped disk considered itself removed, and led. */
     };
 
-    for (size_t index = 0; index < sizeof seeds / sizeof seeds[0]; index++) {
+    for (size_t index = 0; index < sizeof seeds / sizeof seeds[0]; index += case_step()) {
         const struct world_options options = options_synced(seeds[index]);
         (void)run(&options);
     }
@@ -248,7 +248,7 @@ TEST(world, passes_recent_regression_seeds)
         172625, /* As 161446, without learners. */
     };
 
-    for (size_t index = 0; index < sizeof seeds / sizeof seeds[0]; index++) {
+    for (size_t index = 0; index < sizeof seeds / sizeof seeds[0]; index += case_step()) {
         struct world_options options;
         world_options_draw(seeds[index], &options);
         (void)run(&options);
@@ -268,7 +268,7 @@ TEST(world, passes_rollback_regression_seeds)
         {186, 20, 5}, /* A rolled-back disk asked only the members that it knew. */
     };
 
-    for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
+    for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index += case_step()) {
         struct world_options options = options_of_old(rows[index].seed);
         options.weights[WORLD_FAULT_roll_back] = rows[index].roll_back;
         options.weights[WORLD_FAULT_lost_disk] += rows[index].lost_disk;
@@ -289,7 +289,7 @@ TEST(world, disables_old_nodes_with_rollbacks)
 /* Determinism is what makes violations reproducible. */
 TEST(world, repeats_a_seed_event_for_event)
 {
-    for (uint64_t seed = 1; seed <= SEEDS_TWICE; seed++) {
+    for (uint64_t seed = 1; seed <= case_scale(SEEDS_TWICE); seed++) {
         struct world_options options;
         struct world_result first;
         struct world_result again;
