@@ -12,6 +12,7 @@ import json
 import multiprocessing
 import os
 import re
+import select
 import socket
 import ssl
 import statistics
@@ -30,9 +31,7 @@ VICTIM = "--topic=victim --rate=500 --async=16"
 QUOTA = "--produce-bytes=2MiB --fetch-bytes=2MiB --requests=500"
 BURSTS = {"bulk writes": f"{BULK} --threads=8 --count=200000", "large records": "--size=500KB --async=16 --threads=8 --count=400",
           "small writes": "--size=100B --async=256 --threads=8 --count=100000"}
-ABUSER_ADDRESS = "127.0.0.2"
 ABUSER_THREADS = 32
-HANDSHAKE_BURST = 300  # An abuser first uses this up with empty connections.
 
 
 def load(cluster, user, words):
@@ -78,8 +77,8 @@ def tls(options):
                        f"{statistics.median(rate[1] for rate in rates):,.0f} records/s")
 
 
-def connect(port):
-    return socket.create_connection((harness.HOST, port.number), 60, (ABUSER_ADDRESS, 0))
+def connect(port, source):
+    return socket.create_connection((harness.HOST, port.number), 60, (source, 0))
 
 
 def client_hello(context):
@@ -89,38 +88,51 @@ def client_hello(context):
     return output.read()
 
 
+class AbuserContext(ssl.SSLContext):
+    """Computes no keys for a connection that the node has refused. A real abuser has its own machine, but this one would fill the
+    nodes' cores with that work."""
+
+    def wrap_socket(self, sock, *arguments, **options):
+        if select.select([sock], [], [], 0.005)[0]:
+            sock.close()
+            raise ConnectionRefusedError
+        return super().wrap_socket(sock, *arguments, **options)
+
+
 def connection_abusers(cluster):
-    """Return {name: function}. Each function makes one connection to the node that it is given."""
+    """Return {name: function}. Each function makes one connection to the given node from the given address."""
     def new_context():
-        return ssl.create_default_context(cafile=cluster.security.native.ca)
+        context = AbuserContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(cluster.security.native.ca)
+        return context
 
     def log_in(password):
-        def attempt(node):
-            with wire.Client(str(node.client), 60, context=plain, source=ABUSER_ADDRESS) as client:
+        def attempt(node, source):
+            with wire.Client(str(node.client), 60, context=plain, source=source) as client:
                 client.ask("LOGIN", mechanism="PLAIN", message=f"\0abuser\0{password}")
         return attempt
 
-    def send_bomb(node):
-        with wire.Client(str(node.client), 60, context=plain, source=ABUSER_ADDRESS) as client:
+    def send_bomb(node, source):
+        with wire.Client(str(node.client), 60, context=plain, source=source) as client:
             client.call("LOGIN", mechanism="PLAIN", message=f"\0abuser\0{harness.PASSWORD}")
             row = client.call("METADATA", topics=[{"name": "filled"}])[0]["topics"][0]["partitions"][0]
             while True:
                 client.ask("PRODUCE", bomb, log=row["log"], acks=2, timeout_ms=5000, token=-1, expected_end=-1)
 
     def shake_hands(port, context):
-        return lambda node: context.wrap_socket(connect(getattr(node, port)), server_hostname=harness.HOST).close()
+        return lambda node, source: context.wrap_socket(connect(getattr(node, port), source), server_hostname=harness.HOST).close()
 
     def abort(port, bytes_awaited):
-        def attempt(node):
-            with connect(getattr(node, port)) as connection:
+        def attempt(node, source):
+            with connect(getattr(node, port), source) as connection:
                 connection.sendall(hello)
                 connection.recv(bytes_awaited)
         return attempt
 
-    def flood_peer_port(node):
+    def flood_peer_port(node, source):
         """Open connections, and only then send all their ClientHellos."""
         with contextlib.ExitStack() as held:
-            crowd = [held.enter_context(connect(node.peer)) for _ in range(10)]
+            crowd = [held.enter_context(connect(node.peer, source)) for _ in range(10)]
             time.sleep(1)
             for connection in crowd:
                 with contextlib.suppress(OSError):
@@ -143,11 +155,11 @@ def connection_abusers(cluster):
             "handshakes with P-384": shake_hands("client", costly), "handshakes with 30 certificates": shake_hands("client", chained)}
 
 
-def reconnect(cluster, attempt):
+def reconnect(cluster, attempt, source):
     def repeat(node):
         while True:
             with contextlib.suppress(OSError, wire.WireError):
-                attempt(node)
+                attempt(node, source)
             time.sleep(0.03)
     # A real abuser has its own machine, so this one gets only the time that the nodes and the victim leave.
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
@@ -156,18 +168,20 @@ def reconnect(cluster, attempt):
 
 
 @contextlib.contextmanager
-def abusing(cluster, abuser):
-    """Run pyralog-load with the options @abuser as a user with a quota, or repeat the function @abuser."""
+def abusing(cluster, abuser, source, is_paced):
+    """Run pyralog-load with the options @abuser as a user with a quota, or repeat the function @abuser from the address
+    @source. If the abuser @is_paced, wait until it has used up its burst of connections on every node."""
     is_load = isinstance(abuser, str)
     if is_load:
         process = subprocess.Popen(load(cluster, "abuser", f"{abuser} --duration=1h --timeout=10m"), stdout=subprocess.DEVNULL)
     else:
-        for port in [port for node in cluster.nodes.values() for port in (node.client, node.http)] * HANDSHAKE_BURST:
-            connect(port).close()
-        process = multiprocessing.Process(target=reconnect, args=[cluster, abuser])
+        process = multiprocessing.Process(target=reconnect, args=[cluster, abuser, source])
         process.start()
     try:
-        time.sleep(3 if is_load else 1)  # Let the abuser use up the rest of its burst.
+        for node in cluster.nodes.values() if is_paced else []:
+            harness.wait_for(f"node {node.number} paces {source}", lambda node=node: re.search(
+                rf"(client_paced|connection_refused) .*{source}:", node.log.read_text()))
+        time.sleep(3 if is_load else 2)  # Let the abuser use up the rest of its burst.
         yield
         if (process.poll() if is_load else process.exitcode) is not None:
             raise harness.ClusterError("the abusive client has ended")
@@ -188,11 +202,13 @@ def abuse(options):
         p99()
         abusers = {"bulk writes": f"--topic=victim {BULK} --threads=4", "small writes": "--topic=victim --async=256 --threads=8",
                    "random reads": "--topic=filled --mode=read --order=random --batch=1000 --threads=16", **connection_abusers(cluster)}
-        for name in filter(options.case.search, abusers):
+        for number, name in enumerate(filter(options.case.search, abusers)):
+            source = f"127.0.1.{number + 1}"  # An abuser must not inherit the debt of the one before.
+            is_paced = callable(abusers[name]) and name != "compressed zeros"
             pairs, earlier = [], elections(cluster)
             for _ in range(options.runs):
                 before = p99()
-                with abusing(cluster, abusers[name]):
+                with abusing(cluster, abusers[name], source, is_paced):
                     pairs.append((before, p99()))
             before, during = (statistics.median(column) for column in zip(*pairs))
             yield (f"{name}: p99 {before:.1f} ms before and {during:.1f} ms meanwhile, {during / before:.2f} times; "

@@ -3,6 +3,11 @@
 
 #include <string.h>
 
+/* A connection includes this much CPU time for its handshake, which is enough for X25519. */
+#define CHEAP_HANDSHAKE_NS (2 * NS_PER_MS)
+/* This much further CPU time costs as much as a connection: 0.5% of a core at ten per second. */
+#define WORK_NS_PER_CONNECTION (500 * NS_PER_US)
+
 void pacer_init(struct pacer *pacer, uint32_t rate)
 {
     pacer->connection_ns = rate > 0 ? (uint64_t)NS_PER_S / rate : 0;
@@ -14,36 +19,55 @@ static uint64_t later_ns(uint64_t left_ns, uint64_t right_ns)
     return left_ns > right_ns ? left_ns : right_ns;
 }
 
-/* Return when the next connection of @host may start, plus PACER_BURST_NS. */
-static uint64_t paid_ns(const struct pacer_host *host)
+static uint64_t excess_ns(uint64_t value_ns, uint64_t limit_ns)
 {
-    return later_ns(host->connections_paid_ns,
-                    host->failures_paid_ns + PACER_BURST_NS - PACER_FAILURES_NS);
+    return later_ns(value_ns, limit_ns) - limit_ns;
 }
 
-/* Lock @pacer, and return the entry of @address, whose times are at least @now_ns. */
+/* Lock @pacer, and return the entry of @address, whose times are at least @now_ns. With 0, an entry
+ * stays as of its last update, so work counts from the time when its connection was admitted. */
 static struct pacer_host *lock_host(struct pacer *pacer, const char *address, uint64_t now_ns)
 {
-    struct pacer_host added = {.connections_paid_ns = now_ns, .failures_paid_ns = now_ns};
+    struct pacer_host added = {.slowdown = 1};
     const char *colon = strrchr(address, ':');
     size_t count = colon ? (size_t)(colon - address) : strlen(address);
     memcpy(added.name, address, count < sizeof added.name ? count : sizeof added.name);
 
     (void)pthread_mutex_lock(&pacer->lock);
     struct pacer_host *least = pacer->hosts;
-    for (struct pacer_host *host = pacer->hosts; host < pacer->hosts + PACER_HOSTS; host++) {
-        if (memcmp(host->name, added.name, sizeof added.name) == 0) {
-            host->connections_paid_ns = later_ns(host->connections_paid_ns, now_ns);
-            host->failures_paid_ns = later_ns(host->failures_paid_ns, now_ns);
-            return host;
+    struct pacer_host *host = pacer->hosts;
+    for (; host < pacer->hosts + PACER_HOSTS; host++) {
+        bool is_used = host->slowdown > 0;
+        if (is_used && memcmp(host->name, added.name, sizeof added.name) == 0) {
+            break;
         }
         least = host->connections_paid_ns + host->failures_paid_ns <
                         least->connections_paid_ns + least->failures_paid_ns
                     ? host
                     : least;
     }
-    *least = added;
-    return least;
+    if (host == pacer->hosts + PACER_HOSTS) {
+        host = least;
+        *host = added;
+    }
+    host->updated_ns = later_ns(host->updated_ns, now_ns);
+    host->connections_paid_ns = later_ns(host->connections_paid_ns, host->updated_ns);
+    host->failures_paid_ns = later_ns(host->failures_paid_ns, host->updated_ns);
+    return host;
+}
+
+/* Add @count connections and @work_ns of CPU time to what @host has to pay for. Both are negative
+ * for a refund. */
+static void add_debt(const struct pacer *pacer, struct pacer_host *host, int count, double work_ns)
+{
+    double connection_ns = (double)pacer->connection_ns;
+    double debt_ns = (double)(host->connections_paid_ns - host->updated_ns);
+    /* The debt if all unpaid connections were cheap. Any work belongs to at least one of them. */
+    double cheap_ns = debt_ns / host->slowdown + count * connection_ns;
+    cheap_ns = cheap_ns > connection_ns ? cheap_ns : connection_ns;
+    debt_ns += (count + work_ns / WORK_NS_PER_CONNECTION) * connection_ns;
+    host->connections_paid_ns = host->updated_ns + (debt_ns > 0 ? (uint64_t)debt_ns : 0);
+    host->slowdown = debt_ns > cheap_ns && cheap_ns > 0 ? debt_ns / cheap_ns : 1;
 }
 
 struct pacer_turn pacer_admit(struct pacer *pacer,
@@ -53,23 +77,39 @@ struct pacer_turn pacer_admit(struct pacer *pacer,
 {
     struct pacer_turn turn = {.start_ns = 0};
     struct pacer_host *host = lock_host(pacer, address, now_ns);
-    if (paid_ns(host) > now_ns + PACER_BURST_NS) {
-        turn.start_ns = paid_ns(host) - PACER_BURST_NS;
-        turn.is_refused =
-            !may_wait || host->connections_paid_ns > now_ns + PACER_BURST_NS + PACER_WAIT_NS_MAX;
+    uint64_t connections_wait_ns =
+        excess_ns(host->connections_paid_ns - now_ns, (uint64_t)(host->slowdown * PACER_BURST_NS));
+    uint64_t wait_ns = later_ns(connections_wait_ns,
+                                excess_ns(host->failures_paid_ns - now_ns, PACER_FAILURES_NS));
+    if (wait_ns > 0) {
+        turn.start_ns = now_ns + wait_ns;
+        turn.is_refused = !may_wait || connections_wait_ns > PACER_WAIT_NS_MAX;
         turn.must_report = now_ns >= host->quiet_until_ns;
         host->quiet_until_ns = turn.must_report ? now_ns + PACER_BURST_NS : host->quiet_until_ns;
     }
-    host->connections_paid_ns += turn.is_refused ? 0 : pacer->connection_ns;
+    add_debt(pacer, host, turn.is_refused ? 0 : 1, 0);
     (void)pthread_mutex_unlock(&pacer->lock);
     return turn;
 }
 
-void pacer_refund(struct pacer *pacer, const char *address, uint64_t now_ns)
+void pacer_count_handshake(struct pacer *pacer,
+                           const char *address,
+                           uint64_t earlier_ns,
+                           uint64_t work_ns)
 {
-    struct pacer_host *host = lock_host(pacer, address, now_ns);
-    host->connections_paid_ns =
-        later_ns(host->connections_paid_ns, pacer->connection_ns) - pacer->connection_ns;
+    pacer_count_work(pacer, address, excess_ns(work_ns, excess_ns(CHEAP_HANDSHAKE_NS, earlier_ns)));
+}
+
+void pacer_count_work(struct pacer *pacer, const char *address, uint64_t work_ns)
+{
+    add_debt(pacer, lock_host(pacer, address, 0), 0, (double)work_ns);
+    (void)pthread_mutex_unlock(&pacer->lock);
+}
+
+void pacer_refund(struct pacer *pacer, const char *address, uint64_t work_ns)
+{
+    add_debt(pacer, lock_host(pacer, address, 0), -1,
+             -(double)excess_ns(work_ns, CHEAP_HANDSHAKE_NS));
     (void)pthread_mutex_unlock(&pacer->lock);
 }
 

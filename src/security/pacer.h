@@ -8,6 +8,11 @@
  * refused if that is more than PACER_WAIT_NS_MAX away. Failed logins are paid for in the same way,
  * with a burst of PACER_FAILURES_NS, but they only delay connections, by at most that long.
  *
+ * A client chooses much of the CPU time that its handshake and its password check take. Work beyond
+ * that of a cheap handshake must be paid for too, so the rate is also a limit on the share of a
+ * core. The burst grows with the average cost of the unpaid connections, so it always holds the
+ * same number of connections, whatever they cost on this machine.
+ *
  * Addresses never share an entry, so one cannot slow down another. A new address replaces the one
  * that has used the least.
  *
@@ -30,13 +35,15 @@
 
 struct pacer_host {
     char name[48];
+    uint64_t updated_ns;
     uint64_t connections_paid_ns;
+    double slowdown; /* The average cost of the unpaid connections, in cheap ones; at least 1. */
     uint64_t failures_paid_ns;
     uint64_t quiet_until_ns; /* The address is not reported again before this time. */
 };
 
 struct pacer {
-    uint64_t connection_ns; /* The cost of one connection. */
+    uint64_t connection_ns; /* The cost of one cheap connection. */
     pthread_mutex_t lock;
     struct pacer_host hosts[PACER_HOSTS];
 };
@@ -58,8 +65,18 @@ struct pacer_turn pacer_admit(struct pacer *pacer,
                               uint64_t now_ns,
                               bool may_wait);
 
-/** Take back one connection that pacer_admit has counted for @address. */
-void pacer_refund(struct pacer *pacer, const char *address, uint64_t now_ns);
+/** Count @work_ns of CPU time for the handshake of a connection that pacer_admit has counted for
+ * @address. Its earlier steps have taken @earlier_ns. */
+void pacer_count_handshake(struct pacer *pacer,
+                           const char *address,
+                           uint64_t earlier_ns,
+                           uint64_t work_ns);
+
+/** Count @work_ns of CPU time that a connection from @address has taken after its handshake. */
+void pacer_count_work(struct pacer *pacer, const char *address, uint64_t work_ns);
+
+/** Take back one connection from @address, whose handshake has taken @work_ns in all. */
+void pacer_refund(struct pacer *pacer, const char *address, uint64_t work_ns);
 
 /** Count a failed login from @address, which takes @cost_ns to pay for. */
 void pacer_count_failure(struct pacer *pacer,

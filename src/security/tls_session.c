@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "security/internal.h"
+#include "security/pacer.h"
 
 enum {
     RECORD_BYTES = SSL3_RT_MAX_PLAIN_LENGTH,
@@ -37,6 +38,7 @@ struct tls_session {
     size_t uncounted_bytes; /* Encrypted, but not yet reported as written. */
     uint64_t data_bytes;
     uint64_t key_updates;
+    uint64_t handshake_ns; /* The CPU time that the pacer has counted. */
     int input_error;
     bool has_input;
     bool is_drained;
@@ -322,7 +324,14 @@ static void note_no_progress(struct tls_session *session, int result)
 
 static void continue_handshake(struct tls_session *session)
 {
+    const struct tls_session_options *options = &session->options;
+    uint64_t before_ns = options->pacer ? options->read_cpu_ns() : 0;
     int result = SSL_do_handshake(session->ssl);
+    if (options->pacer) {
+        uint64_t work_ns = options->read_cpu_ns() - before_ns;
+        pacer_count_handshake(options->pacer, options->address, session->handshake_ns, work_ns);
+        session->handshake_ns += work_ns;
+    }
     if (result != 1) {
         note_no_progress(session, result);
     }
@@ -334,6 +343,13 @@ static void continue_handshake(struct tls_session *session)
         (void)fail(session, "out of memory for the client's name");
     } else {
         session->is_established = result == 1;
+    }
+}
+
+void tls_refund(const struct tls_session *session)
+{
+    if (session->options.pacer) {
+        pacer_refund(session->options.pacer, session->options.address, session->handshake_ns);
     }
 }
 

@@ -28,6 +28,7 @@
 /* The first three bytes that a TLS client sends, as a little-endian number. */
 #define TLS_HELLO_PREFIX 0x010316U
 
+struct pacer;
 struct tls_session;
 
 struct tls_session_options {
@@ -39,6 +40,12 @@ struct tls_session_options {
     bool accepts_cert;  /* Ask the client for a certificate, and verify it if there is one. */
     /* Tell the client which CAs count. Otherwise a browser would offer unrelated certificates. */
     bool lists_cas;
+
+    /* If not NULL, the handshake's CPU time counts against @address, which must outlive the
+     * session. @read_cpu_ns returns the CPU time of the calling thread. */
+    struct pacer *pacer;
+    const char *address;
+    uint64_t (*read_cpu_ns)(void);
 
     /* Move ciphertext. Both store 0 in *@ret_bytes if they would block. If they are NULL, the
      * session uses the socket @fd, and reports the end of its input as ECONNRESET. */
@@ -82,6 +89,9 @@ void tls_end_output(struct tls_session *session);
 
 /** Return whether the handshake has succeeded. */
 bool tls_is_established(const struct tls_session *session);
+
+/** Take back the established @session and its handshake from its pacer, if it has one. */
+void tls_refund(const struct tls_session *session);
 
 /** Return whether the handshake has failed because the other end does not use TLS. */
 bool tls_is_plaintext(const struct tls_session *session);

@@ -599,10 +599,9 @@ static void on_tls_failed(struct channel *channel)
  * guesses passwords over HTTP would delay all other logins there. */
 static void exempt_node(struct channel *channel)
 {
-    const struct socket_server_options *options = &channel->processor->server->options;
     channel->service->is_node = tls_is_node(channel->stream.tls);
-    if (channel->service->is_node && options->pacer) {
-        pacer_refund(options->pacer, channel->address, io_now_mono_ns(options->io));
+    if (channel->service->is_node) {
+        tls_refund(channel->stream.tls);
     }
 }
 

@@ -10,6 +10,7 @@
 
 #include "base/checksum.h"
 #include "base/time_units.h"
+#include "io/process.h"
 #include "server/channel.h"
 #include "transport/address.h"
 #include "transport/socket_address.h"
@@ -76,6 +77,9 @@ static int accept_one(struct client_listener *listener, struct processor *proces
     struct channel *channel = io_alloc(io, sizeof *channel, alignof(struct channel));
     const struct tls_session_options tls_options = {.requires_cert = options->requires_cert,
                                                     .accepts_cert = options->accepts_cert,
+                                                    .pacer = options->pacer,
+                                                    .address = channel ? channel->address : NULL,
+                                                    .read_cpu_ns = process_thread_cpu_ns,
                                                     .fd = fd};
     struct tls_session *tls = channel && options->tls ? tls_open(options->tls, &tls_options) : NULL;
     if (!channel || (options->tls && !tls)) {

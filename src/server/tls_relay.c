@@ -10,6 +10,7 @@
 
 #include "base/limits.h"
 #include "base/time_units.h"
+#include "io/process.h"
 #include "io/system.h"
 #include "security/pacer.h"
 #include "security/tls_session.h"
@@ -111,10 +112,14 @@ static bool connection_start(struct tls_relay *relay, const struct accepted *acc
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     struct relayed *connection =
         io_alloc(options->io, sizeof *connection, _Alignof(struct relayed));
+    const char *address = connection ? connection->address : NULL;
     struct tls_session *session = tls_open(
         options->tls, &(struct tls_session_options){.requires_cert = options->requires_cert,
                                                     .accepts_cert = options->accepts_cert,
                                                     .lists_cas = true,
+                                                    .pacer = &relay->pacer,
+                                                    .address = address,
+                                                    .read_cpu_ns = process_thread_cpu_ns,
                                                     .fd = fd});
     if (!connection || !session ||
         socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair) != 0) {

@@ -428,8 +428,7 @@ static void connection_on_handshake(struct connection *connection, struct transp
         return;
     }
     if (connection->transport->tls) {
-        pacer_refund(&connection->transport->listener.pacer, connection->address,
-                     io_now_mono_ns(connection->transport->io));
+        tls_refund(from.tls);
     }
     connection->node = node;
     connection->is_established = true;

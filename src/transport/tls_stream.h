@@ -19,8 +19,8 @@
 #include "security/tls_session.h"
 #include "transport/stream.h"
 
-/** Add TLS to the newly opened @stream. Only the fields of @options that say what to verify are
- * used. Return false if out of memory. stream_end removes the filter. If the stream was accepted,
+/** Add TLS to the newly opened @stream. The fields of @options that move ciphertext are not used.
+ * Return false if out of memory. stream_end removes the filter. If the stream was accepted,
  * @on_handshake_due gets the stream's context whenever the owner must call tls_stream_continue. */
 MUST_CHECK bool tls_stream_open(struct stream *stream,
                                 struct io *io,

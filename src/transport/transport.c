@@ -15,6 +15,7 @@
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "io/io.h"
+#include "io/process.h"
 #include "io/system.h"
 #include "transport/internal.h"
 #include "transport/tls_stream.h"
@@ -192,9 +193,13 @@ uint64_t transport_open(struct transport *transport, const struct connection_opt
         stream_socket_free(options->socket);
         return 0;
     }
-    const struct tls_session_options tls = {.host = options->host,
-                                            .node = options->node.value,
-                                            .requires_cert = true};
+    const struct tls_session_options tls = {
+        .host = options->host,
+        .node = options->node.value,
+        .requires_cert = true,
+        .pacer = options->kind == TRANSPORT_PEER_IN ? &transport->listener.pacer : NULL,
+        .address = connection->address,
+        .read_cpu_ns = process_thread_cpu_ns};
     if (transport->tls && !tls_stream_open(&connection->stream, transport->io, transport->tls, tls,
                                            on_handshake_due)) {
         stream_end(&connection->stream);

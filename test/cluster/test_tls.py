@@ -302,7 +302,11 @@ class Floods(Case):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
-        cls.cluster = cls.configure(2, {"storage.shards": 1, "limits.handshakes_per_address": 1})
+        password = cls.authority.directory / "password"
+        password.touch(0o600)
+        password.write_text(harness.PASSWORD)
+        cls.cluster = cls.configure(2, {"storage.shards": 1, "limits.handshakes_per_address": 1, "auth.enabled": True,
+                                        "auth.admin_password_file": str(password)})
         cls.node, cls.context = cls.cluster.nodes[1], cls.alice.context()
         cls.context.set_ecdh_curve("prime256v1")
         cls.node.environment["OPENSSL_CONF"] = os.devnull  # The tests must not depend on the groups that this system allows.
@@ -314,7 +318,7 @@ class Floods(Case):
         def flood(port, source):
             started = time.monotonic()
             for index in range(32):
-                connect(port, self.context if index >= 28 else None, source).close()
+                connect(port, self.context if index == 31 else None, source).close()  # A slow handshake would delay the next.
             self.assertGreaterEqual(time.monotonic() - started, 1)
             with contextlib.ExitStack() as held:
                 crowd = [held.enter_context(connect(port, source=source)) for _ in range(30)]
@@ -327,6 +331,39 @@ class Floods(Case):
             list(pool.map(flood, [self.node.client, self.node.kafka, self.node.http], sources))
         harness.wait_for("the log names the three addresses", lambda: set(sources) == set(
             re.findall(r"client_paced address=(127.0.0.[2-5]):", self.node.log.read_text())))
+
+    def test_cpu_time(self):
+        """tls: costly handshakes and password checks keep the burst, but lower the rate after it"""
+        costly = self.alice.context()
+        costly.set_ecdh_curve("secp384r1")
+
+        def log_in():
+            with wire.Client(str(self.node.client), SECONDS_MAX, context=self.context, source="127.0.1.1") as client:
+                client.call("LOGIN", mechanism="PLAIN", message=f"\0admin\0{harness.PASSWORD}")
+
+        for attempt in (log_in, lambda: connect(self.node.kafka, costly, "127.0.1.2").close(),
+                        lambda: connect(self.node.http, costly, "127.0.1.3").close()):
+            for _ in range(31):
+                attempt()
+            # At one connection per second, a client that makes one at a time would never be refused.
+            with self.assertRaises(OSError):
+                for _ in range(8):
+                    attempt()
+
+    def test_cpu_time_of_peers(self):
+        """tls: after costly handshakes, the peer port admits less than its usual two connections per second"""
+        costly = self.alice.context()
+        costly.set_ecdh_curve("secp384r1")
+
+        def is_admitted():
+            with contextlib.suppress(OSError), connect(self.node.peer, costly, "127.0.1.4"):
+                return True
+            return False
+
+        harness.wait_for("the burst is used up", lambda: not all(is_admitted() for _ in range(70)))
+        started = time.monotonic()
+        time.sleep(2)
+        self.assertLessEqual(sum(is_admitted() for _ in range(4)), 1 + (time.monotonic() - started) / 2)
 
     def test_peer_port(self):
         """tls: the peer port refuses an address with many unfinished handshakes, but never a peer"""

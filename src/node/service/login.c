@@ -5,7 +5,8 @@
  * A failed login is answered only after a delay, and hashing a PLAIN password takes a job. While an
  * address has LOGINS_WAITING_MAX logins in those two states, its further logins are refused without
  * being checked. That limits both the rate of guesses and the work that they cause. A failure
- * also counts against the rate at which its address may open connections (security/pacer.h).
+ * and the CPU time of hashing also count against the rate at which the address may open connections
+ * (security/pacer.h).
  */
 
 #include <stdalign.h>
@@ -13,6 +14,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "base/time_units.h"
+#include "io/process.h"
 #include "node/internal.h"
 #include "security/scram.h"
 
@@ -273,8 +275,13 @@ static void begin_scram(struct login_op *login, enum credential_type type)
 static void verify_run(struct io_job *job)
 {
     struct login_op *login = job->ctx;
-    login->is_verified =
-        credential_has_password(&login->op.session->exchange->credential, login->password);
+    const struct session *session = login->op.session;
+    uint64_t before_ns = process_thread_cpu_ns();
+    login->is_verified = credential_has_password(&session->exchange->credential, login->password);
+    if (!session->is_node) {
+        pacer_count_work(&session->broker->node->access->pacer, session->address,
+                         process_thread_cpu_ns() - before_ns);
+    }
 }
 
 static void verify_done(struct io_job *job)

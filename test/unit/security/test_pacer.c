@@ -7,8 +7,9 @@
 #include "lib/case.h"
 #include "security/pacer.h"
 
-#define NOW_NS (100 * NS_PER_S)
-#define GAP_NS (100 * NS_PER_MS)
+#define NOW_NS       (100 * NS_PER_S)
+#define GAP_NS       (100 * NS_PER_MS)
+#define HALF_HOUR_NS (1800 * NS_PER_S)
 
 enum { RATE = 10, BURST_COUNT = 301, WAITING_COUNT = 20 };
 
@@ -67,10 +68,70 @@ TEST(pacer, a_refund_admits_one_more_connection)
     pacer_refund(&pacer, "local", 0);
     use_burst("local", NOW_NS);
 
-    pacer_refund(&pacer, "local", NOW_NS);
+    pacer_refund(&pacer, "local", 0);
 
     CHECK(!pacer_admit(&pacer, "local", NOW_NS, false).is_refused);
     CHECK(pacer_admit(&pacer, "local", NOW_NS, false).is_refused);
+}
+
+/* Try to connect every @gap_ns for an hour. Each handshake takes @work_ns in two steps. Return how
+ * many connections were admitted in the second half. */
+static uint64_t sustained_count(uint64_t gap_ns, uint64_t work_ns)
+{
+    uint64_t count = 0;
+    start(RATE);
+    for (uint64_t now_ns = NOW_NS; now_ns < NOW_NS + 2 * HALF_HOUR_NS; now_ns += gap_ns) {
+        if (!pacer_admit(&pacer, "a:1", now_ns, true).is_refused) {
+            pacer_count_handshake(&pacer, "a:1", 0, work_ns / 2);
+            pacer_count_handshake(&pacer, "a:1", work_ns / 2, work_ns / 2);
+            count += now_ns >= NOW_NS + HALF_HOUR_NS;
+        }
+    }
+    return count;
+}
+
+TEST(pacer, work_beyond_a_cheap_handshake_lowers_the_sustained_rate)
+{
+    const uint64_t cheap_count = HALF_HOUR_NS / GAP_NS;
+    CHECK_INT(sustained_count(GAP_NS / 2, 2 * NS_PER_MS), cheap_count);
+
+    /* It does not help to stay below the rate of cheap connections. */
+    for (uint64_t gap_ns = GAP_NS / 2; gap_ns <= 2 * GAP_NS; gap_ns *= 4) {
+        uint64_t count = sustained_count(gap_ns, 6500 * NS_PER_US);
+        CHECK(count >= cheap_count / 10 - 10 && count <= cheap_count / 10 + 10);
+    }
+}
+
+TEST(pacer, costly_connections_have_the_same_burst_and_then_take_turns)
+{
+    start(RATE);
+    for (int count = 0; count < BURST_COUNT; count++) {
+        CHECK(pacer_admit(&pacer, "a:1", NOW_NS, true).start_ns <= NOW_NS + NS_PER_US);
+        pacer_count_work(&pacer, "a:1", 7 * NS_PER_MS);
+    }
+
+    struct pacer_turn turn = pacer_admit(&pacer, "a:2", NOW_NS, true);
+    CHECK(!turn.is_refused);
+    CHECK_INT((turn.start_ns + NS_PER_US - NOW_NS) / NS_PER_MS, 1500);
+    CHECK(pacer_admit(&pacer, "a:3", NOW_NS, true).is_refused);
+
+    use_burst("b:1", NOW_NS);
+    use_burst("a:4", NOW_NS + HALF_HOUR_NS);
+    CHECK_INT(pacer_admit(&pacer, "a:5", NOW_NS + HALF_HOUR_NS, true).start_ns,
+              NOW_NS + HALF_HOUR_NS + GAP_NS);
+}
+
+TEST(pacer, a_refund_includes_the_work_of_the_handshake)
+{
+    start(RATE);
+    for (int count = 0; count < 1000; count++) {
+        CHECK(!pacer_admit(&pacer, "a:1", NOW_NS, false).is_refused);
+        pacer_count_handshake(&pacer, "a:1", 0, 50 * NS_PER_MS);
+        pacer_refund(&pacer, "a:1", 50 * NS_PER_MS);
+    }
+
+    use_burst("a:2", NOW_NS);
+    CHECK_INT(pacer_admit(&pacer, "a:3", NOW_NS, true).start_ns, NOW_NS + GAP_NS);
 }
 
 TEST(pacer, failed_logins_delay_connections_but_refuse_none)
@@ -81,6 +142,7 @@ TEST(pacer, failed_logins_delay_connections_but_refuse_none)
 
     for (int count = 0; count < 1000; count++) {
         pacer_count_failure(&pacer, "10.0.0.1:1", NOW_NS, NS_PER_S);
+        pacer_count_work(&pacer, "10.0.0.1:1", NS_PER_S);
     }
 
     struct pacer_turn turn = pacer_admit(&pacer, "10.0.0.1:2", NOW_NS, true);
