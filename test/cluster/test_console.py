@@ -241,6 +241,7 @@ class Console(unittest.TestCase):
                 browser.click("dialog header:last-of-type button", "Hex")
                 browser.wait_text("dialog pre", "7b 22 3c 62 3e")
             browser.press("Escape")
+            browser.wait("the dialog is removed", lambda: not browser.texts("dialog"))
         self.assertIsNone(browser.evaluate("window.hacked"))
         self.assertTrue(browser.evaluate("document.documentElement.scrollWidth <= innerWidth"))
         with self.assertRaisesRegex(BrowserError, "TrustedHTML"):
