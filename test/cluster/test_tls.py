@@ -17,6 +17,7 @@ import time
 import unittest
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import certificates
 import harness
@@ -332,10 +333,17 @@ class Floods(Case):
         harness.wait_for("the log names the three addresses", lambda: set(sources) == set(
             re.findall(r"client_paced address=(127.0.0.[2-5]):", self.node.log.read_text())))
 
+    def costly_context(self):
+        """Return a context whose handshakes take the node well over 2 ms, even on a fast machine."""
+        chain = self.authority.directory / "chain.crt"
+        chain.write_text(Path(self.alice.cert).read_text() * 25)
+        context = certificates.Identity(self.alice.ca, chain, self.alice.key).context()
+        context.set_ecdh_curve("secp384r1")
+        return context
+
     def test_cpu_time(self):
         """tls: costly handshakes and password checks keep the burst, but lower the rate after it"""
-        costly = self.alice.context()
-        costly.set_ecdh_curve("secp384r1")
+        costly = self.costly_context()
 
         def log_in():
             with wire.Client(str(self.node.client), SECONDS_MAX, context=self.context, source="127.0.1.1") as client:
@@ -352,8 +360,7 @@ class Floods(Case):
 
     def test_cpu_time_of_peers(self):
         """tls: after costly handshakes, the peer port admits less than its usual two connections per second"""
-        costly = self.alice.context()
-        costly.set_ecdh_curve("secp384r1")
+        costly = self.costly_context()
 
         def is_admitted():
             with contextlib.suppress(OSError), connect(self.node.peer, costly, "127.0.1.4"):
