@@ -23,9 +23,9 @@ static void audit(void *ctx,
     }
 }
 
-static bool is_audit_behind(void *ctx)
+static uint32_t audit_backlog(void *ctx)
 {
-    return logger_is_behind(ctx);
+    return logger_backlog(ctx);
 }
 
 static enum pyr_err load_admin(struct access_control *control,
@@ -72,7 +72,7 @@ enum pyr_err server_access_open(struct server_access *access,
     control->requires_cert = config->tls_require_client_cert;
     control->super_users = config->super_users;
     control->audit = config->auth_enabled || access->audit_file ? audit : NULL;
-    control->is_audit_behind = is_audit_behind;
+    control->audit_backlog = audit_backlog;
     control->ctx = access->audit_file ? access->audit_file : logger;
     return config->admin_password_file[0] ? load_admin(control, config->admin_password_file, reterr)
                                           : PYR_OK;

@@ -317,7 +317,7 @@ static enum pyr_err run_handler(struct exchange *exchange, struct pyr_error *ret
     struct http_request *request = &exchange->request;
     bool is_audited = access && access->audit && !request->login && exchange->table->has_changes &&
                       strcmp(request->method, "GET") != 0;
-    enum pyr_err err = is_audited ? audit_admit_change(access, reterr) : PYR_OK;
+    enum pyr_err err = is_audited ? audit_admit_change(access, true, reterr) : PYR_OK;
     err = err ? err : exchange->route->handle(request, reterr);
     if (is_audited && (err == PYR_OK || err == PYR_ERR_TIMEOUT)) {
         char text[2 * PYR_ERROR_MESSAGE_MAX];

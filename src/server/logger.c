@@ -30,12 +30,11 @@
 #include "base/time_units.h"
 #include "io/system.h"
 
-#define BACKLOG_LINES_MAX 4096U
-#define PROBES_MAX        8U
-#define SINK_WAIT_MS      100
-#define FILE_MODE         0640
-#define COUNT_BITS        32U
-#define COUNT_MASK        UINT64_C(0xffffffff)
+#define PROBES_MAX   8U
+#define SINK_WAIT_MS 100
+#define FILE_MODE    0640
+#define COUNT_BITS   32U
+#define COUNT_MASK   UINT64_C(0xffffffff)
 
 struct logger_line {
     struct logger_line *next;
@@ -296,9 +295,9 @@ void logger_write_unlimited(struct logger *logger,
                line ? line : line_acquire(logger, event_of(logger, event)));
 }
 
-bool logger_is_behind(const struct logger *logger)
+uint32_t logger_backlog(const struct logger *logger)
 {
-    return logger && logger->heap_count >= BACKLOG_LINES_MAX;
+    return logger ? atomic_load(&logger->heap_count) : 0;
 }
 
 void logger_reopen(struct logger *logger)
@@ -330,7 +329,7 @@ static bool is_given_up(struct logger *logger)
 static bool sink_wait(struct logger *logger)
 {
     struct pollfd sink = {.fd = logger->sink, .events = POLLOUT};
-    while (poll(&sink, 1, SINK_WAIT_MS) <= 0) {
+    while (poll(&sink, 1, is_given_up(logger) ? 0 : SINK_WAIT_MS) <= 0) {
         if (is_given_up(logger)) {
             return false;
         }

@@ -8,8 +8,8 @@
  *
  * Callers format a line into one of LOGGER_LINES_MAX preallocated buffers, and a logger thread
  * writes it. If a slow sink uses up the buffers, lines are dropped and counted. Each event is
- * limited to LOGGER_LINES_PER_SECOND, and to as many buffers as remain free, so that it cannot
- * crowd out the others. A summary line reports how many of its lines were suppressed.
+ * limited to LOGGER_LINES_PER_SECOND, and to half of the buffers that other events do not use, so
+ * that it cannot crowd them out. A summary line reports how many of its lines were suppressed.
  *
  * Invariants:
  *   LOG-1  logger_write never blocks on the sink or on another thread.
@@ -92,14 +92,14 @@ void logger_write(struct logger *logger,
                   const struct logger_field *fields);
 
 /** Like logger_write, but keep the line however slow the sink is. The line takes memory until it is
- * written, so the caller must stop the source of such lines while logger_is_behind. */
+ * written, so the caller must stop the source of such lines if logger_backlog grows. */
 void logger_write_unlimited(struct logger *logger,
                             enum logger_level level,
                             const char *event,
                             const struct logger_field *fields);
 
-/** Return whether too many lines from logger_write_unlimited are waiting. @logger may be NULL. */
-bool logger_is_behind(const struct logger *logger);
+/** Return how many lines from logger_write_unlimited are waiting. @logger may be NULL. */
+uint32_t logger_backlog(const struct logger *logger);
 
 /** Write a line with the fields that follow: LOG(logger, LOGGER_INFO, "ready",
  * LOGGER_NUMBER("node", 1)). */

@@ -20,7 +20,7 @@ from test_tls import connect, execute, read_all
 
 CREDENTIAL, QUOTA, ACL = 1, 2, 3
 TOPIC, GROUP = 2, 3
-READ, WRITE = 3, 4
+READ, WRITE, DELETE = 3, 4, 6
 HASHES = {"SCRAM-SHA-256": "sha256", "SCRAM-SHA-512": "sha512"}
 
 
@@ -231,8 +231,8 @@ class StalledAuditLog(Case):
         os.mkfifo(pipe)
         source = self.enterContext(open(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0))
         self.start({"storage.shards": 1, "log.level": "info"}, has_tls=False, audit_file=str(pipe))
-        self.add(*credentials("ann"), topic="orders")
-        ann, admin = self.enterContext(self.log_in("ann")), self.enterContext(self.log_in("admin"))
+        self.add(*credentials("ann"), *credentials("bob"), allow("bob", DELETE, TOPIC, "orders"), topic="orders")
+        ann, bob, admin = (self.enterContext(self.log_in(user)) for user in ("ann", "bob", "admin"))
         trim = {"log": harness.wait_for("the topic has a leader", lambda: (row := admin.partition("orders", 0))["leader"] and row["log"]),
                 "timeout_ms": 30000}
 
@@ -240,11 +240,15 @@ class StalledAuditLog(Case):
             for _ in range(250):
                 client.send("LOG_TRIM", **trim)
             return [client.response().fields for _ in range(250)]
+        ann.call("TOPIC_CREATE", name="__offsets", timeout_ms=30000)  # Needs no ACL, so it must not add to the backlog.
         refusals = sum("permission denied" in response["message"] for _ in range(8) for response in flood(ann))
         responses = []
-        while not any("audit log" in response["message"] for response in responses[-250:]):
-            self.assertLess(len(responses), 20000)
-            responses += flood(admin)
+        for client in (bob, admin):  # A superuser can still make changes when others are refused.
+            responses += flood(client)
+            self.assertEqual(responses[-1]["error"], 0)
+            while not any("audit log" in response["message"] for response in responses[-250:]):
+                self.assertLess(len(responses), 20000)
+                responses += flood(client)
         changes = sum(response["error"] == 0 for response in responses)
         self.assertGreater(min(refusals, changes), 1000)
         with wire.Client(str(self.node.client), 60) as guesser:
@@ -259,6 +263,7 @@ class StalledAuditLog(Case):
                     sum(event.get("lines", 1) for event in events if "access_denied" in (event["event"], event.get("about"))),
                     sum(event["event"] == "login_failed" for event in events))
         harness.wait_for(f"the log has {changes} changes, {refusals} refusals and a failed login", lambda: counts() == (changes, refusals, 1), 30)
+        self.assertNotIn(b"__offsets", text)
         admin.call("LOG_TRIM", **trim)
 
 

@@ -49,8 +49,8 @@ struct access_control {
                   const char *user,
                   const char *address,
                   const char *text);
-    /** Return whether changes must be refused until more of the log is written. May be NULL. */
-    bool (*is_audit_behind)(void *ctx);
+    /** Return how many lines about changes are waiting to be written. May be NULL. */
+    uint32_t (*audit_backlog)(void *ctx);
     void *ctx;
 
     struct quota_slot slots[QUOTA_SLOTS];
@@ -136,6 +136,7 @@ uint32_t session_operations(const struct session *session,
 /** Return PYR_ERR_BUSY if an administrative change must not begin, because the audit log of @access
  * is too far behind. Thread-safe. */
 MUST_CHECK enum pyr_err audit_admit_change(const struct access_control *access,
+                                           bool is_superuser,
                                            struct pyr_error *reterr);
 
 /* -- Quotas -- */

@@ -21,9 +21,15 @@ void session_audit(const struct session *session, const char *event, const char 
     }
 }
 
-enum pyr_err audit_admit_change(const struct access_control *access, struct pyr_error *reterr)
+enum pyr_err audit_admit_change(const struct access_control *access,
+                                bool is_superuser,
+                                struct pyr_error *reterr)
 {
-    if (access && access->is_audit_behind && access->is_audit_behind(access->ctx)) {
+    /* The higher limit lets a superuser revoke the access of a user who floods the log. */
+    enum { BACKLOG_MAX = 4096, SUPERUSER_BACKLOG_MAX = 8192 };
+
+    uint32_t backlog = access && access->audit_backlog ? access->audit_backlog(access->ctx) : 0;
+    if (backlog >= (is_superuser ? SUPERUSER_BACKLOG_MAX : BACKLOG_MAX)) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "this node refuses administrative changes until it has written its audit "
                        "log; retry, or check the log's output");
@@ -283,7 +289,7 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
     }
     bool is_dry_run = is_topic_op(op) && ((const struct topic_op *)op)->is_dry_run;
     if (rule->is_audited && !is_dry_run && !session->is_internal &&
-        audit_admit_change(session->broker->node->access, reterr) != PYR_OK) {
+        audit_admit_change(session->broker->node->access, session->is_trusted, reterr) != PYR_OK) {
         return STATUS_BUSY;
     }
     if (op->kind == OP_LOGIN || session->is_trusted || rule->is_listing) {
@@ -374,7 +380,7 @@ static void put_subject(const struct op *op, struct strbuf *text)
 /* Record the changes of @op to credentials, quotas and ACLs, each followed by @note. */
 static void audit_access_changes(const struct topic_op *op, const char *note)
 {
-    /* A line for each entry of a large request would overflow the log's buffers. */
+    /* A line for each entry of a large request would use up the allowed backlog. */
     enum { SINGLE_LINES_MAX = 64, LINE_BYTES = 768 };
 
     char line_data[2 * PYR_ERROR_MESSAGE_MAX];
@@ -411,6 +417,11 @@ void op_audit(const struct op *op)
     struct strbuf text = strbuf_of(data, sizeof data);
 
     if ((op->status != STATUS_OK && !is_unsure) || (is_topic_op(op) && admin->is_dry_run)) {
+        return;
+    }
+    /* Any user may create `__offsets`, and could fill the log by repeating that request. */
+    if (op->kind == OP_TOPIC_CREATE &&
+        bytes_equal(resource_name(op), bytes_of_text(OFFSETS_TOPIC))) {
         return;
     }
     if (op->kind == OP_ACCESS_ALTER) {

@@ -101,7 +101,7 @@ struct session {
     const char *address; /* The client's address, or `caller`. Valid as long as the session. */
     char *user;          /* Who has logged in, or NULL; see ACC-3 in access_ops.h. */
     uint64_t resume_ns;  /* The client is over a quota, and must not be read before this time. */
-    /* The client has a node's certificate. Its HTTP server limits failed logins itself. */
+    /* The client is a node, whose HTTP server limits the failed logins of its callers. */
     bool is_node;
 
     /* Private to the service. */

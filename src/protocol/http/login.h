@@ -7,8 +7,8 @@
  * The clients are cached by that address and a hash of their credentials. Each request asks the
  * cluster whether its credentials are still valid.
  *
- * The cache answers without asking the service layer, so failed logins are limited here as well:
- * for each remote address, and in total to fewer than the service layer allows for one address.
+ * The service layer does not count the failed logins of a node against any address, so they are
+ * limited here: for each remote address, and in total.
  *
  * Threads: the functions that take a request run concurrently, on the HTTP server's threads.
  */
