@@ -92,6 +92,8 @@ void session_deinit(struct session *session)
     end_exchange(session);
     io_free(session->broker->io, session->user);
     session->user = NULL;
+    io_free(session->broker->io, session->caller);
+    session->caller = NULL;
 }
 
 static bool has_key(const struct wire_access *entry, const uint8_t *key, size_t key_bytes)
@@ -372,15 +374,20 @@ static void begin(struct login_op *login)
     }
 }
 
-/* Make @caller, unless it is empty, the address of @session. Return false if that is forbidden. */
+/* Make @caller the address of @session. Return false if memory runs out. */
 static bool adopt_caller(struct session *session, struct bytes caller)
 {
-    ASSERT_STATIC(sizeof session->caller > WIRE_CALLER_BYTES_MAX, "the address fits");
-    if (caller.count > 0 && session->is_node && session->login == LOGIN_NONE) {
-        string_copy(caller, session->caller, sizeof session->caller);
+    enum { CALLER_BYTES = WIRE_CALLER_BYTES_MAX + 1 };
+
+    ASSERT(session->is_node); /* ACC-4 */
+    if (!session->caller) {
+        session->caller = io_alloc(session->broker->io, CALLER_BYTES, 1);
+    }
+    if (session->caller) {
+        string_copy(caller, session->caller, CALLER_BYTES);
         session->address = session->caller;
     }
-    return caller.count == 0 || session->is_node; /* ACC-4 */
+    return session->caller != NULL;
 }
 
 void login_start(struct broker_shard *broker, struct op *op)
@@ -392,10 +399,13 @@ void login_start(struct broker_shard *broker, struct op *op)
     if (!is_alone || session->login >= LOGIN_DONE) { /* ACC-3 */
         op_fail_as(broker, op, STATUS_INVALID_REQUEST,
                    "a connection can log in only once, and while it has no other request pending");
-    } else if (!adopt_caller(session, login->caller)) {
+    } else if (login->caller.count > 0 && !session->is_node) {
         const char *reason = "only a node may log in on behalf of another address";
         session_audit(session, "login_failed", reason);
         refuse(login, STATUS_CLUSTER_DENIED, reason);
+    } else if (login->caller.count > 0 && session->login == LOGIN_NONE &&
+               !adopt_caller(session, login->caller)) {
+        refuse(login, STATUS_BUSY, status_text(STATUS_NO_MEMORY));
     } else if (waiting_count(session) >= LOGINS_WAITING_MAX) {
         refuse(login, STATUS_BUSY, "too many slow or failed logins from this address; retry later");
     } else if (session->login == LOGIN_CHALLENGED) {

@@ -111,7 +111,7 @@ struct session {
     /* The login lasts only while the metadata has a credential whose key starts with key_start. */
     bool is_revocable;
     uint8_t key_start[16];
-    char caller[56]; /* The address of the HTTP client for which a node has logged in. */
+    char *caller; /* The address of the HTTP client for which a node has logged in, or NULL. */
 
     enum login_state { LOGIN_NONE, LOGIN_CHALLENGED, LOGIN_DONE, LOGIN_FAILED } login;
     struct scram *exchange; /* The login in progress, or NULL. */
