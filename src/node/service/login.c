@@ -87,11 +87,16 @@ static void end_exchange(struct session *session)
     }
 }
 
-void session_deinit(struct session *session)
+static void forget_user(struct session *session)
 {
     end_exchange(session);
     io_free(session->broker->io, session->user);
     session->user = NULL;
+}
+
+void session_deinit(struct session *session)
+{
+    forget_user(session);
     io_free(session->broker->io, session->caller);
     session->caller = NULL;
 }
@@ -360,7 +365,7 @@ static void begin(struct login_op *login)
                    : "this node does not use authentication; connect without a user or a token");
         return;
     }
-    session_deinit(session); /* ACC-3 */
+    forget_user(session); /* ACC-3 */
     session->is_trusted = false;
     session->exchange = io_alloc(session->broker->io, sizeof(struct scram), alignof(struct scram));
     if (!session->exchange) {
