@@ -221,7 +221,8 @@ static bool expect_host(struct tls_session *session, struct bytes host)
              SSL_set_tlsext_host_name(session->ssl, session->host) == 1));
 }
 
-/* The list is only a hint. A long one is omitted, because it might not fit the socket's buffer. */
+/* Tell the client which CAs this node trusts, so that it can choose a certificate. A long list is
+ * omitted, because the handshake must fit into the socket's send buffer. */
 static void list_cas(SSL *ssl)
 {
     enum { CAS_MAX = 16 };

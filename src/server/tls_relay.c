@@ -32,7 +32,9 @@ struct relayed {
     struct tls_session *session;
     int client_fd;
     int server_fd;
-    int given_fd; /* The HTTP server's end; -1 once a newer connection has the same number. */
+    /* The end of the socket pair that the HTTP server owns. It becomes -1 when the HTTP server has
+     * closed it and a newer connection reuses its descriptor number. */
+    int given_fd;
     bool is_identified;
     bool is_node;
     char address[ADDRESS_BYTES];
