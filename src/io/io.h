@@ -118,7 +118,8 @@ uint64_t io_random_seed(struct io *io);
 
 /* -- Files, blocking --
  *
- * Each returns 0 or an errno value. Any thread may call them; none belongs on the hot path.
+ * Each returns 0 or an errno value. Any thread may call them, except for a serving shard's thread
+ * (io/turn.h).
  */
 
 enum io_open_flag {
@@ -253,6 +254,7 @@ struct io_job {
     void *ctx;
     bool is_bulk;   /* Bulk jobs together get at most half of the pool's threads. */
     bool is_urgent; /* A request waits for this job, so it goes before others; see io/job_pool.h. */
+    bool is_removal; /* The job deletes large files; see io_loop_options.has_removal_thread. */
     struct io_loop *loop;
     struct io_job *next; /* This field and the next are private to the job pool. */
     uint64_t queued_ns;
@@ -308,6 +310,9 @@ struct io_loop_options {
     /* POSIX backend only: let the thread that waits in io_loop_wait() run a queued I/O operation
      * itself, which saves two context switches. */
     bool helps_while_waiting;
+    /* Run removal jobs on a thread of their own. Freeing a file's blocks can take seconds, for
+     * example on ext4 with `discard`, and must not hold up other jobs. */
+    bool has_removal_thread;
 };
 
 /** Create an event loop. The caller must free it with io_loop_destroy(). */

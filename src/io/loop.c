@@ -141,6 +141,9 @@ int io_loop_create(struct io *io, const struct io_loop_options *options, struct 
     if (error == 0 && io->job_threads > 0) {
         error = pool_create(io, io->job_threads, &loop->pool);
     }
+    if (error == 0 && loop->pool && options->has_removal_thread) {
+        error = pool_create(io, 1, &loop->removal_pool);
+    }
     if (error != 0) {
         io_loop_destroy(loop);
         return error;
@@ -153,6 +156,7 @@ void io_loop_destroy(struct io_loop *loop)
 {
     if (loop) {
         pool_destroy(loop->pool);
+        pool_destroy(loop->removal_pool);
         loop->io->ops->loop_destroy(loop);
     }
 }

@@ -43,6 +43,7 @@ struct job_pool;
 struct io_loop {
     struct io *io;
     struct job_pool *pool; /* Runs this loop's jobs. NULL in the simulator, and without jobs. */
+    struct job_pool *removal_pool; /* See io_loop_options.has_removal_thread. May be NULL. */
 
     /* Any thread. */
     _Atomic(struct io_op *) completed;      /* Newest first. */

@@ -68,7 +68,7 @@ int64_t kernel_now_wall_ms(struct io *io)
 
 void kernel_job_start(struct io_loop *loop, struct io_job *job)
 {
-    pool_push(loop->pool, job);
+    pool_push(job->is_removal && loop->removal_pool ? loop->removal_pool : loop->pool, job);
 }
 
 int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(void *ctx), void *ctx)

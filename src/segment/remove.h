@@ -122,9 +122,8 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job);
  * the second unlinks them. Blocks; any thread. */
 void segment_removal_run(struct segment_removal *job);
 
-/** Record that @job has renamed the segment files to *.deleted. After a grace period, the caller
- * runs the job again to unlink the files. If the process stops before that, recovery unlinks them
- * at the next startup. */
+/** Record that @job has run. If the process stops before the second pass, recovery unlinks the
+ * files at the next startup. */
 MUST_CHECK enum pyr_err segment_removal_apply(struct segment_log *log,
                                               struct segment_removal *job,
                                               struct pyr_error *reterr);

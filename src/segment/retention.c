@@ -8,7 +8,7 @@
  * treated as having the same age as the oldest segment that has one.
  *
  * The log start offset is advanced and checkpointed first. Segments below it are then renamed to
- * *.deleted, oldest first, and unlinked after a grace period.
+ * *.deleted, oldest first, and unlinked.
  */
 #include "base/assert.h"
 #include "segment/internal.h"

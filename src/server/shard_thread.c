@@ -194,8 +194,7 @@ static void wait_until(struct worker *worker, enum worker_state wanted)
 static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
 {
     struct worker_options *options = &worker->options;
-    const struct io_loop_options loop_options = {.ops_max = IO_OPS_MAX,
-                                                 .helps_while_waiting = true};
+    const struct io_loop_options loop_options = {.ops_max = IO_OPS_MAX, .has_removal_thread = true};
     ASSERT(worker->broker == NULL);
     int error = io_loop_create(options->io, &loop_options, &worker->loop);
     if (error == 0) {

@@ -8,7 +8,7 @@
  *   1. A new start offset is chosen by age, by size, or by partition_delete_before().
  *      Reads below it fail from then on.
  *   2. A checkpoint makes the new start offset durable.
- *   3. Whole segments below it are renamed to *.deleted and removed after a grace period.
+ *   3. Whole segments below it are renamed to *.deleted and unlinked, by a background job.
  *
  * After a crash before step 2, the old start offset and all files remain. After a later crash, the
  * next open removes the files.
@@ -222,6 +222,19 @@ static bool retention_plan_removal(struct partition *partition, struct work *wor
     return true;
 }
 
+/* Return a free job slot, or NULL. Only one removal runs at a time, because slow unlinks would
+ * otherwise take the slots that flushes need. */
+static struct work *removal_slot(struct shard *shard)
+{
+    for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
+        const struct work *work = &shard->works[index];
+        if (work->state != WORK_STATE_FREE && work->kind == WORK_REMOVE) {
+            return NULL;
+        }
+    }
+    return shard_work_free(shard);
+}
+
 /* Continue the pass over all logs that starts their segment removals. The pass pauses while no job
  * is free, so that a shard with thousands of logs does not scan them in every step. */
 static void removals_start(struct shard *shard)
@@ -233,7 +246,7 @@ static void removals_start(struct shard *shard)
     for (; shard->removal_next; shard->removal_next = shard->removal_next->next) {
         struct partition *at = shard->removal_next;
         bool is_due = at->has_removal && !at->is_deleting;
-        struct work *work = is_due ? shard_work_free(shard) : NULL;
+        struct work *work = is_due ? removal_slot(shard) : NULL;
         if (is_due && !work) {
             return;
         }

@@ -509,9 +509,6 @@ static void sync_apply(struct partition *partition, struct work *work)
     shard_flush_timer(shard);
 }
 
-/* Finish removing segments whose files the background job @work has renamed. Run @work again, on
- * this thread, to delete the renamed files. Files that are left over are deleted when the log is
- * reopened. */
 static void removal_apply(struct partition *partition, struct work *work)
 {
     enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, NULL);
@@ -520,8 +517,6 @@ static void removal_apply(struct partition *partition, struct work *work)
         partition->has_removal = false;
         return;
     }
-    work_run_now(work);
-    work->state = WORK_STATE_FREE;
     partition->shard->progress++;
 }
 

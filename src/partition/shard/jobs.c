@@ -71,6 +71,9 @@ static void work_run(struct io_job *job)
         return;
     case WORK_REMOVE:
         segment_removal_run(&work->as.removal);
+        if (work->as.removal.err == PYR_OK) {
+            segment_removal_run(&work->as.removal); /* The second pass unlinks the files. */
+        }
         return;
     case WORK_COMPACT:
         segment_compact_run(work->as.compact, COMPACT_STEP_BYTES);
@@ -128,6 +131,7 @@ void work_start(struct work *work, struct io_loop *loop)
     work->job = (struct io_job){.run = work_run, .done = work_done, .ctx = work};
     work->transfer.error = 0;
     work->job.is_bulk = work->kind == WORK_COMPACT;
+    work->job.is_removal = work->kind == WORK_REMOVE || work->kind == WORK_CLEAR;
     io_job_start(loop, &work->job);
 }
 
