@@ -60,12 +60,15 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 
 /* Supported protocol versions. */
 #define WIRE_VERSION_MIN 1
-#define WIRE_VERSION     5
+#define WIRE_VERSION     6
 
 /* The versions that added the last field of topic settings, NODE_HEARTBEAT, and LOGIN's caller. */
 #define WIRE_VERSION_TOPIC_SETTINGS 4
 #define WIRE_VERSION_NODE_HEARTBEAT 5
 #define WIRE_VERSION_LOGIN_CALLER   5
+
+/* The version that added the rate of PARTITION_MOVE and the address change of NODE_ADD. */
+#define WIRE_VERSION_CLUSTER_OPS 6
 
 /* Until the cluster is formed, nodes reject requests with PYR_ERR_BUSY and a message that starts
  * with this text. */
