@@ -3,14 +3,13 @@
 """Run the parts of the test suite that tools/parts.txt lists, and count their test cases.
 
 Start it through tools/test.sh, which installs the required packages first. The last line of output
-is always "N passed, N failed, N skipped". The testing page in docs/ describes the rules for hangs,
-retries and skips.
+is always "N passed, N failed, N skipped". The testing page in docs/ describes the rules for hangs
+and skips.
 """
 import argparse
 import fcntl
 import fnmatch
 import os
-import re
 import shlex
 import shutil
 import sys
@@ -19,7 +18,7 @@ from pathlib import Path
 
 import build
 import tap
-from scheduler import CPU_CLASSES, HUNG, Console, Job, Scheduler
+from scheduler import CPU_CLASSES, Console, Job, Scheduler
 
 ROOT = Path(__file__).resolve().parent.parent
 PARTS_FILE = "tools/parts.txt"
@@ -32,7 +31,6 @@ KIND_SLOWDOWN = {"asan": 3, "tsan": 10, "coverage": 3, "arm64": 10, "s390x": 10}
 HANG_SECONDS = 300
 # Tests in these meson suites depend on real timers. All others only compute.
 REAL_TIME_SUITES = {"cluster", "doctor", "threads"}
-FLAKY_MAX = 2
 SLOWEST_COUNT = 8
 # Tests that set PYRALOG_SCRATCH=memory do not test the disk. They use this tmpfs if it is big enough.
 TMPFS = Path("/dev/shm")
@@ -43,7 +41,6 @@ SANITIZER_OPTIONS = {
     # Some tests fork and then start threads in the child. The path is quoted because of spaces.
     "TSAN_OPTIONS": f'second_deadlock_stack=1:die_after_fork=0:suppressions="{ROOT}/test/lib/tsan.supp"',
 }
-KILLED_BY_SIGNAL = re.compile(r"status:? -\d")
 
 
 class Part:
@@ -117,8 +114,6 @@ class Suite:
         self.logs.mkdir(parents=True, exist_ok=True)
         self.scheduler, self.console = Scheduler(), Console()
         self.part_of = {}  # By job.
-        self.first_attempts = {}  # The Tally of each job that is retried.
-        self.flaky_count = 0
         self.failed_jobs = []
 
     def environment(self, kind=None):
@@ -193,29 +188,9 @@ class Suite:
             if part.jobs_left == 0:
                 self.finish(part)
 
-    def should_retry(self, job, tally):
-        """Return whether a stalled machine could explain the failures in @tally."""
-        is_fatal = job.status == HUNG or any(
-            pattern.search(name + details) for name, details in tally.failed
-            for pattern in (tap.FATAL_REPORT, KILLED_BY_SIGNAL))
-        return (bool(tally.failed) and not is_fatal and not self.only_test
-                and self.part_of[job].command[0] == "tests" and job not in self.first_attempts)
-
     def on_job_done(self, job):
         part, tally = self.part_of[job], job.tally()
         part.cpu_seconds += job.cpu_seconds
-        if self.should_retry(job, tally):
-            self.console.print(f"will retry alone at the end: {tally.failed[0][0]}")
-            self.first_attempts[job] = tally
-            job.cpu, job.log = "alone", job.log.with_suffix(".retry.log")
-            self.scheduler.submit(job)
-            return
-        if job in self.first_attempts:
-            if tally.failed or self.flaky_count == FLAKY_MAX:
-                tally = self.first_attempts[job]
-            else:
-                self.flaky_count += 1
-                tally.flaky = self.first_attempts[job].failed
         if tally.failed:
             self.failed_jobs.append(job)
         part.tally.add(tally)
@@ -237,9 +212,8 @@ class Suite:
         lines = [f"[{self.console.elapsed()}] {part.state:<7}{part.name:<15}{tally.total():>5} "
                  f"{'case, ' if tally.total() == 1 else 'cases,'} {part.cpu_seconds:4.0f} s CPU"]
         lines += [f"    skipped: {name}: {reason}" for name, reason in tally.skipped]
-        for label, cases in (("flaky", tally.flaky), ("FAILED", tally.failed)):
-            for name, details in cases:
-                lines += [f"    {label}: {name}", *(f"        {line}" for line in details.splitlines())]
+        for name, details in tally.failed:
+            lines += [f"    FAILED: {name}", *(f"        {line}" for line in details.splitlines())]
         self.console.print("\n".join(lines))
 
     def total(self):
@@ -262,8 +236,8 @@ class Suite:
         slowest = sorted(self.part_of, key=lambda job: -job.seconds)[:SLOWEST_COUNT]
         lines = ["", f"Finished in {self.console.elapsed()}. The output of each program is in build/logs.",
                  "Slowest: " + ", ".join(f"{job.name} {job.seconds:.0f} s" for job in slowest)]
-        for title, cases in (("Flaky (passed when retried alone):", total.flaky), ("Failed:", total.failed)):
-            lines += [title, *(f"    {name}" for name, _ in cases)] if cases else []
+        if total.failed:
+            lines += ["Failed:", *(f"    {name}" for name, _ in total.failed)]
         if self.failed_jobs and not self.only_test:
             lines.append("To run a failed program again:")
             for job in self.failed_jobs:

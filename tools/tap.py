@@ -11,17 +11,15 @@ class Unavailable(Exception):
 
 
 class Tally:
-    """Test results. Failed, skipped and flaky cases are lists of (name, details)."""
+    """Test results. Failed and skipped cases are lists of (name, details)."""
 
     def __init__(self, passed=0, failed=(), skipped=()):
         self.passed, self.failed, self.skipped = passed, list(failed), list(skipped)
-        self.flaky = []  # Failures of a first attempt whose retry passed. Not part of the total.
 
     def add(self, other):
         self.passed += other.passed
         self.failed += other.failed
         self.skipped += other.skipped
-        self.flaky += other.flaky
 
     def total(self):
         return self.passed + len(self.failed) + len(self.skipped)

@@ -10,7 +10,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 SECONDS_MAX = 300
 KILLS = 4
-TRIES_MAX = 8  # On a slow disk, too little may be written between two kills to expose a bug.
+BUGGY_KILLS = 40  # A run ends at its first violation, which is usually in the first round.
 BUGS = ("", "forget", "repeat", "lag")
 
 
@@ -30,8 +30,8 @@ class FakeNode(unittest.TestCase):
     @classmethod
     def start(cls, bug):
         env = dict(os.environ, PYRALOG_BUILD=cls.directory.name, FAKE_NODE_BUG=bug)
-        words = [sys.executable, HERE / "chaos.py", "--nodes=1", "--topics=orders", f"--kills={KILLS}", "--round-seconds=60",
-                 "--faults=kill,kill_again", f"--directory={cls.directory.name}/{bug or 'none'}"]
+        words = [sys.executable, HERE / "chaos.py", "--nodes=1", "--topics=orders", f"--kills={BUGGY_KILLS if bug else KILLS}",
+                 "--round-seconds=5", "--faults=kill,kill_again", f"--directory={cls.directory.name}/{bug or 'none'}"]
         run = subprocess.Popen(words, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         cls.addClassCleanup(run.stdout.close)
         cls.addClassCleanup(run.wait)
@@ -40,11 +40,6 @@ class FakeNode(unittest.TestCase):
 
     def assert_found(self, bug, check):
         said, _ = self.runs[bug].communicate(timeout=SECONDS_MAX)
-        for _ in range(TRIES_MAX):
-            if self.runs[bug].returncode != 0:
-                break
-            self.runs[bug] = self.start(bug)
-            said, _ = self.runs[bug].communicate(timeout=SECONDS_MAX)
         self.assertEqual(self.runs[bug].returncode, 1, said)
         self.assertIn(f"{check}: orders-", said.rpartition("    node 1: ")[2], said)  # The reason follows the node's log.
 

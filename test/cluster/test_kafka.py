@@ -37,12 +37,6 @@ class KafkaCase(unittest.TestCase):
             return all(row["leader"] > 0 and len(row["isrs"]) == len(row["replicas"]) for row in rows) and rows
         return harness.wait_for(f"all replicas of {topic} are in sync", listed)
 
-    def leader_epochs(self, topic):
-        """Return the leader epoch of each partition. They change if a stalled machine causes an election."""
-        rows = self.partitions(topic)
-        with self.cluster.connect(1) as client:
-            return [client.partition(topic, row["partition"])["epoch"] for row in rows]
-
     def produce(self, topic, values, settings=None, **fields):
         """Produce @values, and return their delivery reports, which must be successes."""
         with rdkafka.Producer(self.bootstrap, settings) as producer:
@@ -127,23 +121,14 @@ class ThreeNodes(KafkaCase):
         """kafka: records arrive with acks 0, 1 and all"""
         values = [b"%d" % number for number in range(100)]
 
-        def arrives(acks, topic):
+        for acks in (0, 1, "all"):
+            topic = f"acks-{acks}"
             self.native("topic", "create", topic)
-            epochs = self.leader_epochs(topic)
             with rdkafka.Producer(self.bootstrap, {"acks": acks, "batch.num.messages": 7}) as producer:
                 for value in values:
                     producer.produce(topic, value)
                 self.assertEqual({report.error for report in producer.flush()}, {None})
-                try:
-                    self.assertEqual([record.value for record in self.consumer(topic).take(len(values), 30)], values)
-                except (rdkafka.KafkaError, AssertionError) as error:
-                    # On a stalled machine the leader may change, and this producer may then lose or repeat records.
-                    self.assertNotEqual(self.leader_epochs(topic), epochs, f"acks={acks}: {error}\n{self.cluster.log_tail()}")
-                    return False
-            return True
-
-        for acks in (0, 1, "all"):
-            self.assertTrue(any(arrives(acks, f"acks-{acks}-{attempt}") for attempt in range(3)), f"acks={acks}")
+                self.assertEqual([record.value for record in self.consumer(topic).take(len(values))], values, f"acks={acks}")
 
     def test_auto_creation(self):
         """kafka: a producer creates a missing topic, and a consumer does not"""
@@ -205,28 +190,19 @@ class FiveNodes(KafkaCase):
         sent = harness.wait_for("the consumer sends a fetch", lambda: re.search(r"Fetch ([1-9]\d*)/\d+/\d+ toppar", str(consumer.log())))
         return consumer if int(sent[1]) == len(partitions) else consumer.close()
 
-    def is_woken(self, topic):
-        """Test one long poll. Return False if a change of leaders has spoiled the attempt."""
-        self.create(topic)
-        epochs, rows = self.leader_epochs(topic), self.partitions(topic)
-        leader = max(self.cluster.nodes, key=[row["leader"] for row in rows].count)
-        led = [row["partition"] for row in rows if row["leader"] == leader][:8]
-        try:
-            consumer = harness.wait_for("one fetch names all partitions", lambda: self.start_long_poll(topic, led), 15)
-            with rdkafka.Producer(self.bootstrap) as producer:
-                for partition in led:
-                    self.assertIsNone(consumer.poll(0.1))
-                    producer.produce(topic, bytes(1000), partition=partition)
-                    producer.flush()
-            self.assertEqual(sorted(record.partition for record in consumer.take(len(led), 15)), led)
-        except (harness.ClusterError, rdkafka.KafkaError, AssertionError) as error:
-            self.assertNotEqual(self.leader_epochs(topic), epochs, error)
-            return False
-        return True
-
     def test_long_poll(self):
         """kafka: a fetch waits until its partitions on all shards together have min_bytes"""
-        self.assertTrue(any(self.is_woken(f"polled-{attempt}") for attempt in range(3)))
+        self.create("polled")
+        rows = self.partitions("polled")
+        leader = max(self.cluster.nodes, key=[row["leader"] for row in rows].count)
+        led = [row["partition"] for row in rows if row["leader"] == leader][:8]
+        consumer = harness.wait_for("one fetch names all partitions", lambda: self.start_long_poll("polled", led), 15)
+        with rdkafka.Producer(self.bootstrap) as producer:
+            for partition in led:
+                self.assertIsNone(consumer.poll(0.1))
+                producer.produce("polled", bytes(1000), partition=partition)
+                producer.flush()
+        self.assertEqual(sorted(record.partition for record in consumer.take(len(led), 15)), led)
 
     def test_spread(self):
         """kafka: with five nodes and four shards, a group receives every record in order, although a node is killed"""

@@ -84,4 +84,4 @@ def run(target, report):
 
 
 if __name__ == "__main__":
-    interop.main(run, install, settings=interop.PATIENT_ELECTIONS)
+    interop.main(run, install)

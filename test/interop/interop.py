@@ -36,10 +36,6 @@ CACHE = Path(os.environ.get("PYRALOG_INTEROP_CACHE", ROOT / "build" / "interop")
 OUTPUT_LINES_MAX = 40
 # A node must also shut down cleanly, unless it has more logs than it can close within its time limit (docs/roadmap.md).
 CLEAN_STOP_LOGS_MAX = 300
-# Third-party tests assume that leaders do not change, and they keep every core busy. With the default timeout, a node
-# that waits for a core would lose its leaderships. Kafka's own timeout is 9 s. A new partition
-# gets its first leader after this timeout.
-PATIENT_ELECTIONS = {"replication.election_timeout_ms": 1500}
 
 
 class CommandError(Exception):

@@ -40,7 +40,7 @@ TIMING = ("0001", "0055", "0075", "l_unsubscribe")
 # These tests need a cluster with logins. librdkafka_secure.py runs them.
 SECURE = ("Acls", "0135")
 SECONDS_MAX = 400
-SETTINGS = interop.PATIENT_ELECTIONS | {"kafka.default_partitions": 4, "node.rack": lambda node: f"RACK{node.number}"}
+SETTINGS = {"kafka.default_partitions": 4, "node.rack": lambda node: f"RACK{node.number}"}
 
 
 def download(directory):

@@ -263,24 +263,11 @@ class WholeRun(TempDirCase):
         self.write("test/skips.txt", "a: b*  # a reason\n")
         self.check_end(self.start(table, CI="true"), 0, 0, 1)
 
-    def test_retry(self):
-        """a test that passes on its retry is reported as flaky, and one that fails twice fails"""
-        tests = [self.FAILS_ONCE.format("a", "no response"), "echo x >>attempts; false"]
-        output = self.check_end(self.start(self.TESTS, tests=tests), 1, 1)
-        self.assertIn("flaky: t0: exit status 1\n        no response", output)
-        self.assertIn("tools/test.sh --test t1\n", output)
-        self.assertEqual((self.root / "build/release/attempts").read_text(), "x\nx\n")
-
     def test_no_retry(self):
-        """a crash, a failed assertion or a sanitizer report is never retried"""
-        tests = [self.FAILS_ONCE.format("a", "pyralog: assertion failed: x, at y.c:1"),
-                 self.FAILS_ONCE.format("b", "WARNING: ThreadSanitizer: data race"),
-                 "[ -e c ] || { touch c; kill -KILL $$; }"]
-        self.check_end(self.start(self.TESTS, tests=tests), 0, 3)
-
-    def test_flaky_limit(self):
-        """at most two test programs per run may be flaky"""
-        self.check_end(self.start(self.TESTS, tests=[self.FAILS_ONCE.format(name, "") for name in "abc"]), 2, 1)
+        """a failed test stays failed, even if a second run would pass"""
+        output = self.check_end(self.start(self.TESTS, tests=[self.FAILS_ONCE.format("a", "no response")]), 0, 1)
+        self.assertIn("FAILED: t0: exit status 1\n        no response", output)
+        self.assertIn("tools/test.sh --test t0\n", output)
 
     def test_one_program(self):
         """--test runs one program, and --case passes the filter to it"""
