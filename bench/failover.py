@@ -45,7 +45,7 @@ CONNECT_TIMEOUT_S = 1
 SLOW_FAILOVER_S = 5  # Print diagnostics for a failover longer than this.
 QUIET_S = 0.5  # Delay between a node's recovery and the next fault.
 # How long a fault lasts in the client scenarios. Nodes treat a shorter silence as jitter, and wait longer next time.
-FAULT_S = 1
+FAULT_S = 2.5
 CLIENTS = 0  # Stands for the clients in the proxy between clients and nodes.
 IDLE_SECONDS = 20
 CALM_SECONDS = 600
@@ -180,12 +180,12 @@ def kill(options):
 
 
 def pause(options):
-    """SIGSTOP of the leader to the next acknowledged write | p99 < 1500 ms"""
+    """SIGSTOP of the leader to the next acknowledged write | p99 < 2000 ms"""
     return pauses(lambda cluster, leader: cluster.pause(leader), lambda cluster, leader: cluster.resume(leader), options)
 
 
 def cut(options):
-    """network partition of the leader to the next acknowledged write | p99 < 1500 ms"""
+    """network partition of the leader to the next acknowledged write | p99 < 2000 ms"""
     return pauses(lambda cluster, leader: cluster.network.between([leader], cluster.nodes, "swallow"),
                   lambda cluster, leader: cluster.network.heal(), options, with_proxy=True)
 
@@ -279,18 +279,18 @@ def client_kill(options):
 
 
 def client_pause(options):
-    """SIGSTOP of the leader, through the client library | p99 < 800 ms"""
+    """SIGSTOP of the leader, through the client library | p99 < 2000 ms"""
     return client_pauses(lambda testbed, leader: testbed.cluster.pause(leader),
                          lambda testbed, leader: testbed.cluster.resume(leader), options)
 
 
 def client_cut(options):
-    """leader cut off from its peers only, through the client library | p99 < 800 ms"""
+    """leader cut off from its peers only, through the client library | p99 < 2000 ms"""
     return client_pauses(disconnect, reconnect, options)
 
 
 def client_isolate(options):
-    """leader cut off from its peers and its clients, through the client library | p99 < 800 ms"""
+    """leader cut off from its peers and its clients, through the client library | p99 < 2000 ms"""
     return client_pauses(lambda testbed, leader: disconnect(testbed, leader, from_clients=True), reconnect, options)
 
 

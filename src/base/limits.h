@@ -198,8 +198,9 @@
 /* A follower may start an election after missing this many consecutive heartbeats. */
 #define HEARTBEATS_PER_TIMEOUT 3
 
-/* The default election timeout keeps failover brief without mistaking a busy machine for a dead
- * one. */
+/* A leader whose process has exited is replaced after the election timeout. One that is only silent
+ * gets the silence timeout, so that a busy machine is not mistaken for a dead one. */
+#define SILENCE_TIMEOUT_MS_DEFAULT  1500
 #define ELECTION_TIMEOUT_MS_DEFAULT 250
 #define ELECTION_TIMEOUT_MS_MIN     20
 #define ELECTION_TIMEOUT_MS_MAX     60000
@@ -380,9 +381,6 @@
 
 /* Interval at which a shard polls for conditions that raise no event. */
 #define BROKER_POLL_NS UINT64_C(10000000)
-
-/* Upper bound on the failure detector's adaptive timeout, in election timeouts. */
-#define FAILURE_DETECTOR_TIMEOUTS_MAX 3
 
 /* Memory for the table of partition leaders that serves metadata requests. */
 #define LEADER_TABLE_BYTES_MAX ((uint64_t)(32 * MIB))

@@ -436,6 +436,7 @@ void broker_halt(struct broker_shard *broker)
 {
     broker->is_stopping = true;
     broker->is_halted = true;
+    leader_changes_flush(broker);
     backlog_close(broker);
     if (broker->shard) {
         replica_manager_close(broker);

@@ -123,6 +123,7 @@ struct broker_node {
     uint64_t boot_id;                    /* Random; chosen at each process start. */
     uint64_t start_ns;                   /* When the process started, on the monotonic clock. */
     uint64_t timeout_ns;                 /* Minimum election timeout. */
+    uint64_t silence_grace_ns;           /* The silence timeout minus the election timeout. */
     uint64_t heartbeat_ns;               /* Heartbeat interval. */
     uint64_t delete_grace_ns;            /* How long a deleted topic can be restored. */
     uint64_t

@@ -136,7 +136,7 @@ int32_t hosted_write_quorum(const struct hosted_partition *hosted)
     return set->halves[set->half_count - 1].write_quorum;
 }
 
-static void count_elections(struct hosted_partition *hosted)
+static void report_elections(struct hosted_partition *hosted)
 {
     struct stats_counters *numbers = hosted->broker->counters;
     enum consensus_role role = replica_consensus(hosted->replica)->role;
@@ -144,6 +144,9 @@ static void count_elections(struct hosted_partition *hosted)
     if (numbers && role != hosted->role) {
         numbers->elections_started += role == CONSENSUS_CANDIDATE;
         numbers->elections_won += role == CONSENSUS_LEADER;
+    }
+    if ((role == CONSENSUS_LEADER) != (hosted->role == CONSENSUS_LEADER)) {
+        leader_changes_add(hosted);
     }
     hosted->role = role;
 }
@@ -234,7 +237,7 @@ static void on_replica_changed(void *ctx)
         }
         report_repairs(hosted);
         report_recovery(hosted);
-        count_elections(hosted);
+        report_elections(hosted);
         heartbeats_update(hosted);
         hosted_wake(hosted);
     }
@@ -310,6 +313,7 @@ enum pyr_err hosted_open(struct broker_shard *broker,
         .incarnation = broker->node->identity->incarnation,
         .boot_id = broker->node->boot_id,
         .timeout_ns = broker->node->timeout_ns,
+        .leader_grace_ns = broker->node->silence_grace_ns,
         .seed = prng_next(&broker->prng),
         .has_peers = broker->node->identity->node_count > 1,
         .has_observers = strcmp(name, METADATA_LOG_NAME) == 0,

@@ -12,6 +12,7 @@
 #include "group/coordinator.h"
 #include "kv/time_search.h"
 #include "node/broker_shard.h"
+#include "node/leader_changes.h"
 #include "node/service/access_ops.h"
 #include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
@@ -370,6 +371,7 @@ struct broker_shard {
     uint32_t in_sync_checks;
     struct leader_table *leaders; /* NULL except on shard 0. */
     struct balance *balance;
+    struct leader_changes leader_changes;
     struct groups *groups; /* Consumer group state of each local `__offsets` partition. */
     uint64_t groups_ns;    /* Earliest consumer group deadline on this shard. */
     struct metadata_manager *manager; /* Manages the cluster metadata; NULL except on shard 0. */

@@ -216,6 +216,9 @@ void leadership_step(struct broker_shard *broker)
     size_t count = 0;
     size_t chosen[BALANCE_ROUND_MAX];
 
+    if (broker->leader_changes.summary_ns <= broker->now_ns) {
+        leader_changes_flush(broker);
+    }
     if (broker->lead_ns > broker->now_ns || broker->is_stopping) {
         return;
     }

@@ -77,6 +77,17 @@ enum consensus_role {
     CONSENSUS_STOPPED,
 };
 
+/* Why a leader gives up its leadership. */
+enum consensus_step_down {
+    CONSENSUS_STEP_DOWN_DEPOSED,
+    CONSENSUS_STEP_DOWN_NO_QUORUM,
+    CONSENSUS_STEP_DOWN_REMOVED,
+    CONSENSUS_STEP_DOWN_SLOW_DISK,
+    CONSENSUS_STEP_DOWN_FULL_DISK,
+    CONSENSUS_STEP_DOWN_REQUESTED,
+    CONSENSUS_STEP_DOWN_COUNT,
+};
+
 /* Maximum number of peers: the voters of all active configurations plus the learners of the
  * newest. */
 #define CONSENSUS_PEERS_MAX (QUORUM_MEMBERS_MAX + QUORUM_LEARNERS_MAX)
@@ -179,8 +190,9 @@ struct consensus_event {
      * none. */
     uint64_t flush_age_ns;
     /* For CONSENSUS_EVENT_TIME: how much longer than an election timeout a leader may be without a
-     * quorum before it steps down. This does not extend its lease. It is not 0 on a shard with
-     * so many logs that timeouts are handled late, which the rollback check allows for too. */
+     * quorum, or wait for its disk, before it steps down. This does not extend its lease. In other
+     * roles, it is not 0 on a shard with so many logs that timeouts are handled late, which the
+     * rollback check allows for. */
     uint64_t grace_ns;
     /* For CONSENSUS_EVENT_TIME: the local disk has been full for longer than an election
      * timeout. */
@@ -421,7 +433,9 @@ struct consensus {
     /* Leader state. */
     /* Offset of this leader's first batch (Raft's no-op entry); -1 until it is appended. */
     int64_t epoch_start_offset;
-    uint64_t leader_since_ns; /* Start time. */
+    uint64_t leader_since_ns;           /* Start time. */
+    uint64_t quorum_lost_ns;            /* When the leader noticed its latest loss of a quorum. */
+    enum consensus_step_down step_down; /* Stays valid after the leader has stepped down. */
     /* Voter index of the target of a leadership transfer, or QUORUM_NO_MEMBER. */
     int32_t successor;
     bool has_sent_timeout_now;

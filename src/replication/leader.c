@@ -8,8 +8,8 @@
  *
  * The leader counts itself like any other voter, by its durable offset, and may commit before its
  * own fsync if a write quorum of followers has the data. It steps down when it sees a higher epoch,
- * when too few voters have confirmed its heartbeats for one election timeout (check-quorum), or
- * after transferring leadership.
+ * when too few voters have confirmed its heartbeats for an election timeout plus a grace period
+ * (check-quorum), or after transferring leadership.
  *
  * Leadership transfer:
  *
@@ -39,6 +39,7 @@ void leader_start(struct consensus *consensus, uint64_t now_ns)
     consensus_become(consensus, CONSENSUS_LEADER, now_ns);
     consensus->epoch_start_offset = -1;
     consensus->leader_since_ns = now_ns;
+    consensus->step_down = CONSENSUS_STEP_DOWN_DEPOSED;
     consensus->deadline_ns = now_ns + consensus->timeout_ns / LEADER_TICKS_PER_TIMEOUT;
     consensus->successor = QUORUM_NO_MEMBER;
     consensus->has_sent_timeout_now = false;
@@ -188,6 +189,25 @@ static uint64_t last_quorum_contact_ns(struct consensus *consensus, uint64_t now
     return since_ns > consensus->leader_since_ns ? since_ns : consensus->leader_since_ns;
 }
 
+/* Return whether the leader has been without a quorum for so long that it must step down. Up to one
+ * election timeout of the grace period counts from when the leader noticed. A leader that was
+ * itself stalled therefore gets time to collect new confirmations. */
+static bool check_quorum_lost(struct consensus *consensus, const struct consensus_event *event)
+{
+    uint64_t now_ns = event->now_ns;
+    uint64_t expiry_ns = last_quorum_contact_ns(consensus, now_ns) + consensus->timeout_ns;
+
+    if (now_ns <= expiry_ns) {
+        return false;
+    }
+    if (consensus->quorum_lost_ns < expiry_ns) {
+        consensus->quorum_lost_ns = now_ns;
+    }
+    uint64_t wait_ns =
+        event->grace_ns < consensus->timeout_ns ? event->grace_ns : consensus->timeout_ns;
+    return now_ns > expiry_ns + event->grace_ns && now_ns >= consensus->quorum_lost_ns + wait_ns;
+}
+
 void leader_on_config_change(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);
@@ -252,6 +272,8 @@ static void retry_transfer(struct consensus *consensus, uint64_t now_ns)
         consensus->has_sent_timeout_now = false;
     } else if (consensus->has_sent_timeout_now) {
         candidate_campaign_now(consensus, consensus->promised_epoch, now_ns);
+    } else {
+        consensus->step_down = CONSENSUS_STEP_DOWN_DEPOSED;
     }
 }
 
@@ -271,12 +293,13 @@ void leader_tick(struct consensus *consensus, const struct consensus_event *even
     ASSERT(consensus->role == CONSENSUS_LEADER);
     ASSERT(consensus->timeout_ns > 0);
 
-    if (now_ns >
-        last_quorum_contact_ns(consensus, now_ns) + consensus->timeout_ns + event->grace_ns) {
+    if (check_quorum_lost(consensus, event)) {
+        consensus->step_down = CONSENSUS_STEP_DOWN_NO_QUORUM;
         consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
         return;
     }
     if (is_removal_committed(consensus)) {
+        consensus->step_down = CONSENSUS_STEP_DOWN_REMOVED;
         step_down_after_removal(consensus, now_ns);
         return;
     }
@@ -288,6 +311,8 @@ void leader_tick(struct consensus *consensus, const struct consensus_event *even
     if (consensus->successor != QUORUM_NO_MEMBER) {
         retry_transfer(consensus, now_ns);
     } else if (better != QUORUM_NO_MEMBER && consensus->epoch_start_offset >= 0) {
+        consensus->step_down =
+            event->is_disk_full ? CONSENSUS_STEP_DOWN_FULL_DISK : CONSENSUS_STEP_DOWN_SLOW_DISK;
         start_transfer(consensus, better, now_ns);
     }
     if (consensus->role == CONSENSUS_LEADER) {
@@ -305,6 +330,7 @@ void leader_transfer_leadership(struct consensus *consensus, const struct consen
                        event->member < consensus->set.member_count &&
                        event->member != consensus->number;
     if (is_possible) {
+        consensus->step_down = CONSENSUS_STEP_DOWN_REQUESTED;
         start_transfer(consensus, event->member, event->now_ns);
     }
 }

@@ -7,10 +7,10 @@
  * a new epoch and to read for lagging followers and consumers. Only the leader sees these delays.
  *
  * The leader periodically samples its commit offset. Its disk is slow if that offset is still not
- * durable locally one election timeout later, or if a single flush has taken that long. Merely
- * trailing the latest commit offset proves nothing, because under load a healthy disk does too. If
- * the write quorum cannot be reached without the leader's disk, that disk never trails the commit
- * offset, so leadership is not transferred; a transfer would not help anyway.
+ * durable locally after an election timeout plus the grace period, or if a single flush has taken
+ * that long. Merely trailing the latest commit offset proves nothing, because under load a healthy
+ * disk does too. If the write quorum cannot be reached without the leader's disk, that disk never
+ * trails the commit offset, so leadership is not transferred; a transfer would not help anyway.
  *
  * The successor is the voter with the lowest acknowledgement latency among those that have all
  * committed data and have responded within an election timeout. The latency is a moving average of
@@ -86,8 +86,9 @@ int32_t slow_disk_choose_successor(struct consensus *consensus, const struct con
     }
     bool is_behind =
         consensus->number != QUORUM_NO_MEMBER && consensus->durable < consensus->committed;
-    bool is_slow = is_behind && (event->flush_age_ns > consensus->timeout_ns ||
-                                 now_ns > consensus->slow_ns + consensus->timeout_ns);
+    uint64_t limit_ns = consensus->timeout_ns + event->grace_ns;
+    bool is_slow =
+        is_behind && (event->flush_age_ns > limit_ns || now_ns > consensus->slow_ns + limit_ns);
     bool should_transfer =
         is_slow || (event->is_disk_full && consensus->number != QUORUM_NO_MEMBER);
     return should_transfer ? best_successor(consensus, now_ns) : QUORUM_NO_MEMBER;

@@ -320,6 +320,7 @@ static void node_fill(struct server *server)
     const struct config_node *config = &server->options.config->node;
     const struct config_topic *topic = &server->options.config->topic;
     const struct config_nodes *nodes = &config->cluster_nodes;
+    int64_t grace_ms = config->silence_timeout_ms - config->election_timeout_ms;
     server->node = (struct broker_node){
         .dir = &server->dir,
         .self = {.node = {(int32_t)config->node_id}},
@@ -330,6 +331,7 @@ static void node_fill(struct server *server)
         .access = &server->access.control,
         .boot_id = io_random_seed(server->io),
         .timeout_ns = (uint64_t)config->election_timeout_ms * NS_PER_MS,
+        .silence_grace_ns = grace_ms > 0 ? (uint64_t)grace_ms * NS_PER_MS : 0,
         .heartbeat_ns = (uint64_t)config->heartbeat_ms * NS_PER_MS,
         .delete_grace_ns = (uint64_t)config->delete_grace_ms * NS_PER_MS,
         .replace_after_ns = (uint64_t)config->replace_after_ms * NS_PER_MS,

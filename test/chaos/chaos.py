@@ -132,7 +132,7 @@ class Round:
                 self.note(f"{fault.__name__}: {' '.join(map(str, victims))}")
             kills += fault in faults.KILLS and bool(victims)
         self.counts["kill cycles"] += kills > 0
-        time.sleep(self.rng.choice((0, 0.1, 0.5, 1, 2, 4)) * self.rng.random())
+        time.sleep(self.rng.choice((0, 0.1, 0.5, 3, 4, 5)) * self.rng.random())  # Some faults outlast the silence timeout.
         self.wipe_if_requested()
         for node in self.cluster.nodes.values():
             if node.process:

@@ -396,6 +396,13 @@ def elects(cluster):
     return lambda: cluster.type("topic", "create", "--timeout=1s", f"t{time.monotonic_ns()}").returncode == 0
 
 
+@key("replication.silence_timeout_ms", 300, nodes=2, beside={"replication.silence_timeout_ms": 60000})
+def suspects_a_frozen_peer(cluster):
+    node = begin(cluster)
+    cluster.pause(2)
+    return lambda: not node.status()["peers"][0]["is_live"]
+
+
 @key("replication.heartbeat_ms", 2, nodes=2)
 def sends_frequent_heartbeats(cluster):
     def is_often():

@@ -118,16 +118,23 @@ static void wake_replicas(struct broker_shard *broker, const struct peer *peer)
     }
 }
 
-/* Return how much longer than an election timeout followers wait for a heartbeat from @pair. */
+bool peer_refuses_connections(const struct broker_shard *broker, struct node_id node)
+{
+    return broker->env.peer_is_gone && broker->env.peer_is_gone(broker->env.ctx, node);
+}
+
+/* Return how much longer than an election timeout this shard waits for a heartbeat from @pair. */
 static uint64_t extra_wait_ns(const struct broker_shard *broker,
                               const struct peer *peer,
-                              const struct heartbeat_pair *pair)
+                              const struct heartbeat_pair *pair,
+                              uint64_t now_ns)
 {
-    const struct broker_env *env = &broker->env;
-    if (env->peer_is_gone && env->peer_is_gone(env->ctx, peer->member.node)) {
+    if (peer_refuses_connections(broker, peer->member.node)) {
         return 0;
     }
-    return failure_detector_timeout_ns(&pair->detector) - broker->node->timeout_ns;
+    uint64_t stalled_ns =
+        now_ns - pair->heard_ns - failure_detector_silence_ns(&pair->detector, now_ns);
+    return broker->node->silence_grace_ns + stalled_ns;
 }
 
 bool peer_is_alive(const struct peer *peer)
@@ -148,11 +155,15 @@ uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t
         return 0;
     }
     const struct heartbeat_pair *pair = pair_of(hosted, peer);
-    if (!heartbeats_in_heard(&pair->in, &hosted->id, &heard) || heard.epoch != epoch) {
-        return 0;
-    }
-    uint64_t tolerated_ns = heard.heard_ns + extra_wait_ns(broker, peer, pair);
     uint64_t now_ns = io_now_mono_ns(broker->io);
+    if (!heartbeats_in_heard(&pair->in, &hosted->id, &heard) || heard.epoch != epoch) {
+        if (now_ns < pair->heard_ns + 2 * broker->node->heartbeat_ns) {
+            return 0;
+        }
+        /* The leader may have stalled between its election and its next heartbeat. */
+        heard.heard_ns = pair->heard_ns;
+    }
+    uint64_t tolerated_ns = heard.heard_ns + extra_wait_ns(broker, peer, pair, now_ns);
     return tolerated_ns < now_ns ? tolerated_ns : now_ns;
 }
 
@@ -183,9 +194,14 @@ bool heartbeats_are_watched(void *ctx)
     if (consensus->role == CONSENSUS_LEADER) {
         return true;
     }
-    const struct replica_id *leader = consensus_peer(consensus, consensus->leader);
-    return !heartbeats_have_stopped(hosted, leader) &&
-           heartbeats_heard_ns(hosted, leader, consensus->promised_epoch) > 0;
+    const struct peer *peer = peer_of(hosted->broker, consensus_peer(consensus, consensus->leader));
+    if (!peer) {
+        return false;
+    }
+    const struct heartbeat_pair *pair = pair_of(hosted, peer);
+    struct heartbeats_heard heard;
+    return !pair->is_late && heartbeats_in_heard(&pair->in, &hosted->id, &heard) &&
+           heard.epoch == consensus->promised_epoch;
 }
 
 /* -- List updates -- */
@@ -297,15 +313,9 @@ static void recount_shared(struct broker_shard *broker)
     }
 }
 
-/* Treat the peer's shard of @pair as if it had just sent its first heartbeat. */
 static void pair_reset_timeout(const struct broker_shard *broker, struct heartbeat_pair *pair)
 {
-    const struct broker_node *node = broker->node;
-    const struct failure_detector_bounds bounds = {.poll_ns = node->heartbeat_ns,
-                                                   .min_ns = node->timeout_ns,
-                                                   .max_ns = node->timeout_ns *
-                                                             FAILURE_DETECTOR_TIMEOUTS_MAX};
-    failure_detector_init(&pair->detector, &bounds, broker->now_ns);
+    failure_detector_reset(&pair->detector, broker->node->heartbeat_ns, broker->now_ns);
     pair->heard_ns = broker->now_ns;
 }
 
@@ -471,11 +481,14 @@ static void peer_step(struct broker_shard *broker, struct peer *peer)
             pair_reset_timeout(broker, pair);
         }
         is_monitored |= is_active;
-        is_silent |= failure_detector_poll(&pair->detector, broker->now_ns) && is_active;
+        failure_detector_poll(&pair->detector, broker->now_ns);
         uint64_t due_ns = pair->heard_ns + tolerated_ns;
         broker->late_ns = is_active && broker->now_ns > due_ns ? broker->now_ns : broker->late_ns;
-        bool is_late =
-            broker->now_ns > due_ns && broker->now_ns > due_ns + extra_wait_ns(broker, peer, pair);
+        if (broker->now_ns > due_ns) {
+            due_ns += extra_wait_ns(broker, peer, pair, broker->now_ns);
+        }
+        bool is_late = broker->now_ns > due_ns;
+        is_silent |= is_active && broker->now_ns > due_ns + broker->node->heartbeat_ns;
         has_changed |= is_late != pair->is_late;
         pair->is_late = is_late;
         send_response(broker, peer, pair);
@@ -621,8 +634,7 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
         /* A full list does not name the logs that it has dropped. */
         wake_replicas(broker, peer);
     }
-    failure_detector_on_heartbeat(&pair->detector, broker->now_ns);
-    pair->heard_ns = broker->now_ns;
+    pair_reset_timeout(broker, pair);
     for (uint32_t row = 0; row < heartbeat.led_count; row++) {
         notify_follower(broker, &pair->in, &from, &heartbeat.leds[row]);
     }
@@ -660,8 +672,7 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
     peer->heard_ns = broker->now_ns;
     if (heartbeats_in_is_empty(&pair->in)) {
         /* The peer's shard may have no reason to send heartbeats, and no follower waits for any. */
-        failure_detector_on_heartbeat(&pair->detector, broker->now_ns);
-        pair->heard_ns = broker->now_ns;
+        pair_reset_timeout(broker, pair);
     }
     if (is_timed(peer, broker->index, response.sequence)) {
         peer->round_trip_ns = broker->now_ns - response.sent_ns;

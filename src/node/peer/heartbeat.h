@@ -16,8 +16,8 @@
  * module for the time of the last heartbeat or response (replica_options.heard_ns and
  * confirmed_ns).
  *
- * The failure detector adapts its timeout to each peer, but a replica's election timeout is fixed.
- * To give a slow leader more time, this module tells the follower that the last heartbeat arrived
+ * A silent peer may only be busy, so it gets the silence timeout, which is longer than a replica's
+ * election timeout. To apply it, this module tells the follower that the last heartbeat arrived
  * later than it did. That only delays elections, so it cannot violate the leader's lease. A leader
  * whose port refuses connections gets no extra time. Even then the follower waits for the lease to
  * expire, because the refusal may come from a firewall while the leader is alive.
@@ -93,6 +93,9 @@ bool heartbeats_are_watched(void *ctx);
 /** Return whether the shard that hosts @member of the hosted partition @ctx sends no heartbeats.
  * Implements replica_options.is_down. */
 bool heartbeats_have_stopped(void *ctx, const struct replica_id *member);
+
+/** Return whether the connection to @node has closed and its port refuses a new one. */
+bool peer_refuses_connections(const struct broker_shard *broker, struct node_id node);
 
 /** Return whether heartbeats are arriving within the timeout from every shard of @peer with which
  * this shard shares a log or, if there is none, whether the node is up. */

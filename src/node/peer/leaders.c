@@ -8,11 +8,9 @@
 
 /* These times are in election timeouts. */
 enum {
-    IDLE_TIMEOUTS = 2,   /* A peer gets a message at least this often. */
-    SILENT_TIMEOUTS = 2, /* Election timeouts from suspecting a peer to declaring it dead. */
-    /* A deposed leader steps down within this many election timeouts. A node that keeps claiming
-     * leadership for longer than that cannot have been deposed. */
-    DEPOSED_TIMEOUTS = 2 * FAILURE_DETECTOR_TIMEOUTS_MAX,
+    IDLE_TIMEOUTS = 2,    /* A peer gets a message at least this often. */
+    SILENT_TIMEOUTS = 2,  /* Election timeouts from suspecting a peer to declaring it dead. */
+    DEPOSED_TIMEOUTS = 6, /* See deposed_ns. */
 };
 
 /* A node tells each peer which partitions it leads, and splits that list into pages. To avoid
@@ -76,6 +74,13 @@ static uint64_t timeouts_ns(const struct broker_shard *broker, uint64_t count)
     return count * broker->node->timeout_ns;
 }
 
+/* Return the time within which a deposed leader steps down. A node that keeps claiming leadership
+ * for longer than that cannot have been deposed. */
+static uint64_t deposed_ns(const struct broker_shard *broker)
+{
+    return timeouts_ns(broker, DEPOSED_TIMEOUTS) + broker->node->silence_grace_ns;
+}
+
 static struct link *link_of(struct broker_shard *broker, struct node_id node)
 {
     const struct peer *peer = broker_find_peer(broker, node);
@@ -114,13 +119,13 @@ static bool is_led_by(const struct leader_report *report, struct node_id node)
 }
 
 /* Schedule a request that asks the leader of @epoch which partitions it still leads. Delay it by
- * DEPOSED_TIMEOUTS, so that a deposed leader has time to step down first. Do nothing if that leader
+ * deposed_ns, so that a deposed leader has time to step down first. Do nothing if that leader
  * is on this node, since local leaders report their status repeatedly without being asked. */
 static void request_later(struct broker_shard *broker, int32_t epoch)
 {
     struct link *link = link_of(broker, epoch_node(epoch));
     if (link && link->request_ns == 0) {
-        link->request_ns = broker->now_ns + timeouts_ns(broker, DEPOSED_TIMEOUTS);
+        link->request_ns = broker->now_ns + deposed_ns(broker);
     }
 }
 
@@ -146,8 +151,8 @@ static bool entry_update(struct broker_shard *broker,
 {
     const struct entry known = entry_find(broker, &report->log);
     bool is_newer = report->epoch >= known.report.epoch;
-    bool is_abandoned = !known.report.is_leading &&
-                        broker->now_ns >= known.since_ns + timeouts_ns(broker, DEPOSED_TIMEOUTS);
+    bool is_abandoned =
+        !known.report.is_leading && broker->now_ns >= known.since_ns + deposed_ns(broker);
     const struct leader_report *older = is_newer ? &known.report : report;
 
     if (is_newer || (is_abandoned && report->is_leading)) {
@@ -363,9 +368,12 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
 
 bool leaders_node_is_up(struct broker_shard *broker, const struct peer *peer)
 {
-    return broker->leaders
-               ? broker->now_ns < peer->heard_ns + timeouts_ns(broker, IDLE_TIMEOUTS + 1)
-               : view_node_is_alive(service_metadata(broker), peer->member.node);
+    if (!broker->leaders) {
+        return view_node_is_alive(service_metadata(broker), peer->member.node);
+    }
+    uint64_t due_ns = peer->heard_ns + timeouts_ns(broker, IDLE_TIMEOUTS + 1);
+    return broker->now_ns < due_ns || (broker->now_ns < due_ns + broker->node->silence_grace_ns &&
+                                       !peer_refuses_connections(broker, peer->member.node));
 }
 
 const uint8_t *leaders_live_peers(const struct broker_shard *broker)
@@ -396,7 +404,7 @@ bool leaders_step(struct broker_shard *broker)
     table->scan_ns = has_more ? 0 : broker->now_ns + SCAN_NS;
     uint64_t partitions = service_metadata(broker)->partition_count;
     if (table->prune_ns <= broker->now_ns && table->entries.count > partitions + partitions / 4) {
-        table->prune_ns = broker->now_ns + timeouts_ns(broker, DEPOSED_TIMEOUTS);
+        table->prune_ns = broker->now_ns + deposed_ns(broker);
         entries_sweep(broker, (struct node_id){0}, 0);
     }
     return has_more;

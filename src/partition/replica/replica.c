@@ -459,9 +459,13 @@ static bool report_time(struct replica *replica)
     const struct shard *shard = replica->partition->shard;
     uint64_t grace = shard->partition_count / LOGS_PER_GRACE_TIMEOUT;
     grace = grace < GRACE_TIMEOUTS_MAX ? grace : GRACE_TIMEOUTS_MAX;
+    uint64_t grace_ns = grace * replica->consensus.timeout_ns;
+    if (replica->consensus.role == CONSENSUS_LEADER) {
+        grace_ns += replica->options.leader_grace_ns;
+    }
     replica_dispatch(replica,
                      (struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
-                                              .grace_ns = grace * replica->consensus.timeout_ns,
+                                              .grace_ns = grace_ns,
                                               .flush_age_ns = shard_waiting_ns(shard),
                                               .is_disk_full = shard_full_ns(shard) >
                                                               replica->consensus.timeout_ns},

@@ -71,6 +71,8 @@ struct replica_options {
     uint64_t incarnation; /* The node's incarnation. */
     uint64_t boot_id;     /* Identifies this start of the process. */
     uint64_t timeout_ns;  /* The minimum election timeout. */
+    /* How much longer than that a leader tolerates silent followers or a slow disk. */
+    uint64_t leader_grace_ns;
     uint64_t seed;
     /* The longest that the leader waits for the slowest voter to copy old records before the leader
      * advances the log start offset past them. 0 means START_WAIT_NS. */

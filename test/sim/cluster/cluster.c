@@ -51,6 +51,12 @@ static void peer_send(void *ctx,
     links_send(cluster, from->node->number, to.value - 1, space->handle, space->bytes.count);
 }
 
+static bool peer_is_gone(void *ctx, struct node_id peer)
+{
+    const struct cluster_sim *cluster = ((const struct cluster_sim_broker *)ctx)->node->cluster;
+    return cluster->options.silence_grace_ns > 0 && !cluster_sim_is_up(cluster, peer.value - 1);
+}
+
 static enum pyr_err peer_set(void *ctx,
                              struct node_id peer,
                              const char *address,
@@ -170,6 +176,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .access = cluster->options.access,
                              .boot_id = prng_next(&cluster->prng),
                              .timeout_ns = cluster->options.timeout_ns,
+                             .silence_grace_ns = cluster->options.silence_grace_ns,
                              .heartbeat_ns = cluster->options.timeout_ns / 10,
                              .delete_grace_ns = cluster->options.grace_ns,
                              .replace_after_ns = cluster->options.replace_after_ns,
@@ -203,6 +210,7 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
                 .buffer_release = buffer_release,
                 .peer_send = peer_send,
                 .peer_set = peer_set,
+                .peer_is_gone = peer_is_gone,
                 .check_address = check_address,
                 .frame_release = frame_release,
                 .post_shard_msg = shard_msg_post,

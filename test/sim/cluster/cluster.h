@@ -36,8 +36,10 @@ struct cluster_sim_frame;
 struct cluster_sim_options {
     int32_t nodes;
     uint64_t seed;
-    uint64_t link_ns;          /* Minimum latency; the maximum is twice this. */
-    uint64_t timeout_ns;       /* Election timeout; 0: one virtual second. */
+    uint64_t link_ns;    /* Minimum latency; the maximum is twice this. */
+    uint64_t timeout_ns; /* Election timeout; 0: one virtual second. */
+    /* As in struct broker_node. If it is not 0, a node that is down refuses connections. */
+    uint64_t silence_grace_ns;
     uint64_t grace_ns;         /* How long a deleted topic can be restored; 0: one hour. */
     uint64_t replace_after_ns; /* As in struct broker_node. */
     uint32_t shards[CLUSTER_SIM_NODES_MAX]; /* Shards per node; 0: one. */

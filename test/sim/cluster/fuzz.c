@@ -570,6 +570,8 @@ static void fuzz_begin(struct fuzz *fuzz)
                                           .seed = prng_next(&fuzz->prng),
                                           .link_ns = options->link_ns,
                                           .timeout_ns = options->timeout_ns,
+                                          .silence_grace_ns =
+                                              options->seed % 3 * options->timeout_ns,
                                           .grace_ns = options->grace_ns,
                                           .mailbox_max = options->mailbox_max,
                                           .metadata_segment_bytes = options->metadata_segment_bytes,

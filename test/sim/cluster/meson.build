@@ -32,7 +32,7 @@ if dep_cmocka.found()
   test('kafka_group_apis', executable('test_kafka_group_apis', 'client.c', 'group_clients.c', 'kafka_client.c', 'test_kafka_groups.c',
     dependencies: [cluster_sim_dep, kafka_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
-  test('leaders', executable('test_leaders', 'client.c', 'test_leaders.c', 'test_node_heartbeat.c',
+  test('leaders', executable('test_leaders', 'client.c', 'test_failover.c', 'test_leaders.c', 'test_node_heartbeat.c',
     dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('many_partitions', executable('test_many_partitions', 'client.c', 'test_many_partitions.c',

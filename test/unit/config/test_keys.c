@@ -116,6 +116,8 @@ static const struct expected_key expected_keys[] = {
     {"replication.quorum.unclean_election", AT(topic.unclean_election), FLAG("false", "true", 1)},
     {"replication.election_timeout_ms", AT(node.election_timeout_ms), "\"250ms\"", "20", "60s",
      60000, "19", "60001"},
+    {"replication.silence_timeout_ms", AT(node.silence_timeout_ms), "\"1500ms\"", "20", "60s",
+     60000, "19", "60001"},
     {"replication.heartbeat_ms", AT(node.heartbeat_ms), "\"50ms\"", "1", "1m", 60000, "0", "60001"},
     {"replication.replace_after_ms", AT(node.replace_after_ms), "\"0ms\"", "0", "31536000000",
      INT64_C(31536000000), "-1", "31536000001"},

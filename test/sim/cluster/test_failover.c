@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests when leaders are replaced with the default timeouts, and what node/leader_changes.c logs.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "sim/cluster/client.h"
+
+enum { NODES = 3, TOPICS = 12 };
+
+struct fixture {
+    struct cluster_sim *cluster;
+    struct log_id log;
+    int32_t leader;
+    char lines[4096]; /* The logged leader changes. */
+};
+
+static void on_log(void *ctx, int32_t number, const char *event, const char *text)
+{
+    struct fixture *fixture = ctx;
+    size_t used = strlen(fixture->lines);
+    if (strstr(event, "leader_") == event) {
+        (void)snprintf(fixture->lines + used, sizeof fixture->lines - used, "%d %s\n", number,
+                       text);
+    }
+}
+
+static void start(struct fixture *fixture, uint64_t seed)
+{
+    fixture->lines[0] = '\0';
+    fixture->cluster = cluster_sim_create(&(struct cluster_sim_options){
+        .nodes = NODES,
+        .seed = seed,
+        .link_ns = NS_PER_MS,
+        .timeout_ns = ELECTION_TIMEOUT_MS_DEFAULT * NS_PER_MS,
+        .silence_grace_ns = (SILENCE_TIMEOUT_MS_DEFAULT - ELECTION_TIMEOUT_MS_DEFAULT) * NS_PER_MS,
+        .on_log = on_log,
+        .ctx = fixture});
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_start(fixture->cluster, number);
+    }
+    for (uint8_t index = 1; index <= TOPICS; index++) {
+        const char name[] = {(char)('a' + index), '\0'};
+        CHECK_INT(ask_create(fixture->cluster, NODES, index == 1 ? ASK_TOPIC : name, index),
+                  PYR_OK);
+    }
+    cluster_sim_run(fixture->cluster, 2 * NS_PER_S);
+    CHECK(ask_partition(fixture->cluster, 0, ASK_TOPIC, &fixture->log, &fixture->leader));
+}
+
+static void set_paused(struct fixture *fixture, uint32_t nodes, bool is_paused)
+{
+    for (int32_t number = 0; number < NODES; number++) {
+        if (nodes >> number & 1) {
+            cluster_sim_pause(fixture->cluster, number, is_paused);
+        }
+    }
+}
+
+/* Pause the nodes in the bit mask @nodes for @ms, with an append in flight. */
+static void stall(struct fixture *fixture, uint32_t nodes, uint64_t ms)
+{
+    ask_post(fixture->cluster, fixture->leader, &fixture->log, "x");
+    cluster_sim_run(fixture->cluster, 2 * NS_PER_MS);
+    set_paused(fixture, nodes, true);
+    cluster_sim_run(fixture->cluster, ms * NS_PER_MS);
+    set_paused(fixture, nodes, false);
+    cluster_sim_run(fixture->cluster, NS_PER_S);
+}
+
+static bool has_new_leader(struct fixture *fixture)
+{
+    return ask_produce(fixture->cluster, (fixture->leader + 1) % NODES, &fixture->log, "x").error ==
+               PYR_OK ||
+           ask_produce(fixture->cluster, (fixture->leader + 2) % NODES, &fixture->log, "x").error ==
+               PYR_OK;
+}
+
+TEST(failover, busy_nodes_keep_their_leaderships)
+{
+    struct fixture fixture;
+    start(&fixture, 1);
+
+    for (uint32_t nodes = 1; nodes < 1 << NODES; nodes++) {
+        stall(&fixture, nodes, 1300);
+    }
+    stall(&fixture, (1 << NODES) - 1, 20000); /* As when the nodes share a host that stalls. */
+    cluster_sim_slow_disk(fixture.cluster, fixture.leader, 500 * NS_PER_MS);
+    for (int32_t count = 0; count < 20; count++) {
+        stall(&fixture, 0, 1);
+    }
+
+    assert_string_equal(fixture.lines, "");
+    cluster_sim_destroy(fixture.cluster);
+}
+
+TEST(failover, replaces_a_crashed_leader_when_its_lease_expires)
+{
+    struct fixture fixture;
+    start(&fixture, 2);
+
+    cluster_sim_crash(fixture.cluster, fixture.leader);
+    cluster_sim_run(fixture.cluster, 400 * NS_PER_MS);
+
+    CHECK(has_new_leader(&fixture));
+    CHECK(strstr(fixture.lines, ") is down"));
+    cluster_sim_run(fixture.cluster, 2 * NS_PER_S);
+    CHECK(strstr(fixture.lines, " more partition"));
+    cluster_sim_destroy(fixture.cluster);
+}
+
+TEST(failover, replaces_an_unreachable_leader_within_two_seconds)
+{
+    struct fixture fixture;
+    start(&fixture, 3);
+
+    cluster_sim_cut(fixture.cluster, fixture.leader, (fixture.leader + 1) % NODES, true);
+    cluster_sim_cut(fixture.cluster, fixture.leader, (fixture.leader + 2) % NODES, true);
+    cluster_sim_run(fixture.cluster, 1850 * NS_PER_MS);
+
+    CHECK(has_new_leader(&fixture));
+    CHECK(strstr(fixture.lines, ") was silent for"));
+    CHECK(strstr(fixture.lines, "too few replicas respond"));
+    cluster_sim_destroy(fixture.cluster);
+}
+
+TEST(failover, logs_the_transfers_of_a_restart)
+{
+    struct fixture fixture;
+    start(&fixture, 4);
+
+    cluster_sim_stop(fixture.cluster, fixture.leader);
+    cluster_sim_run(fixture.cluster, 5 * NS_PER_S);
+    cluster_sim_start(fixture.cluster, fixture.leader);
+    cluster_sim_run(fixture.cluster, 40 * NS_PER_S);
+
+    CHECK(strstr(fixture.lines, "this node is shutting down"));
+    CHECK(strstr(fixture.lines, ") transferred the leadership"));
+    CHECK(strstr(fixture.lines, "returns to the preferred leader"));
+    cluster_sim_destroy(fixture.cluster);
+}
