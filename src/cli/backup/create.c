@@ -30,6 +30,7 @@ struct creation {
     cJSON *group_offsets; /* Maps each topic to the rows for its field "groups". */
     uint64_t save_due_ns;
     struct bytes_mut pending; /* Fetched batches that are not in a file yet. */
+    bool is_topic_gone;       /* The current topic was deleted after the run began. */
 };
 
 /* The progress of copying one partition. */
@@ -165,7 +166,8 @@ static enum pyr_err copy_step(struct creation *creation,
     struct client_call call;
     enum pyr_err err = backup_fetch(backup, copy->partition, copy->fetch, &call, reterr);
     struct log_id log = client_partition_log(backup->reach.client, copy->partition);
-    if (!log_id_equal(&log, &copy->row->log)) {
+    if (err == PYR_ERR_NOT_FOUND || !log_id_equal(&log, &copy->row->log)) {
+        creation->is_topic_gone = true;
         err = err_set(reterr, PYR_ERR_NOT_FOUND, "the topic was deleted during the backup");
     } else if (err == PYR_ERR_OUT_OF_RANGE && call.response.kind == WIRE_FETCH_RESPONSE) {
         err = copy_out_of_range(backup, copy, &call.response.as.fetch_response, reterr);
@@ -248,6 +250,7 @@ static enum pyr_err copy_topic(struct creation *creation,
                        "topic '%s' was deleted and created again since it was backed up", name);
     }
     enum pyr_err err = connect_open_topic(&backup->reach, name, &open, reterr);
+    creation->is_topic_gone = err == PYR_ERR_NOT_FOUND;
     if (err == PYR_OK && client_topic_partitions(client, open) < row->partition_count) {
         err = err_set(reterr, PYR_ERR_BUSY, "topic '%s' is being changed; run the command again",
                       name);
@@ -288,6 +291,12 @@ static enum pyr_err update_topic(struct creation *creation,
     cJSON *topic = manifest_get(manifest_get(backup->manifest, "topics"), name);
     enum pyr_err err =
         copy_topic(creation, topic ? topic : topic_add(backup, name, row), row, reterr);
+    if (err == PYR_ERR_NOT_FOUND && creation->is_topic_gone && backup->options.topics.count == 0) {
+        (void)err_set(&notice, err, "skipping topic '%s', which was deleted during the backup",
+                      name);
+        backup_warn(backup, &notice, false);
+        return PYR_OK;
+    }
     if (err != PYR_ERR_CONDITION) {
         return err;
     }
