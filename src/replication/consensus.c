@@ -333,8 +333,9 @@ static void on_time(struct consensus *consensus, const struct consensus_event *e
                                !consensus->has_sent_request;
     if (consensus->role == CONSENSUS_LEADER) {
         leader_tick(consensus, event);
-    } else if (is_persisting_epoch || rollback_check_blocks_election(
-                                          consensus, epochs_position(&consensus->epochs), now_ns)) {
+    } else if (is_persisting_epoch || event->postpones_election ||
+               rollback_check_blocks_election(consensus, epochs_position(&consensus->epochs),
+                                              now_ns)) {
         consensus->timer_start_ns = now_ns;
     } else if (peers_can_campaign(consensus) &&
                !candidate_resend_vote_requests(consensus, now_ns)) {

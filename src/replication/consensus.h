@@ -197,6 +197,8 @@ struct consensus_event {
     /* For CONSENSUS_EVENT_TIME: the local disk has been full for longer than an election
      * timeout. */
     bool is_disk_full;
+    bool
+        postpones_election; /* For CONSENSUS_EVENT_TIME: restart the timer instead of campaigning. */
     /* For CONSENSUS_EVENT_MESSAGE: the sender. Must stay valid until consensus_step() returns. */
     const struct consensus_envelope *from;
     const struct consensus_message *message;

@@ -441,6 +441,17 @@ static bool report_appended(struct replica *replica)
     return has_event;
 }
 
+/* Return whether the log is new, and its preferred leader (the first voter) may only be too busy to
+ * have won the first election yet. A second candidate could depose it right after it wins. */
+static bool awaits_first_leader(const struct replica *replica, uint64_t now_ns)
+{
+    const struct consensus *consensus = &replica->consensus;
+
+    return consensus->epochs.offset_end == 0 && consensus->number > 0 &&
+           now_ns < consensus->started_ns + replica->options.leader_grace_ns &&
+           !replica->options.is_down(replica->options.ctx, consensus_peer(consensus, 0));
+}
+
 static bool report_time(struct replica *replica)
 {
     uint64_t deadline_ns = consensus_deadline_ns(&replica->consensus);
@@ -464,11 +475,12 @@ static bool report_time(struct replica *replica)
         grace_ns += replica->options.leader_grace_ns;
     }
     replica_dispatch(replica,
-                     (struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
-                                              .grace_ns = grace_ns,
-                                              .flush_age_ns = shard_waiting_ns(shard),
-                                              .is_disk_full = shard_full_ns(shard) >
-                                                              replica->consensus.timeout_ns},
+                     (struct consensus_event){
+                         .kind = CONSENSUS_EVENT_TIME,
+                         .grace_ns = grace_ns,
+                         .postpones_election = awaits_first_leader(replica, now_ns),
+                         .flush_age_ns = shard_waiting_ns(shard),
+                         .is_disk_full = shard_full_ns(shard) > replica->consensus.timeout_ns},
                      (struct bytes){0});
     return consensus_deadline_ns(&replica->consensus) != deadline_ns;
 }
