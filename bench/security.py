@@ -109,7 +109,7 @@ def connection_abusers(cluster):
     def log_in(password):
         def attempt(node, source):
             with wire.Client(str(node.client), 60, context=plain, source=source) as client:
-                client.ask("LOGIN", mechanism="PLAIN", message=f"\0abuser\0{password}")
+                client.ask("LOGIN", mechanism="PLAIN", message=f"\0abuser\0{password or os.urandom(8).hex()}")
         return attempt
 
     def send_bomb(node, source):
@@ -148,7 +148,7 @@ def connection_abusers(cluster):
     chain = cluster.directory / "chain.crt"
     chain.write_text(Path(cluster.security.native.cert).read_text() * 30)
     chained.load_cert_chain(chain, cluster.security.native.key)
-    return {"wrong passwords": log_in("a wrong password"), "logins": log_in(harness.PASSWORD), "compressed zeros": send_bomb,
+    return {"wrong passwords": log_in(None), "logins": log_in(harness.PASSWORD), "compressed zeros": send_bomb,
             **{f"handshakes, {port} port": shake_hands(port, plain) for port in ("client", "kafka", "http", "peer")},
             "aborted handshakes": abort("client", 1), "aborted handshakes, without waiting": abort("client", 0),
             "ClientHellos at once, peer port": flood_peer_port,
@@ -204,7 +204,7 @@ def abuse(options):
                    "random reads": "--topic=filled --mode=read --order=random --batch=1000 --threads=16", **connection_abusers(cluster)}
         for number, name in enumerate(filter(options.case.search, abusers)):
             source = f"127.0.1.{number + 1}"  # An abuser must not inherit the debt of the one before.
-            is_paced = callable(abusers[name]) and name != "compressed zeros"
+            is_paced = callable(abusers[name]) and name not in ("compressed zeros", "logins", "handshakes with 30 certificates")
             pairs, earlier = [], elections(cluster)
             for _ in range(options.runs):
                 before = p99()

@@ -72,6 +72,15 @@ struct mail_queue {
 
 /* Number of hash buckets for slow and failed logins, which are keyed by the client's address. */
 #define LOGIN_HOSTS 64
+/* Number of recent checks of PLAIN passwords that a shard remembers. */
+#define LOGIN_CHECKS 128
+
+/* The pending password logins of the addresses in one hash bucket; see service/login.c. */
+struct login_bucket {
+    struct op_queue failed; /* Logins whose refusal is being delayed. */
+    struct op_queue plain;  /* PLAIN logins. The password of the first is being hashed. */
+    uint32_t plain_count;
+};
 
 /* A shard's state for routing operations between shards; see service/routing.c. */
 struct service {
@@ -86,7 +95,9 @@ struct service {
     bool needs_step;             /* Work has arrived since the last step began. */
     struct op *spare_ops;
     uint32_t spare_count;
-    struct login_op *logins_waiting[LOGIN_HOSTS]; /* See service/login.c. */
+    struct login_bucket logins[LOGIN_HOSTS];
+    struct password_check checks[LOGIN_CHECKS];
+    uint32_t check_next; /* The entry of `checks` that is replaced next. */
 };
 
 /* The memory that a shard's fetch results hold; see service/fetch_result.h. */

@@ -92,6 +92,16 @@ bool credential_has_password(const struct credential *credential, struct bytes p
                                                      credential_key_bytes(credential->type)) == 0;
 }
 
+bool credential_fingerprint(const struct credential *credential,
+                            struct bytes password,
+                            uint8_t ret_hash[WIRE_HASH_BYTES_MAX])
+{
+    uint8_t key[WIRE_HASH_BYTES_MAX];
+    return credential_hmac(credential->type, credential->stored_key,
+                           (struct bytes){credential->salt, credential->salt_bytes}, key) &&
+           credential_hmac(credential->type, key, password, ret_hash);
+}
+
 struct credential credential_for_unknown(enum credential_type type,
                                          uint64_t seed,
                                          struct bytes user)

@@ -38,6 +38,12 @@ MUST_CHECK bool credential_set_keys(struct credential *credential, struct bytes 
 /** Return whether @password is that of the SCRAM @credential. */
 bool credential_has_password(const struct credential *credential, struct bytes password);
 
+/** Compute a fast hash of @credential and @password, under which the result of
+ * credential_has_password can be cached. It must stay in memory, because it is easier to crack. */
+MUST_CHECK bool credential_fingerprint(const struct credential *credential,
+                                       struct bytes password,
+                                       uint8_t ret_hash[WIRE_HASH_BYTES_MAX]);
+
 /** Create a credential of @type that no password matches. It stands in for the unknown @user, so
  * that a login does not reveal which users exist. The same @seed and @user give the same salt. */
 struct credential credential_for_unknown(enum credential_type type,

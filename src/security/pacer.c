@@ -7,9 +7,11 @@
 #define CHEAP_HANDSHAKE_NS (2 * NS_PER_MS)
 /* This much further CPU time costs as much as a connection: 0.5% of a core at ten per second. */
 #define WORK_NS_PER_CONNECTION (500 * NS_PER_US)
+#define REPORT_INTERVAL_NS     (30 * NS_PER_S)
 
-void pacer_init(struct pacer *pacer, uint32_t rate)
+void pacer_init(struct pacer *pacer, uint32_t rate, uint64_t burst_ns)
 {
+    pacer->burst_ns = burst_ns;
     pacer->connection_ns = rate > 0 ? (uint64_t)NS_PER_S / rate : 0;
     pacer->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
 }
@@ -41,10 +43,7 @@ static struct pacer_host *lock_host(struct pacer *pacer, const char *address, ui
         if (is_used && memcmp(host->name, added.name, sizeof added.name) == 0) {
             break;
         }
-        least = host->connections_paid_ns + host->failures_paid_ns <
-                        least->connections_paid_ns + least->failures_paid_ns
-                    ? host
-                    : least;
+        least = host->connections_paid_ns < least->connections_paid_ns ? host : least;
     }
     if (host == pacer->hosts + PACER_HOSTS) {
         host = least;
@@ -52,7 +51,6 @@ static struct pacer_host *lock_host(struct pacer *pacer, const char *address, ui
     }
     host->updated_ns = later_ns(host->updated_ns, now_ns);
     host->connections_paid_ns = later_ns(host->connections_paid_ns, host->updated_ns);
-    host->failures_paid_ns = later_ns(host->failures_paid_ns, host->updated_ns);
     return host;
 }
 
@@ -70,26 +68,19 @@ static void add_debt(const struct pacer *pacer, struct pacer_host *host, int cou
     host->slowdown = debt_ns > cheap_ns && cheap_ns > 0 ? debt_ns / cheap_ns : 1;
 }
 
-struct pacer_turn pacer_admit(struct pacer *pacer,
-                              const char *address,
-                              uint64_t now_ns,
-                              bool may_wait)
+struct pacer_verdict pacer_admit(struct pacer *pacer, const char *address, uint64_t now_ns)
 {
-    struct pacer_turn turn = {.start_ns = 0};
     struct pacer_host *host = lock_host(pacer, address, now_ns);
-    uint64_t connections_wait_ns =
-        excess_ns(host->connections_paid_ns - now_ns, (uint64_t)(host->slowdown * PACER_BURST_NS));
-    uint64_t wait_ns = later_ns(connections_wait_ns,
-                                excess_ns(host->failures_paid_ns - now_ns, PACER_FAILURES_NS));
-    if (wait_ns > 0) {
-        turn.start_ns = now_ns + wait_ns;
-        turn.is_refused = !may_wait || connections_wait_ns > PACER_WAIT_NS_MAX;
-        turn.must_report = now_ns >= host->quiet_until_ns;
-        host->quiet_until_ns = turn.must_report ? now_ns + PACER_BURST_NS : host->quiet_until_ns;
+    double debt_ns = (double)(host->connections_paid_ns - now_ns);
+    struct pacer_verdict verdict = {.is_refused =
+                                        debt_ns > host->slowdown * (double)pacer->burst_ns};
+    if (verdict.is_refused && now_ns >= host->quiet_until_ns) {
+        verdict.must_report = true;
+        host->quiet_until_ns = now_ns + REPORT_INTERVAL_NS;
     }
-    add_debt(pacer, host, turn.is_refused ? 0 : 1, 0);
+    add_debt(pacer, host, verdict.is_refused ? 0 : 1, 0);
     (void)pthread_mutex_unlock(&pacer->lock);
-    return turn;
+    return verdict;
 }
 
 void pacer_count_handshake(struct pacer *pacer,
@@ -110,17 +101,5 @@ void pacer_refund(struct pacer *pacer, const char *address, uint64_t work_ns)
 {
     add_debt(pacer, lock_host(pacer, address, 0), -1,
              -(double)excess_ns(work_ns, CHEAP_HANDSHAKE_NS));
-    (void)pthread_mutex_unlock(&pacer->lock);
-}
-
-void pacer_count_failure(struct pacer *pacer,
-                         const char *address,
-                         uint64_t now_ns,
-                         uint64_t cost_ns)
-{
-    struct pacer_host *host = lock_host(pacer, address, now_ns);
-    uint64_t limit_ns = now_ns + 2 * PACER_FAILURES_NS;
-    uint64_t after_ns = host->failures_paid_ns + cost_ns;
-    host->failures_paid_ns = after_ns < limit_ns ? after_ns : limit_ns;
     (void)pthread_mutex_unlock(&pacer->lock);
 }

@@ -68,7 +68,8 @@ enum pyr_err server_access_open(struct server_access *access,
     }
     control->is_enabled = config->auth_enabled;
     control->has_tls = config->tls_cert_file[0] != '\0';
-    pacer_init(&control->pacer, control->has_tls ? (uint32_t)config->host_handshake_rate : 0);
+    pacer_init(&control->pacer, control->has_tls ? (uint32_t)config->host_handshake_rate : 0,
+               PACER_CLIENT_BURST_NS);
     control->requires_cert = config->tls_require_client_cert;
     control->super_users = config->super_users;
     control->audit = config->auth_enabled || access->audit_file ? audit : NULL;

@@ -72,8 +72,6 @@ static void schedule_read(struct channel *channel)
     bool is_due = channel->stream.is_readable && !channel->has_input_ended;
     if (channel->state == CHANNEL_OPEN && needs_buffer(channel)) {
         is_due = !is_throttled(channel);
-    } else if (channel->state == CHANNEL_OPEN && channel->stream.is_handshaking) {
-        is_due = is_due && !channel->resume.is_started;
     }
     bool may_read = channel->state == CHANNEL_OPEN || channel->state == CHANNEL_REJECTING;
     struct processor *processor = channel->processor;
@@ -90,8 +88,10 @@ static void on_resume(struct io_timer *timer)
     schedule_read(timer->ctx);
 }
 
-static void pause_until(struct channel *channel, uint64_t resume_ns)
+/* Pause reading for as long as the client is over a quota. */
+static void apply_quota(struct channel *channel)
 {
+    uint64_t resume_ns = channel->service ? channel->service->resume_ns : 0;
     if (channel->state == CHANNEL_OPEN && resume_ns > channel->resume.deadline_ns) {
         channel->resume.fire = on_resume;
         channel->resume.ctx = channel;
@@ -99,15 +99,21 @@ static void pause_until(struct channel *channel, uint64_t resume_ns)
     }
 }
 
-/* Pause reading for as long as the client is over a quota. */
-static void apply_quota(struct channel *channel)
-{
-    pause_until(channel, channel->service ? channel->service->resume_ns : 0);
-}
-
 static bool is_logged_in(const struct channel *channel)
 {
     return !channel->service || session_is_logged_in(channel->service);
+}
+
+/* Stop counting @channel against its address once the client has logged in. A node is exempt at
+ * once, or wrong passwords over HTTP would count against the node's address. */
+static void refund_if_trusted(struct channel *channel)
+{
+    if (channel->stream.tls && !channel->is_refunded && !channel->stream.is_handshaking &&
+        tls_is_established(channel->stream.tls) &&
+        (is_logged_in(channel) || channel->service->is_node)) {
+        channel->is_refunded = true;
+        tls_refund(channel->stream.tls);
+    }
 }
 
 void channel_wake(struct channel *channel)
@@ -181,6 +187,7 @@ static void host_send(void *connection, struct response *response)
         return;
     }
     apply_quota(channel);
+    refund_if_trusted(channel);
     response->next = NULL;
     if (channel->first) {
         channel->last->next = response; /* FRO-2 */
@@ -595,16 +602,6 @@ static void on_tls_failed(struct channel *channel)
     schedule_flush(channel);
 }
 
-/* Exempt @channel from pacing if it comes from a node's HTTP server. Otherwise anyone who
- * guesses passwords over HTTP would delay all other logins there. */
-static void exempt_node(struct channel *channel)
-{
-    channel->service->is_node = tls_is_node(channel->stream.tls);
-    if (channel->service->is_node) {
-        tls_refund(channel->stream.tls);
-    }
-}
-
 static void on_tls_established(struct channel *channel)
 {
     const char *principal = tls_principal(channel->stream.tls);
@@ -615,12 +612,13 @@ static void on_tls_established(struct channel *channel)
     if (channel->state != CHANNEL_OPEN || !channel->service) {
         return;
     }
-    exempt_node(channel); /* A node's certificate need not have a subject. */
+    channel->service->is_node = tls_is_node(channel->stream.tls);
     if (principal) {
         session_set_certificate(channel->service, principal);
         LOG(channel->processor->server->options.logger, LOGGER_DEBUG, "client_authenticated",
             LOGGER_STRING("address", channel->address), LOGGER_STRING("principal", principal));
     }
+    refund_if_trusted(channel);
 }
 
 static void handshake_run(struct io_job *job)
@@ -734,7 +732,6 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
     } else if (channel->protocol->service_session) {
         channel->service = channel->protocol->service_session(channel->session);
     }
-    pause_until(channel, channel->turn_ns);
 }
 
 /* -- Timeouts -- */

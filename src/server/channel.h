@@ -77,8 +77,8 @@ struct channel {
     uint32_t pending_count; /* Frames that the protocol has not released. */
     uint64_t pending_bytes;
     uint32_t login_frames;  /* Frames that arrived before the client logged in. */
-    uint64_t turn_ns;       /* The pacer lets the channel be read from this time on. */
-    struct io_timer resume; /* Runs while reading is paused by a quota or the pacer. */
+    struct io_timer resume; /* Runs while reading is paused by a quota. */
+    bool is_refunded;       /* The connection no longer counts against its address; see pacer.h. */
     bool has_input_ended;
     bool has_handshake_ended; /* The next read reports its result. */
 

@@ -306,6 +306,11 @@ static enum pyr_err exchange_start(struct exchange *exchange,
     if (err == PYR_OK && options->logins && kind != HTTP_ROUTE_PROBE && kind != HTTP_ROUTE_STATIC) {
         err = log_in(exchange->http, request, connection, reterr);
     }
+    (void)pthread_mutex_lock(&exchange->http->lock);
+    if (exchange->http->relay && (request->login || !options->logins)) {
+        tls_relay_refund(exchange->http->relay, request->socket);
+    }
+    (void)pthread_mutex_unlock(&exchange->http->lock);
     return err;
 }
 

@@ -60,17 +60,16 @@ static int accept_one(struct client_listener *listener, struct processor *proces
     }
     char address[CHANNEL_ADDRESS_BYTES_MAX];
     socket_address_text(&remote, address, sizeof address);
-    struct pacer_turn turn = {.start_ns = 0};
+    struct pacer_verdict verdict = {.is_refused = false};
     if (options->pacer) {
-        turn = pacer_admit(options->pacer, address, io_now_mono_ns(io), true);
+        verdict = pacer_admit(options->pacer, address, io_now_mono_ns(io));
     }
-    if (turn.must_report) {
+    if (verdict.must_report) {
         LOG(options->logger, LOGGER_WARNING, "client_paced", LOGGER_STRING("address", address),
             LOGGER_STRING("protocol", listener->protocol->name),
-            LOGGER_STRING("reason", "too many failed logins or TLS handshakes from this address; "
-                                    "see limits.handshakes_per_address"));
+            LOGGER_STRING("reason", PACER_CLIENT_REASON));
     }
-    if (turn.is_refused) {
+    if (verdict.is_refused) {
         (void)close(fd);
         return 0;
     }
@@ -94,7 +93,6 @@ static int accept_one(struct client_listener *listener, struct processor *proces
                                 .is_handshaking = tls != NULL};
     channel->processor = processor;
     channel->protocol = listener->protocol;
-    channel->turn_ns = turn.start_ns;
     memcpy(channel->address, address, sizeof address);
     const char *colon = strrchr(channel->address, ':');
     struct bytes host = {(const uint8_t *)channel->address,

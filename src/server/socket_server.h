@@ -13,7 +13,7 @@
  * The processor of shard 0 also accepts connections, and gives each to the shard that has the
  * fewest. At the connection limit, a new client is told so and disconnected, unless one other IP
  * address has more than half of the connections; then that address loses its newest one.
- * An address that connects too often must wait for its turn (security/pacer.h).
+ * An address with too many connections that do not log in is refused (security/pacer.h).
  *
  * Invariants:
  *   CHN-1  the frames that a protocol receives, with the keepalives between them, are exactly the

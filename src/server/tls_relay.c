@@ -15,7 +15,7 @@
 #include "security/pacer.h"
 #include "security/tls_session.h"
 
-enum { RELAYED_MAX = 2 * HTTP_CONNECTIONS_MAX, WAITING_MAX = HTTP_CONNECTIONS_MAX };
+enum { RELAYED_MAX = 2 * HTTP_CONNECTIONS_MAX };
 
 enum { ADDRESS_BYTES = 64, BUFFER_BYTES = 16 << 10, TICK_MS = 1000 };
 
@@ -37,18 +37,12 @@ struct relayed {
     int given_fd;
     bool is_identified;
     bool is_node;
+    bool is_refunded;
     char address[ADDRESS_BYTES];
     bool has_input_ended;
     uint64_t close_ns; /* IO_TIME_NEVER until the HTTP server has closed its end. */
     struct buffer request;
     struct buffer response;
-};
-
-/* A connection whose handshake has not begun. */
-struct accepted {
-    int fd;
-    uint64_t turn_ns;
-    struct socket_address remote;
 };
 
 struct tls_relay {
@@ -57,8 +51,6 @@ struct tls_relay {
     _Atomic bool is_stopping;
     uint64_t accept_ns; /* After a failure, accepting pauses until this time. */
     struct pacer pacer;
-    size_t waiting_count;
-    struct accepted waiting[WAITING_MAX];
     /* The relay's thread holds this to change the list of connections or their identities. */
     pthread_mutex_t lock;
     size_t count;
@@ -105,11 +97,10 @@ static void evict_if_full(struct tls_relay *relay)
     connection_free(relay, first);
 }
 
-/* Start relaying the connection @accepted. Return false if that fails for lack of resources. */
-static bool connection_start(struct tls_relay *relay, const struct accepted *accepted)
+/* Start relaying the connection @fd. Return false if that fails for lack of resources. */
+static bool connection_start(struct tls_relay *relay, int fd, const struct socket_address *remote)
 {
     const struct tls_relay_options *options = &relay->options;
-    int fd = accepted->fd;
     int pair[2];
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     struct relayed *connection =
@@ -135,7 +126,7 @@ static bool connection_start(struct tls_relay *relay, const struct accepted *acc
     connection->server_fd = pair[0];
     connection->given_fd = pair[1];
     connection->close_ns = IO_TIME_NEVER;
-    socket_address_text(&accepted->remote, connection->address, sizeof connection->address);
+    socket_address_text(remote, connection->address, sizeof connection->address);
     evict_if_full(relay);
     (void)pthread_mutex_lock(&relay->lock);
     struct relayed *lingering = connection_find(relay, pair[1]);
@@ -144,55 +135,32 @@ static bool connection_start(struct tls_relay *relay, const struct accepted *acc
     }
     relay->connections[relay->count++] = connection;
     (void)pthread_mutex_unlock(&relay->lock);
-    options->on_accept(options->ctx, pair[1], &accepted->remote);
+    options->on_accept(options->ctx, pair[1], remote);
     return true;
 }
 
 /* Return false if accepting should pause. */
 static bool accept_one(struct tls_relay *relay, uint64_t now_ns)
 {
-    struct accepted accepted = {.remote.bytes = sizeof accepted.remote.storage};
+    struct socket_address remote = {.bytes = sizeof remote.storage};
     char address[ADDRESS_BYTES];
-    accepted.fd = accept4(relay->options.listener, (struct sockaddr *)&accepted.remote.storage,
-                          &accepted.remote.bytes, SOCK_NONBLOCK | SOCK_CLOEXEC);
-    if (accepted.fd < 0) {
+    int fd = accept4(relay->options.listener, (struct sockaddr *)&remote.storage, &remote.bytes,
+                     SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (fd < 0) {
         return errno == EAGAIN || errno == ECONNABORTED;
     }
-    socket_address_text(&accepted.remote, address, sizeof address);
-    struct pacer_turn turn =
-        pacer_admit(&relay->pacer, address, now_ns, relay->waiting_count < WAITING_MAX);
-    if (turn.must_report) {
+    socket_address_text(&remote, address, sizeof address);
+    struct pacer_verdict verdict = pacer_admit(&relay->pacer, address, now_ns);
+    if (verdict.must_report) {
         LOG(relay->options.logger, LOGGER_WARNING, "client_paced",
             LOGGER_STRING("address", address), LOGGER_STRING("protocol", "http"),
-            LOGGER_STRING("reason", "too many TLS handshakes from this address; see "
-                                    "limits.handshakes_per_address"));
+            LOGGER_STRING("reason", PACER_CLIENT_REASON));
     }
-    if (turn.is_refused) {
-        (void)close(accepted.fd);
-    } else if (turn.start_ns > 0) {
-        accepted.turn_ns = turn.start_ns;
-        relay->waiting[relay->waiting_count++] = accepted;
-    } else {
-        return connection_start(relay, &accepted);
+    if (verdict.is_refused) {
+        (void)close(fd);
+        return true;
     }
-    return true;
-}
-
-/* Start the connections whose turn has come. Return the time until the next turn in ms, or -1 if
- * no connection waits. */
-static int start_waiting(struct tls_relay *relay, uint64_t now_ns)
-{
-    uint64_t next_ns = IO_TIME_NEVER;
-    for (size_t index = relay->waiting_count; index-- > 0;) {
-        struct accepted *accepted = &relay->waiting[index];
-        if (accepted->turn_ns <= now_ns) {
-            (void)connection_start(relay, accepted);
-            *accepted = relay->waiting[--relay->waiting_count];
-        } else if (accepted->turn_ns < next_ns) {
-            next_ns = accepted->turn_ns;
-        }
-    }
-    return next_ns == IO_TIME_NEVER ? -1 : (int)((next_ns - now_ns) / NS_PER_MS) + 1;
+    return connection_start(relay, fd, &remote);
 }
 
 static bool is_empty(const struct buffer *buffer)
@@ -260,10 +228,7 @@ static bool has_work(const struct relayed *connection)
 
 static void wait_for_events(struct tls_relay *relay)
 {
-    int timeout_ms = start_waiting(relay, io_now_mono_ns(relay->options.io));
-    if ((relay->count > 0 || relay->accept_ns > 0) && (timeout_ms < 0 || timeout_ms > TICK_MS)) {
-        timeout_ms = TICK_MS;
-    }
+    int timeout_ms = relay->count > 0 || relay->accept_ns > 0 ? TICK_MS : -1;
     for (size_t index = 0; index < relay->count; index++) {
         const struct relayed *connection = relay->connections[index];
         bool has_request = !is_empty(&connection->request);
@@ -340,7 +305,7 @@ int tls_relay_open(const struct tls_relay_options *options, struct tls_relay **r
     }
     relay->options = *options;
     (void)pthread_mutex_init(&relay->lock, NULL);
-    pacer_init(&relay->pacer, options->handshake_rate);
+    pacer_init(&relay->pacer, options->handshake_rate, PACER_CLIENT_BURST_NS);
     int error = kernel_thread_start(&relay->thread, "pyr-https", relay_run, relay);
     if (error != 0) {
         io_free(options->io, relay);
@@ -359,6 +324,17 @@ bool tls_relay_is_node(struct tls_relay *relay, int fd)
     return is_node;
 }
 
+void tls_relay_refund(struct tls_relay *relay, int fd)
+{
+    (void)pthread_mutex_lock(&relay->lock);
+    struct relayed *connection = connection_find(relay, fd);
+    if (connection && !connection->is_refunded) {
+        connection->is_refunded = true;
+        tls_refund(connection->session);
+    }
+    (void)pthread_mutex_unlock(&relay->lock);
+}
+
 void tls_relay_close(struct tls_relay *relay)
 {
     if (!relay) {
@@ -369,9 +345,6 @@ void tls_relay_close(struct tls_relay *relay)
     (void)pthread_join(relay->thread, NULL);
     while (relay->count > 0) {
         connection_free(relay, 0);
-    }
-    while (relay->waiting_count > 0) {
-        (void)close(relay->waiting[--relay->waiting_count].fd);
     }
     (void)close(relay->options.listener);
     (void)pthread_mutex_destroy(&relay->lock);

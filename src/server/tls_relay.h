@@ -5,8 +5,7 @@
  * One thread accepts connections, and relays the plaintext of each through a socket pair. The HTTP
  * server gets its end before the handshake, so its connection limit and its idle timeout also apply
  * to handshakes. After the server has closed its end, the client has a few seconds to read the
- * rest. A connection that must wait for its turn (security/pacer.h) is not shown to the server
- * until then.
+ * rest.
  *
  * Threads: open and close from one thread. `on_accept` runs on the relay's thread.
  */
@@ -41,6 +40,10 @@ MUST_CHECK int tls_relay_open(const struct tls_relay_options *options,
 /** Return whether the client at the other end of @fd, which `on_accept` has received and which is
  * still open, has a node's certificate. Thread-safe. */
 bool tls_relay_is_node(struct tls_relay *relay, int fd);
+
+/** Stop counting the connection @fd against its address (security/pacer.h), because it has sent a
+ * request with a valid login. Thread-safe. */
+void tls_relay_refund(struct tls_relay *relay, int fd);
 
 /** Close the listener and all connections, and free @relay (NULL does nothing). */
 void tls_relay_close(struct tls_relay *relay);

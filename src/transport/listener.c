@@ -13,7 +13,7 @@
 #include "io/io.h"
 #include "transport/internal.h"
 
-enum { HANDSHAKES_PER_SECOND = 2 };
+enum { HANDSHAKES_PER_SECOND = 2, BURST_S = 30 };
 
 /* Return whether the address of the new @socket is within its limit. */
 static bool listener_admit(struct listener *listener, const struct stream_socket *socket)
@@ -21,14 +21,14 @@ static bool listener_admit(struct listener *listener, const struct stream_socket
     const struct transport_callbacks *callbacks = &listener->transport->callbacks;
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
     socket->ops->address(socket, address, sizeof address);
-    struct pacer_turn turn =
-        pacer_admit(&listener->pacer, address, io_now_mono_ns(listener->transport->io), false);
-    if (turn.must_report && callbacks->on_connect_failed) {
+    struct pacer_verdict verdict =
+        pacer_admit(&listener->pacer, address, io_now_mono_ns(listener->transport->io));
+    if (verdict.must_report && callbacks->on_connect_failed) {
         const struct transport_from from = {.kind = TRANSPORT_PEER_IN, .address = address};
         callbacks->on_connect_failed(callbacks->ctx, &from,
                                      "too many failed or unfinished handshakes from this address");
     }
-    return !turn.is_refused;
+    return !verdict.is_refused;
 }
 
 /* Backend callback: an accept has completed. */
@@ -88,7 +88,7 @@ enum pyr_err transport_listen(struct transport *transport,
     ASSERT(!listener->is_open);
 
     listener->transport = transport;
-    pacer_init(&listener->pacer, HANDSHAKES_PER_SECOND);
+    pacer_init(&listener->pacer, HANDSHAKES_PER_SECOND, BURST_S * NS_PER_S);
     enum pyr_err err = address_parse(address, &listener->address, reterr);
     if (err == PYR_OK) {
         err = listener_start(listener, reterr);

@@ -2,6 +2,7 @@
 """Logins, ACLs, quotas and the audit log on real nodes, with kcat and with an independent SCRAM client."""
 import base64
 import contextlib
+import functools
 import gzip
 import hashlib
 import hmac
@@ -28,6 +29,7 @@ def password_of(user):
     return f"the-password-of-{user}"
 
 
+@functools.cache
 def keys_of(mechanism, password, salt, iterations):
     """Return SCRAM's client key, stored key and server key."""
     name = HASHES[mechanism]
@@ -158,24 +160,19 @@ class WithTls(Case):
             self.assertIn("wrong user name, password or token", done.stderr)
         self.audited(event="login_failed", text="for user 'admin'")
 
-    def test_guessing(self):
-        """auth: after many failed logins, an address must wait to connect, and other addresses are not slowed"""
-        def connect_from(source):
-            return wire.Client(str(self.node.client), 60, context=self.context, source=source)
+    def test_crowd(self):
+        """auth: 500 clients from one address all log in at their first attempt, 100 at a time"""
+        anonymous = test_tls.ssl.create_default_context(cafile=self.alice.ca)
 
-        def guess(_):
-            with connect_from("127.0.0.2") as client:
-                client.ask("LOGIN", mechanism="TOKEN", message="wrong")
-        with ThreadPoolExecutor(15) as pool:
-            list(pool.map(guess, range(30)))
-
-        def is_paced(source):
-            started = time.monotonic()
-            for _ in range(3):
-                connect_from(source).close()
-            return time.monotonic() - started >= 0.5
-        self.assertTrue(is_paced("127.0.0.2"))
-        self.assertFalse(all(is_paced("127.0.0.3") for _ in range(5)))
+        def log_in(number):
+            with wire.Client(str(self.node.client), 60, context=anonymous, source="127.0.0.2") as client:
+                if number < 250:
+                    client.call("LOGIN", mechanism="PLAIN", message=f"\0eve\0{password_of('eve')}")
+                else:
+                    scram(lambda message: client.call("LOGIN", mechanism="SCRAM-SHA-256", message=message)[0]["reply"], "eve")
+        self.add(*credentials("eve"))
+        with ThreadPoolExecutor(100) as pool:
+            list(pool.map(log_in, range(500)))
 
     def test_replay(self):
         """auth: a recorded login cannot be replayed"""

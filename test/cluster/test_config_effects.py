@@ -282,7 +282,7 @@ def paces_handshakes(cluster):
     certificates.Authority(node.directory).issue("own")
     cluster.launch()
     harness.wait_for("the node has started", lambda: "node_started" in node.log.read_text())
-    for _ in range(50):
+    for _ in range(150):
         socket.create_connection((harness.HOST, node.client.number)).close()
     return lambda: "client_paced" in node.log.read_text()
 

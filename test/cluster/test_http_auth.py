@@ -284,7 +284,7 @@ class HttpAuth(Secured):
         self.assertEqual(self.status(second), 401)
 
     def test_guessing(self):
-        """http: wrong passwords are refused and audited, and slow down only their own address"""
+        """http: wrong passwords are refused and audited, and slow down only that user at that address"""
         def guess(number):
             status = self.status(basic("admin", f"guess-{number}"), source="127.0.0.7")
             # While the address is limited, the cache must not confirm the right password either.
@@ -293,7 +293,7 @@ class HttpAuth(Secured):
         self.create_user("dave")
         with ThreadPoolExecutor(12) as pool:
             guesses = pool.map(guess, range(40))
-            self.assertEqual(self.status(basic("dave", "dave-password")), 200)
+            self.assertEqual(self.status(basic("dave", "dave-password"), source="127.0.0.7"), 200)
             outcomes = collections.Counter(guesses)
         self.assertEqual({status for status, _ in outcomes}, {401, 429})
         self.assertIn((429, 429), outcomes)
@@ -303,6 +303,15 @@ class HttpAuth(Secured):
         for value in ("Basic", "Basic !", "Basic YQ==", "Basic YTo=", "Basic YQA6Yg==", "Basic " + "QUFB" * 300, "Bearer ", "Bearer " + "x" * 512,
                       "Bearer " + "x" * 9000, "Digest a", basic("u" * 256, "p")["Authorization"], basic("u", "p" * 512)["Authorization"]):
             self.assertEqual(self.status({"Authorization": value}), 401, value)
+
+    def test_parallel_logins(self):
+        """http: valid logins from one address all succeed, also in parallel and beside a wrong token"""
+        logins = [self.create_user(f"crowd{number}") for number in range(10)] + [ADMIN] * 20
+        wrong = [bearer(f"wrong-{number}") for number in range(6)]
+        harness.wait_for("the node has the users", lambda: self.status(logins[9]) == 200)
+        with ThreadPoolExecutor(36) as pool:
+            statuses = list(pool.map(lambda login: self.status(login, source="127.0.0.10"), wrong + logins))
+        self.assertEqual(statuses, [401] * 6 + [200] * 30)
 
     def test_guessing_from_many_addresses(self):
         """http: wrong passwords do not count against the node's own address"""
@@ -320,12 +329,12 @@ class HttpAuth(Secured):
         samples = [("Authorization", basic("nobody", "wrong")["Authorization"]), ("Authorization", "Bearer x"), ("Cookie", f"{cookie}=x")]
 
         def attempt(header):
-            return self.status(dict([header]), source="127.0.0.9")
+            return self.status(dict([header]), source=f"127.0.2.{threading.get_native_id() % 250 + 1}")
 
         def damage(name, text):
             start, end = sorted(generator.choices(range(len(text) + 1), k=2))
             return name, text[:start] + "".join(generator.choices("Az09+/=:; %\xff", k=generator.choice((0, 1, 4, 700)))) + text[end:]
-        with ThreadPoolExecutor(6) as pool:
+        with ThreadPoolExecutor(12) as pool:
             self.assertEqual(set(pool.map(attempt, [damage(*generator.choice(samples)) for _ in range(300)])) - {429}, {401})
 
     def test_cache_is_bounded(self):

@@ -298,7 +298,7 @@ class Peers(Case):
 
 
 class Floods(Case):
-    """Node 1 of two, which allows each address a burst of 31 handshakes, and then one per second."""
+    """Node 1 of two, which allows each address a burst of 101 handshakes without a login, and then one per second."""
 
     @classmethod
     def setUpClass(cls):
@@ -315,18 +315,15 @@ class Floods(Case):
         harness.wait_for("the node has started", lambda: "node_started" in cls.node.log.read_text())
 
     def test_pacing(self):
-        """tls: handshakes beyond the burst wait for their turn, then are refused, and other addresses are not slowed"""
+        """tls: connections beyond the burst that do not log in are refused, and other addresses are not"""
         def flood(port, source):
-            started = time.monotonic()
-            for index in range(32):
-                connect(port, self.context if index == 31 else None, source).close()  # A slow handshake would delay the next.
-            self.assertGreaterEqual(time.monotonic() - started, 1)
-            with contextlib.ExitStack() as held:
-                crowd = [held.enter_context(connect(port, source=source)) for _ in range(30)]
-                with self.assertRaises(OSError):
-                    for connection in crowd[-5:]:
-                        self.context.wrap_socket(connection, server_hostname=harness.HOST).close()
-                connect(port, self.context, "127.0.0.5").close()
+            for _ in range(101):
+                connect(port, source=source).close()
+            with self.assertRaises(OSError):
+                for _ in range(100):
+                    connect(port, source=source).close()
+                    connect(port, self.context, source).close()
+            connect(port, self.context, "127.0.0.5").close()
         sources = ["127.0.0.2", "127.0.0.3", "127.0.0.4"]
         with ThreadPoolExecutor(3) as pool:
             list(pool.map(flood, [self.node.client, self.node.kafka, self.node.http], sources))
@@ -342,21 +339,42 @@ class Floods(Case):
         return context
 
     def test_cpu_time(self):
-        """tls: costly handshakes and password checks keep the burst, but lower the rate after it"""
-        costly = self.costly_context()
+        """tls: costly handshakes and wrong passwords keep the burst, but lower the rate after it"""
+        anonymous = ssl.create_default_context(cafile=self.alice.ca)
 
-        def log_in():
-            with wire.Client(str(self.node.client), SECONDS_MAX, context=self.context, source="127.0.1.1") as client:
+        def guess(port, source):
+            with wire.Client(str(port), SECONDS_MAX, context=anonymous, source=source) as client:
+                client.ask("LOGIN", mechanism="PLAIN", message=f"\0admin\0{os.urandom(8).hex()}")
+
+        def is_admitted(port, source):
+            with contextlib.suppress(OSError), connect(port, anonymous, source):
+                return True
+            return False
+
+        def flood(port, source, attempt, count):
+            with ThreadPoolExecutor(15) as pool:
+                list(pool.map(lambda _: attempt(port, source), range(count)))
+            for _ in range(150):
+                connect(port, source=source).close()
+            is_admitted(port, source)  # Wait until the node has seen them all.
+            started = time.monotonic()
+            time.sleep(3)
+            self.assertLess(sum(is_admitted(port, source) for _ in range(3)), int(time.monotonic() - started))
+
+        chained = self.costly_context()
+        with ThreadPoolExecutor(2) as pool:
+            list(pool.map(flood, [self.node.client, self.node.http], ["127.0.1.1", "127.0.1.3"],
+                          [guess, lambda port, source: connect(port, chained, source).close()], [30, 50]))
+
+    def test_valid_clients(self):
+        """tls: connections that log in do not count against their address"""
+        anonymous = ssl.create_default_context(cafile=self.alice.ca)
+        for _ in range(95):
+            connect(self.node.client, source="127.0.1.5").close()
+        for _ in range(30):
+            with wire.Client(str(self.node.client), SECONDS_MAX, context=anonymous, source="127.0.1.5") as client:
                 client.call("LOGIN", mechanism="PLAIN", message=f"\0admin\0{harness.PASSWORD}")
-
-        for attempt in (log_in, lambda: connect(self.node.kafka, costly, "127.0.1.2").close(),
-                        lambda: connect(self.node.http, costly, "127.0.1.3").close()):
-            for _ in range(31):
-                attempt()
-            # At one connection per second, a client that makes one at a time would never be refused.
-            with self.assertRaises(OSError):
-                for _ in range(8):
-                    attempt()
+            wire.Client(str(self.node.client), SECONDS_MAX, context=self.context, source="127.0.1.5").close()
 
     def test_cpu_time_of_peers(self):
         """tls: after costly handshakes, the peer port admits less than its usual two connections per second"""

@@ -57,6 +57,11 @@ struct access_control {
     struct pacer pacer; /* For the native and Kafka ports. */
 };
 
+struct password_check {
+    uint8_t fingerprint[32]; /* See credential_fingerprint. */
+    bool is_verified;
+};
+
 /* OP_LOGIN: one round of a SASL exchange. It fails with STATUS_UNAUTHENTICATED after a delay, and
  * with STATUS_BUSY if the client may try again later. The front end then closes the connection. */
 struct login_op {
@@ -73,8 +78,7 @@ struct login_op {
     struct io_job job;
     struct io_timer delay;
     struct bytes password;
-    struct login_op *next_waiting;
-    bool is_verified;
+    struct password_check check;
     bool is_refusal_final;
 };
 

@@ -2,11 +2,12 @@
 /*
  * Logins, by certificate and by SASL. OP_LOGIN runs on the shard of its session.
  *
- * A failed login is answered only after a delay, and hashing a PLAIN password takes a job. While an
- * address has LOGINS_WAITING_MAX logins in those two states, its further logins are refused without
- * being checked. That limits both the rate of guesses and the work that they cause. A failure
- * and the CPU time of hashing also count against the rate at which the address may open connections
- * (security/pacer.h).
+ * A failed login is answered only after a delay. While an address has FAILURES_MAX wrong passwords
+ * in that state, its further passwords are refused without being checked, which limits the rate of
+ * guesses. Tokens are too long to guess, so they are exempt.
+ *
+ * Hashing a PLAIN password takes a job of about 20 ms. The logins of an address take turns, and the
+ * shard remembers recent results, so that many clients with the same password cost one job.
  */
 
 #include <stdalign.h>
@@ -20,7 +21,7 @@
 
 #define FAILURE_DELAY_NS (500 * NS_PER_MS)
 
-enum { LOGINS_WAITING_MAX = 16, PLAIN_ONLY_COUNT = 2 };
+enum { FAILURES_MAX = 16, PLAIN_WAITING_MAX = 1024, PLAIN_ONLY_COUNT = 2 };
 
 /* The first PLAIN_ONLY_COUNT mechanisms reveal the secret to an eavesdropper. */
 static const char *const mechanisms[] = {"TOKEN", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", NULL};
@@ -124,43 +125,29 @@ bool session_is_logged_in(const struct session *session)
 
 /* -- Outcomes -- */
 
-static struct login_op **waiting_of(const struct session *session)
+static struct login_bucket *bucket_of(const struct session *session)
 {
     uint32_t hash = checksum_crc32c(0, session_host(session));
-    return &session->broker->service.logins_waiting[hash % LOGIN_HOSTS];
+    return &session->broker->service.logins[hash % LOGIN_HOSTS];
 }
 
-static uint32_t waiting_count(const struct session *session)
+static bool is_guessing(const struct session *session)
 {
     uint32_t count = 0;
-    for (struct login_op *other = *waiting_of(session); other; other = other->next_waiting) {
-        count += bytes_equal(session_host(other->op.session), session_host(session));
+    for (const struct op *other = bucket_of(session)->failed.first; other; other = other->next) {
+        count += bytes_equal(session_host(other->session), session_host(session));
     }
-    return count;
-}
-
-static void begin_wait(struct login_op *login)
-{
-    struct login_op **first = waiting_of(login->op.session);
-    login->next_waiting = *first;
-    *first = login;
-}
-
-static void end_wait(struct login_op *login)
-{
-    struct login_op **link = waiting_of(login->op.session);
-    while (*link != login) {
-        link = &(*link)->next_waiting;
-    }
-    *link = login->next_waiting;
-    login->op.origin->service.needs_step = true;
+    return count >= FAILURES_MAX;
 }
 
 static void on_delay_end(struct io_timer *timer)
 {
     struct login_op *login = timer->ctx;
     struct op *op = &login->op;
-    end_wait(login);
+    if (op->queue) {
+        queue_remove(op);
+    }
+    op->origin->service.needs_step = true;
     if (login->is_refusal_final) {
         op_fail_as(op->origin, op, STATUS_UNAUTHENTICATED,
                    "authentication failed: wrong user name, password or token");
@@ -186,11 +173,9 @@ static void fail(struct login_op *login, const char *reason)
     login->is_refusal_final =
         service_metadata(session->broker)->is_current; /* See session_check. */
     uint64_t now_ns = io_now_mono_ns(session->broker->io);
-    if (!session->is_node) {
-        pacer_count_failure(&session->broker->node->access->pacer, session->address, now_ns,
-                            FAILURE_DELAY_NS);
+    if (session->exchange->credential.type != CREDENTIAL_TOKEN) {
+        queue_push(&bucket_of(session)->failed, &login->op);
     }
-    begin_wait(login);
     login->delay = (struct io_timer){.fire = on_delay_end, .ctx = login};
     io_timer_start(session->broker->loop, &login->delay, now_ns + FAILURE_DELAY_NS);
 }
@@ -257,6 +242,11 @@ static void refuse(struct login_op *login, enum status status, const char *messa
     op_fail_as(login->op.origin, &login->op, status, message);
 }
 
+static void refuse_busy(struct login_op *login)
+{
+    refuse(login, STATUS_BUSY, "too many failed or pending logins from this address; retry later");
+}
+
 static void refuse_not_ready(struct login_op *login)
 {
     const char *reason = service_metadata(login->op.origin)->not_ready;
@@ -284,18 +274,56 @@ static void verify_run(struct io_job *job)
     struct login_op *login = job->ctx;
     const struct session *session = login->op.session;
     uint64_t before_ns = process_thread_cpu_ns();
-    login->is_verified = credential_has_password(&session->exchange->credential, login->password);
-    if (!session->is_node) {
+    login->check.is_verified =
+        credential_has_password(&session->exchange->credential, login->password);
+    if (!login->check.is_verified && !session->is_node) {
         pacer_count_work(&session->broker->node->access->pacer, session->address,
                          process_thread_cpu_ns() - before_ns);
+    }
+}
+
+/* Return the remembered result for the password of @login, or NULL. */
+static const struct password_check *find_check(const struct login_op *login)
+{
+    const struct password_check *checks = login->op.origin->service.checks;
+    for (size_t index = 0; index < LOGIN_CHECKS; index++) {
+        if (memcmp(checks[index].fingerprint, login->check.fingerprint,
+                   sizeof checks->fingerprint) == 0) {
+            return &checks[index];
+        }
+    }
+    return NULL;
+}
+
+/* Answer the PLAIN logins of @bucket until one needs a job. A remembered password must wait for its
+ * turn too, or a quick answer would confirm a guess before the wrong ones were counted. */
+static void verify_next(struct login_bucket *bucket)
+{
+    while (bucket->plain.first) {
+        struct login_op *login = (struct login_op *)bucket->plain.first;
+        const struct password_check *check = find_check(login);
+        bool is_refused = login->op.origin->is_stopping || is_guessing(login->op.session);
+        if (!check && !is_refused) {
+            io_job_start(login->op.origin->loop, &login->job);
+            return;
+        }
+        queue_remove(&login->op);
+        bucket->plain_count--;
+        if (is_refused) {
+            refuse_busy(login);
+        } else {
+            finish(login, check->is_verified, "PLAIN");
+        }
     }
 }
 
 static void verify_done(struct io_job *job)
 {
     struct login_op *login = job->ctx;
-    end_wait(login);
-    finish(login, login->is_verified, "PLAIN");
+    struct service *service = &login->op.origin->service;
+    service->checks[service->check_next++ % LOGIN_CHECKS] = login->check;
+    service->needs_step = true;
+    verify_next(bucket_of(login->op.session));
 }
 
 /* The message of PLAIN is: the user to act as (may be empty), NUL, the user, NUL, the password. */
@@ -322,11 +350,21 @@ static void begin_plain(struct login_op *login)
         refuse_not_ready(login);
         return;
     }
-    begin_wait(login);
+    struct login_bucket *bucket = bucket_of(session);
+    uint8_t hash[WIRE_HASH_BYTES_MAX];
+    if (bucket->plain_count == PLAIN_WAITING_MAX ||
+        !credential_fingerprint(&session->exchange->credential, parts[2], hash)) {
+        refuse_busy(login);
+        return;
+    }
+    memcpy(login->check.fingerprint, hash, sizeof login->check.fingerprint);
     login->password = parts[2];
     login->job =
         (struct io_job){.run = verify_run, .done = verify_done, .ctx = login, .is_bulk = true};
-    io_job_start(session->broker->loop, &login->job);
+    queue_push(&bucket->plain, &login->op);
+    if (++bucket->plain_count == 1) {
+        verify_next(bucket);
+    }
 }
 
 /* The message is the token. Comparing hashes in variable time reveals nothing about a token. */
@@ -400,6 +438,8 @@ void login_start(struct broker_shard *broker, struct op *op)
     struct login_op *login = (struct login_op *)op;
     struct session *session = op->session;
     bool is_alone = session->ops.sentinel.next == session->ops.sentinel.previous;
+    bool is_token =
+        session->login == LOGIN_NONE && bytes_equal(login->mechanism, bytes_of_text(mechanisms[0]));
 
     if (!is_alone || session->login >= LOGIN_DONE) { /* ACC-3 */
         op_fail_as(broker, op, STATUS_INVALID_REQUEST,
@@ -411,8 +451,8 @@ void login_start(struct broker_shard *broker, struct op *op)
     } else if (login->caller.count > 0 && session->login == LOGIN_NONE &&
                !adopt_caller(session, login->caller)) {
         refuse(login, STATUS_BUSY, status_text(STATUS_NO_MEMORY));
-    } else if (waiting_count(session) >= LOGINS_WAITING_MAX) {
-        refuse(login, STATUS_BUSY, "too many slow or failed logins from this address; retry later");
+    } else if (!is_token && is_guessing(session)) {
+        refuse_busy(login);
     } else if (session->login == LOGIN_CHALLENGED) {
         finish(login, scram_server_finish(session->exchange, login->message),
                credential_names[session->exchange->credential.type]);

@@ -101,7 +101,7 @@ struct session {
     const char *address; /* The client's address, or `caller`. Valid as long as the session. */
     char *user;          /* Who has logged in, or NULL; see ACC-3 in access_ops.h. */
     uint64_t resume_ns;  /* The client is over a quota, and must not be read before this time. */
-    /* The client is a node, whose HTTP server limits the failed logins of its callers. */
+    /* The client is a node, which may log in on behalf of its HTTP clients. */
     bool is_node;
 
     /* Private to the service. */

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 
 #include "admin/json.h"
+#include "base/endian.h"
+#include "base/limits.h"
 #include "base/time_units.h"
 #include "client/admin/access.h"
 #include "client/api.h"
@@ -14,27 +16,30 @@
 #include "security/credential.h"
 
 enum {
-    READY_MAX = 32,   /* Cached clients. More are kept only while they are in use. */
-    PENDING_MAX = 12, /* Concurrent logins; less than LOGINS_WAITING_MAX of the service layer. */
-    LOGINS_MAX = 64,
-    WAITERS_MAX = 16, /* Requests that wait for the same pending login. */
+    READY_MAX = 32, /* Cached clients. More are kept only while they are in use. */
+    CLIENTS_MAX = 64,
+    PENDING_MAX = 12,     /* Logins that are being verified. */
+    HOST_PENDING_MAX = 4, /* The same for one address. */
+    LOGINS_MAX = CLIENTS_MAX + HTTP_CONNECTIONS_MAX,
     SESSIONS_MAX = 256,
     OWN_SESSIONS_MAX = 16, /* Sessions with the same credentials. */
     SESSION_S = 12 * 3600,
-    HOSTS = 1 << 16,   /* Addresses are hashed into this many slots. */
-    FAILURES_MAX = 5,  /* An address may fail this often in a row, and then once per second. */
+    HOSTS = 1 << 16,   /* Pairs of address and user are hashed into this many slots. */
+    FAILURES_MAX = 5,  /* Such a pair may fail this often in a row, and then once per second. */
     RANDOM_BYTES = 49, /* The size of what secret_generate appends, with a NUL. */
 };
 
-#define IDLE_NS  (300 * NS_PER_S)
-#define SWEEP_NS (10 * NS_PER_S)
+#define IDLE_NS     (300 * NS_PER_S)
+#define SWEEP_NS    (10 * NS_PER_S)
+#define WAIT_NS_MAX (15 * NS_PER_S)
+#define POLL_NS     (100 * NS_PER_MS)
 
 /* A salted hash. The time that a comparison takes tells nothing about the hashed secret. */
 struct digest {
     uint8_t value[32];
 };
 
-enum login_state { LOGIN_FREE, LOGIN_PENDING, LOGIN_READY, LOGIN_DROPPED };
+enum login_state { LOGIN_FREE, LOGIN_QUEUED, LOGIN_PENDING, LOGIN_READY, LOGIN_DROPPED };
 
 struct http_login {
     enum login_state state;
@@ -93,8 +98,8 @@ static bool digest_equal(const struct digest *left, const struct digest *right)
     return memcmp(left, right, sizeof *left) == 0;
 }
 
-/* Return the index in paid_ns for @address, "host:port". An IPv6 network counts as one host. */
-static size_t host_of(const struct http_logins *logins, const char *address)
+/* Return the index in paid_ns for @user at @address. An IPv6 network counts as one host. */
+static size_t slot_of(const struct http_logins *logins, const char *address, const char *user)
 {
     char host[HTTP_ADDRESS_BYTES] = "";
     struct in6_addr six;
@@ -103,7 +108,9 @@ static size_t host_of(const struct http_logins *logins, const char *address)
     memcpy(host, address + is_six, strcspn(address + is_six, is_six ? "]" : ":"));
     is_six = is_six && !strchr(host, '.') && inet_pton(AF_INET6, host, &six) == 1;
     (void)digest_of(logins, is_six ? (void *)&six : host, is_six ? 8 : strlen(host), &digest);
-    return (size_t)digest.value[0] << 8 | digest.value[1];
+    struct digest name;
+    (void)digest_of(logins, user, strlen(user), &name);
+    return (size_t)(get_le16(digest.value) ^ get_le16(name.value));
 }
 
 /* Return the session whose cookie @request has, or NULL. The caller must hold the lock. */
@@ -173,7 +180,7 @@ static struct http_login *find_victim(struct http_logins *logins, uint64_t now_n
         if (login->state == LOGIN_FREE || login->references > 0) {
             continue;
         }
-        if (login->state == LOGIN_DROPPED || login->used_ns + IDLE_NS < now_ns) {
+        if (login->state != LOGIN_READY || login->used_ns + IDLE_NS < now_ns) {
             return login;
         }
         oldest = oldest && oldest->used_ns < login->used_ns ? oldest : login;
@@ -279,8 +286,48 @@ static void login_verify(struct http_logins *logins,
     (void)pthread_cond_broadcast(&logins->changed);
 }
 
+static bool may_verify(const struct http_logins *logins, const struct http_login *login)
+{
+    uint32_t client_count = 0;
+    uint32_t host_count = 0;
+    for (size_t index = 0; index < LOGINS_MAX; index++) {
+        const struct http_login *other = &logins->logins[index];
+        client_count += other->client != NULL;
+        host_count += other->state == LOGIN_PENDING && strcmp(other->caller, login->caller) == 0;
+    }
+    return client_count < CLIENTS_MAX && host_count < HOST_PENDING_MAX &&
+           count_of(logins, LOGIN_PENDING) < PENDING_MAX;
+}
+
+/* Wait until this thread or another has verified the login of @request. The lock is released
+ * meanwhile. */
+static enum pyr_err login_await(struct http_logins *logins,
+                                struct http_request *request,
+                                const struct http_secret *secret,
+                                struct pyr_error *reterr)
+{
+    struct http_login *login = request->login;
+    uint64_t deadline_ns = kernel_now_mono_ns(NULL) + WAIT_NS_MAX;
+    while (login->state == LOGIN_QUEUED || login->state == LOGIN_PENDING) {
+        uint64_t now_ns = kernel_now_mono_ns(NULL);
+        if (login->state == LOGIN_QUEUED && may_verify(logins, login)) {
+            login->state = LOGIN_PENDING;
+            login_verify(logins, request, secret);
+        } else if (now_ns < deadline_ns && http_sleep(request, 0)) {
+            (void)client_cond_wait(&logins->changed, &logins->lock, now_ns + POLL_NS);
+        } else {
+            return err_set(reterr, PYR_ERR_BUSY, "timed out waiting for other logins; retry");
+        }
+    }
+    if (!login->user[0]) {
+        *reterr = login->error;
+        return reterr->code != PYR_OK ? reterr->code : PYR_ERR_UNAUTHENTICATED;
+    }
+    return PYR_OK;
+}
+
 /* Set the login of @request to that of @secret, and wait until it is no longer pending. @paid_ns
- * is that of the caller's address, or NULL if the secret is from a session and so is not a guess.
+ * is that of the address and user, or NULL for a token or a session, which cannot be guessed.
  * The caller must hold the lock. */
 static enum pyr_err login_acquire(struct http_logins *logins,
                                   struct http_request *request,
@@ -299,40 +346,35 @@ static enum pyr_err login_acquire(struct http_logins *logins,
     }
     struct http_login *login = login_find(logins, LOGIN_READY, &key, caller);
     /* Even a cached password is refused, or the cache would confirm guesses at any rate. */
-    if (paid_ns && *paid_ns > now_ns + (FAILURES_MAX - 1) * NS_PER_S &&
-        !(login && secret->is_token)) {
+    if (paid_ns && *paid_ns > now_ns + (FAILURES_MAX - 1) * NS_PER_S) {
         request->status = 429;
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "too many failed logins from this address; retry in a second");
+        return err_set(
+            reterr, PYR_ERR_BUSY,
+            "too many wrong passwords for this user from this address; retry in a second");
     }
     login = login ? login : login_find(logins, LOGIN_PENDING, &key, caller);
+    login = login ? login : login_find(logins, LOGIN_QUEUED, &key, caller);
     bool is_new = !login;
     if (is_new && paid_ns) {
         *paid_ns = (*paid_ns > now_ns ? *paid_ns : now_ns) + NS_PER_S;
     }
-    if (is_new && count_of(logins, LOGIN_PENDING) < PENDING_MAX) {
-        login = login_find(logins, LOGIN_FREE, NULL, NULL);
-    }
-    if (!login || (login->state == LOGIN_PENDING && login->references >= WAITERS_MAX)) {
+    login = login ? login : login_find(logins, LOGIN_FREE, NULL, NULL);
+    if (!login) {
         return err_set(reterr, PYR_ERR_BUSY, "too many concurrent logins; retry");
     }
     request->login = login;
     login->references++;
     if (is_new) {
-        *login = (struct http_login){.state = LOGIN_PENDING, .key = key, .references = 1};
+        *login = (struct http_login){.state = LOGIN_QUEUED, .key = key, .references = 1};
         memcpy(login->caller, caller, sizeof caller);
-        login_verify(logins, request, secret);
     }
-    while (login->state == LOGIN_PENDING) {
-        (void)pthread_cond_wait(&logins->changed, &logins->lock);
-    }
-    if (!login->user[0]) {
+    enum pyr_err err = login_await(logins, request, secret, reterr);
+    if (err != PYR_OK) {
         /* Free the slot now, because the client can make the rest of its request take long. */
-        *reterr = login->error;
         login->references--;
         request->login = NULL;
         (void)pthread_cond_broadcast(&logins->changed);
-        return reterr->code != PYR_OK ? reterr->code : PYR_ERR_UNAUTHENTICATED;
+        return err;
     }
     if (is_new && paid_ns) {
         *paid_ns -= NS_PER_S;
@@ -357,7 +399,6 @@ enum pyr_err http_login_begin(struct http_logins *logins,
                               struct pyr_error *reterr)
 {
     struct http_secret secret = {.is_token = false};
-    size_t host = host_of(logins, request->address);
     enum pyr_err err = PYR_OK;
     if (!logins->options.api->tls) {
         return err_set(reterr, PYR_ERR_DENIED,
@@ -374,9 +415,11 @@ enum pyr_err http_login_begin(struct http_logins *logins,
                       "not logged in: send a user and password (Basic) or a token (Bearer) in the "
                       "Authorization header");
     }
-    err = err ? err
-              : login_acquire(logins, request, &secret, session ? NULL : &logins->paid_ns[host],
-                              reterr);
+    uint64_t *paid_ns = NULL;
+    if (err == PYR_OK && !session && !secret.is_token) {
+        paid_ns = &logins->paid_ns[slot_of(logins, request->address, secret.text)];
+    }
+    err = err ? err : login_acquire(logins, request, &secret, paid_ns, reterr);
     if (err == PYR_OK) {
         ASSERT(request->login);
         request->client = request->login->client;

@@ -7,8 +7,8 @@
  * The clients are cached by that address and a hash of their credentials. Each request asks the
  * cluster whether its credentials are still valid.
  *
- * The service layer does not count the failed logins of a node against any address, so they are
- * limited here: for each remote address, and in total.
+ * The cache would confirm guesses faster than the service layer allows, so wrong passwords are also
+ * limited here, for each pair of address and user. New logins wait for their turn to be verified.
  *
  * Threads: the functions that take a request run concurrently, on the HTTP server's threads.
  */

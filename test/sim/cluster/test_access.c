@@ -624,14 +624,27 @@ static void ignore_frame(void *ctx, struct bytes frame)
     (void)frame;
 }
 
-TEST(access, delays_failed_logins_and_limits_guesses)
+/* Send @login on 16 connections at once, and do not wait for the refusals. */
+static void send_guesses(struct wire_login login)
 {
     const struct cluster_sim_client guesser = {.protocol = &protocol_native,
                                                .shard = 1,
                                                .on_frame = ignore_frame};
+    for (int count = 0; count < 16; count++) {
+        struct cluster_sim_connection *connection = cluster_sim_connect(world.cluster, 0, &guesser);
+        cluster_sim_send_native(
+            connection,
+            &(struct wire_message){.kind = WIRE_LOGIN, .version = WIRE_VERSION, .as.login = login});
+        cluster_sim_disconnect(connection);
+    }
+    cluster_sim_run(world.cluster, 10 * NS_PER_MS);
+}
+
+TEST(access, delays_failed_logins_and_limits_guesses)
+{
+    static const uint8_t plain[] = "\0admin\0" PASSWORD;
     const struct wire_message guess = {
         .kind = WIRE_LOGIN,
-        .version = WIRE_VERSION,
         .as.login = {bytes_of_text("TOKEN"), bytes_of_text("x"), {0}}};
     world_open();
     uint64_t start_ns = cluster_sim_now_ns(world.cluster);
@@ -641,15 +654,15 @@ TEST(access, delays_failed_logins_and_limits_guesses)
     cluster_sim_run(world.cluster, NS_PER_S);
     CHECK(client->is_closed);
 
-    for (int count = 0; count < 16; count++) {
-        struct cluster_sim_connection *connection = cluster_sim_connect(world.cluster, 0, &guesser);
-        cluster_sim_send_native(connection, &guess);
-        cluster_sim_disconnect(connection);
-    }
-    cluster_sim_run(world.cluster, 10 * NS_PER_MS);
-    CHECK_INT(send_login(connect_as(0, NULL), "TOKEN", bytes_of_text("ann")), PYR_ERR_BUSY);
-    cluster_sim_run(world.cluster, NS_PER_S);
+    send_guesses(guess.as.login);
+    (void)connect_as(0, ACCESS_ADMIN);
+
+    send_guesses((struct wire_login){bytes_of_text("PLAIN"), {plain, sizeof plain - 2}, {0}});
+    CHECK_INT(send_login(connect_as(0, NULL), "PLAIN", (struct bytes){plain, sizeof plain - 1}),
+              PYR_ERR_BUSY);
     (void)connect_as(0, "ann");
+    cluster_sim_run(world.cluster, NS_PER_S);
+    (void)connect_as(0, ACCESS_ADMIN);
 
     world.access.has_tls = false;
     CHECK_INT(send_login(connect_as(0, NULL), "TOKEN", bytes_of_text("ann")), PYR_ERR_UNSUPPORTED);
