@@ -154,17 +154,25 @@ void kv_engine_publish(struct kv_engine *engine, int64_t version_end)
 
 void kv_engine_prune(struct kv_engine *engine)
 {
-    for (uint32_t index = 0; index < engine->index_count; index++) {
-        kv_table_prune(engine->indexes[index].table);
-    }
-    kv_table_prune(engine->table);
+    kv_engine_prune_some(engine, &(int64_t){INT64_MAX});
 }
 
-enum pyr_err kv_engine_discard(struct kv_engine *engine, struct pyr_error *reterr)
+void kv_engine_prune_some(struct kv_engine *engine, int64_t *work_left)
 {
-    bool is_done = kv_table_discard(engine->table);
+    for (uint32_t index = 0; index < engine->index_count; index++) {
+        kv_table_prune_some(engine->indexes[index].table, work_left);
+    }
+    kv_table_prune_some(engine->table, work_left);
+}
+
+enum pyr_err kv_engine_discard(struct kv_engine *engine,
+                               int64_t version,
+                               int64_t *work_left,
+                               struct pyr_error *reterr)
+{
+    bool is_done = kv_table_discard(engine->table, version, work_left);
     for (uint32_t index = 0; index < engine->index_count && is_done; index++) {
-        is_done = kv_table_discard(engine->indexes[index].table);
+        is_done = kv_table_discard(engine->indexes[index].table, version, work_left);
     }
     return is_done ? PYR_OK
                    : err_set(reterr, PYR_ERR_NO_MEMORY,

@@ -174,10 +174,17 @@ void kv_engine_publish(struct kv_engine *engine, int64_t version_end);
  * regularly, such as before each write or after each commit. */
 void kv_engine_prune(struct kv_engine *engine);
 
-/** Undo all confirmed changes that are not published, as a deposed leader must. The table must have
- * the option can_discard, and no write may be in progress. After PYR_ERR_NO_MEMORY, readers are
- * unaffected, but the call must be repeated before the next change. */
-MUST_CHECK enum pyr_err kv_engine_discard(struct kv_engine *engine, struct pyr_error *reterr);
+/** Like kv_engine_prune, but decrement *@work_left for each entry, and stop at 0. */
+void kv_engine_prune_some(struct kv_engine *engine, int64_t *work_left);
+
+/** Undo the unpublished changes from @version on, as a deposed leader must. The table must have the
+ * option can_discard, and no write may be in progress. Each entry decrements *@work_left. If that
+ * reaches 0, or after PYR_ERR_NO_MEMORY, readers are unaffected, but the call must be repeated
+ * before the next change. */
+MUST_CHECK enum pyr_err kv_engine_discard(struct kv_engine *engine,
+                                          int64_t version,
+                                          int64_t *work_left,
+                                          struct pyr_error *reterr);
 
 /* -- Applying records of the log -- */
 

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/limits.h"
 #include "record/compress.h"
 
 void kv_replay_begin(struct kv_replay *replay,
@@ -91,8 +92,19 @@ static enum pyr_err consume_batch(struct kv_replay *replay, const struct batch_h
     return PYR_OK;
 }
 
-/* Advance to the next batch with records to return. Returns false at the end or on error. */
-static bool next_batch(struct kv_replay *replay)
+bool kv_replay_is_slow(struct bytes batches)
+{
+    struct batch_header header;
+    size_t bytes = 0;
+
+    return batch_header_read(batches, &header, NULL) == PYR_OK && header.bytes <= batches.count &&
+           batch_codec(&header) != BATCH_CODEC_NONE &&
+           compress_decoded_bytes_max(batch_codec(&header), batch_records(batches, &header), &bytes,
+                                      NULL) == PYR_OK &&
+           bytes > (size_t)MIB;
+}
+
+bool kv_replay_open_batch(struct kv_replay *replay)
 {
     while (replay->batches.count > 0 && !replay->is_in_batch) {
         struct batch_header header;
@@ -127,7 +139,7 @@ static bool next_in_batch(struct kv_replay *replay, struct record_view *ret_reco
 
 bool kv_replay_next(struct kv_replay *replay, struct record_view *ret_record)
 {
-    while (replay->error.code == PYR_OK && (replay->is_in_batch || next_batch(replay))) {
+    while (replay->error.code == PYR_OK && (replay->is_in_batch || kv_replay_open_batch(replay))) {
         if (next_in_batch(replay, ret_record)) {
             return true;
         }

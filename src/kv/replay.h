@@ -46,6 +46,13 @@ void kv_replay_begin(struct kv_replay *replay,
                      struct bytes batches,
                      int64_t offset_first);
 
+/** Return whether the first of @batches is too large to decompress on a shard's thread. */
+bool kv_replay_is_slow(struct bytes batches);
+
+/** Verify and decompress the next batch with records, as kv_replay_next would otherwise do. Returns
+ * false at the end or on error. */
+bool kv_replay_open_batch(struct kv_replay *replay);
+
 /** Advance to the next record and return whether there is one. The record is valid until the next
  * call. */
 bool kv_replay_next(struct kv_replay *replay, struct record_view *ret_record);

@@ -357,12 +357,14 @@ void kv_table_rollback(struct kv_table *table, struct kv_entry *entry)
     table->staged--;
 }
 
-bool kv_table_discard(struct kv_table *table)
+bool kv_table_discard(struct kv_table *table, int64_t version, int64_t *work_left)
 {
+    ASSERT(version >= kv_table_visible_end(table));
     ASSERT(table->staged == 0);
     ASSERT((table->primary ? table->primary : table)->can_discard);
     const struct kv_queue_item *item = kv_queue_last(&table->prune_queue);
-    while (item && item->number >= kv_table_visible_end(table)) {
+    while (item && item->number >= version && *work_left > 0) {
+        (*work_left)--;
         kv_epochs_collect(&table->epochs, false);
         if (!kv_epochs_reserve(&table->epochs, 2 * KV_RETIRED_PER_CHANGE)) {
             return false;
@@ -433,6 +435,11 @@ static void prune_entry(struct kv_table *table, struct kv_entry *entry)
 
 void kv_table_prune(struct kv_table *table)
 {
+    kv_table_prune_some(table, &(int64_t){INT64_MAX});
+}
+
+void kv_table_prune_some(struct kv_table *table, int64_t *work_left)
+{
     /* Pruning frees old versions of keys. No write may be in progress, because rolling it back
      * would need the version that it replaced. */
     ASSERT(table->staged == 0);
@@ -440,11 +447,17 @@ void kv_table_prune(struct kv_table *table)
     /* Readers of a secondary index also hold a snapshot of its primary table. */
     int64_t offset = kv_table_horizon(table->primary ? table->primary : table);
     const struct kv_queue_item *item = kv_queue_first(&table->prune_queue);
-    while (item && item->number < offset &&
+    /* Stop only between versions, by which kv_table_discard tells what has been pruned. */
+    int64_t version = -1;
+    while (item && item->number < offset && (*work_left > 0 || item->number == version) &&
            kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_PER_CHANGE)) {
         struct kv_entry *entry = item->pointer;
+        version = item->number;
         kv_queue_pop(&table->prune_queue);
         prune_entry(table, entry);
+        if (--*work_left == 0) { /* Otherwise the next write would free all entries at once. */
+            kv_epochs_collect(&table->epochs, false);
+        }
         item = kv_queue_first(&table->prune_queue);
     }
     if (table->values) {
@@ -452,10 +465,10 @@ void kv_table_prune(struct kv_table *table)
     }
 }
 
-void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max, uint64_t headroom_bytes)
+void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max, uint64_t bytes_target)
 {
-    table->pool.bytes_max = bytes_max + headroom_bytes;
-    table->pages.bytes_target = bytes_max;
+    table->pool.bytes_max = bytes_max;
+    table->pages.bytes_target = bytes_target;
 }
 
 uint64_t kv_table_key_bytes(const struct kv_table *table)
@@ -473,6 +486,7 @@ void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
     *ret_stat = (struct kv_table_stat){
         .keys = table->index.count,
         .bytes = table->pool.bytes + table->pool.bytes_children,
+        .cache_bytes = table->pool.bytes_external,
         .bytes_max = table->pool.bytes_max,
         .retired = table->epochs.retired.count,
         .visible_end = atomic_load_explicit(&table->visible_end, memory_order_relaxed),

@@ -70,6 +70,7 @@ struct kv_change {
 struct kv_table_stat {
     uint64_t keys; /* Includes tombstones that have not been pruned. */
     uint64_t bytes;
+    uint64_t cache_bytes; /* The part of `bytes` that eviction can free. */
     uint64_t bytes_max;
     uint64_t retired;    /* Unlinked allocations that await epoch-based reclamation. */
     int64_t visible_end; /* Readers see writes whose log offset is below this. */
@@ -104,8 +105,8 @@ const struct kv_entry *kv_table_newest(const struct kv_table *table, struct byte
 void kv_table_prefault(struct kv_table *table, uint64_t bytes);
 
 /** Change the memory limit of @table, which must not be a cache. If the table already uses more, it
- * is full until it has shrunk. Keys, but not cached values, may use another @headroom_bytes. */
-void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max, uint64_t headroom_bytes);
+ * is full until it has shrunk. Cached values are evicted to keep it below @bytes_target. */
+void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max, uint64_t bytes_target);
 
 /** Return the memory in use by the keys and indexes of @table, which eviction cannot free. */
 uint64_t kv_table_key_bytes(const struct kv_table *table);
@@ -152,9 +153,10 @@ bool kv_table_is_ordered(const struct kv_table *table);
 /** Make all versions below @offset_end visible. The visible offset never decreases. Thread-safe. */
 void kv_table_publish(struct kv_table *table, int64_t offset_end);
 
-/** Undo all confirmed writes that are not visible yet, newest first. Returns false if it runs out
- * of memory before it is done. The table, or its primary, must have the option can_discard. */
-MUST_CHECK bool kv_table_discard(struct kv_table *table);
+/** Undo the confirmed writes from @version on, which must not be visible, newest first. Each one
+ * decrements *@work_left, and the call stops at 0. Returns false if it runs out of memory. The
+ * table, or its primary, must have the option can_discard. */
+MUST_CHECK bool kv_table_discard(struct kv_table *table, int64_t version, int64_t *work_left);
 
 /** Check the next few keys for expiry. Stores up to KV_SWEEP_MAX expired entries in @ret_entries
  * and returns their number. Repeated calls cycle through all keys. The entries are valid until the
@@ -178,6 +180,9 @@ bool kv_table_defragment(struct kv_table *table);
 /** Remove the old versions and tombstones that no reader can need, and evict values if the table is
  * larger than memory. No write may be in progress (staged). */
 void kv_table_prune(struct kv_table *table);
+
+/** Like kv_table_prune, but decrement *@work_left for each entry, and stop at 0. */
+void kv_table_prune_some(struct kv_table *table, int64_t *work_left);
 
 /** Return the lowest log offset at which a reader sees @table, or will see it in the future. */
 int64_t kv_table_horizon(const struct kv_table *table);

@@ -147,7 +147,7 @@ struct broker_node {
     uint32_t topic_partitions; /* For a Kafka client that does not give a partition count. */
     bool auto_create_topics;   /* Create a missing topic when a Kafka client asks for it. */
     bool use_mmap;             /* Read the segments of all topics through memory mappings. */
-    uint64_t table_bytes_max;  /* Memory for all served tables; 0 selects a default. */
+    struct table_pool *tables; /* The memory for served tables. */
 
     /* Metadata log limits. Zeros select those of base/limits.h; tests use small values to trigger
      * trimming early. */

@@ -82,7 +82,6 @@ static void collect_table(const struct table_host *table,
     summary->table_keys += stat.keys;
     summary->table_values_on_disk += stat.values_on_disk;
     summary->table_bytes += stat.bytes;
-    summary->table_bytes_max += table->bytes_max;
     summary->table_backlog += (uint64_t)(committed - table->published.version);
     summary->tables_stalled += table->failure.code != PYR_OK;
 }
@@ -251,6 +250,7 @@ void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
     }
     if (broker->manager) {
         collect_offline(service_metadata(broker), &rows->summary);
+        rows->summary.table_bytes_max = broker->node->tables->bytes_max;
     }
     stats_publish_rows(slot, broker->now_ns);
 }

@@ -159,13 +159,6 @@ struct table_settings {
     char indexes[TABLE_INDEXES_BYTES_MAX + 1];
 };
 
-/* The memory that the table replicas of the whole node ask for. */
-struct table_demand {
-    int64_t applied_end; /* The version of the cluster metadata that was examined. */
-    double fixed_bytes;  /* The sum over replicas whose topic sets a limit. It cannot overflow. */
-    uint32_t flexible_count; /* The number of other replicas. */
-};
-
 /* A replica hosted on this shard, with its parked requests. */
 struct hosted_partition {
     struct broker_shard *broker;
@@ -360,7 +353,7 @@ struct broker_shard {
 
     struct service service;
     struct fetch_memory fetch_memory;
-    struct table_demand table_demand;
+    size_t extraction_bytes; /* Batches that jobs hold for table reads; see table_values.c. */
     struct validator validator;
     struct backlog backlog;
     struct tracing tracing;
@@ -640,20 +633,13 @@ void rpc_drop_deferred(struct hosted_partition *hosted);
 
 /* -- service/produce.c -- */
 
-/** Copy the valid batch of @produce into reserved space in the log, and return the copy. The caller
- * must then call produce_submit or replica_unreserve. On PYR_ERR_BUSY, retry later. */
-MUST_CHECK enum pyr_err produce_reserve(struct hosted_partition *hosted,
-                                        struct produce_op *produce,
-                                        struct bytes *ret_batch,
-                                        struct pyr_error *reterr);
+/** Set the timestamp in the header of @copy, a copy of the batch of @produce. If the topic uses the
+ * append time, the first call chooses it. */
+void produce_set_time(const struct hosted_partition *hosted,
+                      struct produce_op *produce,
+                      struct bytes_mut copy);
 
-/** Append @batch, the result of produce_reserve. On PYR_ERR_BUSY, start over later. */
-MUST_CHECK enum pyr_err produce_submit(struct hosted_partition *hosted,
-                                       struct produce_op *produce,
-                                       struct bytes batch,
-                                       struct pyr_error *reterr);
-
-/** Call produce_reserve and then produce_submit. */
+/** Copy the valid batch of @produce into the write cache, and append it. */
 MUST_CHECK enum pyr_err produce_append(struct hosted_partition *hosted,
                                        struct produce_op *produce,
                                        struct pyr_error *reterr);

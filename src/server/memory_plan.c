@@ -20,7 +20,22 @@ static void pool_add(struct memory_plan *plan, const char *name, uint64_t bytes)
     plan->total += bytes; /* PLN-1 */
 }
 
-struct memory_plan memory_plan(const struct config *config, uint32_t shards)
+/* Add served tables to the otherwise complete @plan, with a quarter more for overwrites. */
+static void add_tables(struct memory_plan *plan, uint64_t configured, uint64_t memory_bytes)
+{
+    plan->spare_bytes = memory_bytes > plan->total ? memory_bytes - plan->total : 0;
+    plan->table_bytes = configured;
+    if (configured == 0) {
+        uint64_t fitting = plan->spare_bytes / 5 * 4;
+        plan->table_bytes =
+            align_down(fitting < memory_bytes / 4 ? fitting : memory_bytes / 4, MIB);
+    }
+    pool_add(plan, "tables", plan->table_bytes / 4 * 5);
+}
+
+struct memory_plan memory_plan(const struct config *config,
+                               uint32_t shards,
+                               const struct host *host)
 {
     struct memory_plan plan = {.count = 0};
     uint64_t each = shards;
@@ -37,8 +52,6 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
     /* Each compaction's key map and read buffer. */
     pool_add(&plan, "compaction",
              each * COMPACTIONS_MAX * (COMPACT_MAP_BYTES + (uint64_t)SEGMENT_READ_BYTES));
-    /* Served tables, with their headroom for records that are in the log already. */
-    pool_add(&plan, "tables", (uint64_t)config->node.table_bytes_max / 4 * 5);
     /* Memory for the incoming and outgoing frames of all connections. */
     pool_add(&plan, "network", (uint64_t)config->node.network_bytes_max);
     /* Decoded Kafka requests and their operations. */
@@ -57,6 +70,7 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
              (uint64_t)HTTP_CONNECTIONS_MAX * HTTP_CONNECTION_BYTES_MAX + HTTP_PAGES_BYTES_MAX +
                  CLIENT_MEMORY_BYTES_DEFAULT);
     pool_add(&plan, "other", OTHER_BYTES);
+    add_tables(&plan, (uint64_t)config->node.table_bytes_max, host->memory_bytes);
     return plan;
 }
 

@@ -29,10 +29,14 @@ struct memory_plan {
     struct memory_pool pools[MEMORY_POOLS_MAX];
     size_t count;
     uint64_t total;
+    uint64_t table_bytes; /* limits.table_bytes, or its default for this host. */
+    uint64_t spare_bytes; /* The host's memory that no pool other than the tables needs. */
 };
 
-/** Return the worst-case memory use of a node with @config and @shards shards. */
-struct memory_plan memory_plan(const struct config *config, uint32_t shards);
+/** Return the worst-case memory use of a node with @config and @shards shards on @host. */
+struct memory_plan memory_plan(const struct config *config,
+                               uint32_t shards,
+                               const struct host *host);
 
 /** Check that @plan fits @host. The PYR_ERR_NO_MEMORY message has the total, the limit and the
  * setting to lower. */

@@ -186,7 +186,7 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
                   ",\"memory_limit_bytes\":%" PRIu64 ",\"memory_planned_bytes\":%" PRIu64,
                   io_now_mono_ns(pages->io), (double)pages->recovery_ns / 1e9, shards,
                   pages->host.cores, sysconf(_SC_NPROCESSORS_ONLN), pages->host.files_max,
-                  pages->host.memory_bytes, memory_plan(pages->config, shards).total);
+                  pages->host.memory_bytes, memory_plan(pages->config, shards, &pages->host).total);
     json_field_to(request->out, true, "kernel", system.release);
     json_field_to(request->out, true, "io_backend", io_describe(pages->io));
     host_put_facts("", request->out);

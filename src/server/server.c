@@ -14,6 +14,7 @@
 #include "io/system.h"
 #include "node/peer/node_heartbeat.h"
 #include "node/service/service.h"
+#include "node/service/table_memory.h"
 #include "node/service/view_publisher.h"
 #include "partition/reshard.h"
 #include "profile/resources.h"
@@ -61,6 +62,7 @@ struct server {
     struct tls_context *tls; /* NULL without TLS. */
     struct view_publisher views;
     struct heartbeat_outbox heartbeats;
+    struct table_pool tables;
     struct server_access access;
     struct seed_node *seeds; /* One element per configured node. */
     struct stats_peer peer_stats[CONFIG_NODES_MAX];
@@ -288,9 +290,12 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
 }
 
 /* Log the node's worst-case memory use, and fail if the host has too little memory for it. */
-static enum pyr_err start_plan(const struct server *server, struct pyr_error *reterr)
+static enum pyr_err start_plan(struct server *server, struct pyr_error *reterr)
 {
-    struct memory_plan plan = memory_plan(server->options.config, server->dir.shards);
+    struct memory_plan plan =
+        memory_plan(server->options.config, server->dir.shards, &server->options.host);
+    server->tables.bytes_max = plan.table_bytes;
+    server->tables.machine_bytes_max = plan.spare_bytes;
     char words[PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(words, sizeof words);
     memory_plan_put(&plan, &text);
@@ -349,7 +354,7 @@ static void node_fill(struct server *server)
         .seeds = server->seeds,
         .can_grow = server->options.config->has_node_list,
         .use_mmap = config->use_mmap,
-        .table_bytes_max = (uint64_t)config->table_bytes_max,
+        .tables = &server->tables,
         .topic_rules = settings_quorums(server->options.config),
         .topic_settings = {.policy = (enum partition_policy)topic->sync,
                            .interval_ms = (uint32_t)topic->sync_interval_ms,

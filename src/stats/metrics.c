@@ -106,7 +106,7 @@ static const struct metric shard_table[] = {
     {"pyralog_table_memory_bytes", NULL, NODE(summary.table_bytes),
      "Memory that the shard's replicas of served tables use."},
     {"pyralog_table_memory_max_bytes", NULL, NODE(summary.table_bytes_max),
-     "Sum of the memory limits of the shard's replicas of served tables."},
+     "Memory limit for all served tables on the node. Only shard 0 reports it."},
     {"pyralog_table_backlog_records", NULL, NODE(summary.table_backlog),
      "Committed records that the shard's served tables have not applied yet."},
     {"pyralog_table_stalled_replicas", NULL, NODE(summary.tables_stalled),

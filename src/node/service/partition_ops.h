@@ -56,6 +56,7 @@ struct produce_op {
     /* Private to the service. */
     struct batch_validation validation;
     bool is_validated; /* The batch's records are valid. */
+    bool is_applying;  /* A table has started to apply the batch; see table_produce. */
     struct replica_response response;
     uint64_t appended_ns;
     struct trace_replica replicas[REPLICATION_FACTOR_MAX]; /* The voters, with the leader. */

@@ -219,10 +219,23 @@ static int64_t raw_expected_end(const struct partition *partition, int64_t recor
                                                                    : INT64_MAX;
 }
 
-enum pyr_err produce_reserve(struct hosted_partition *hosted,
-                             struct produce_op *produce,
-                             struct bytes *ret_batch,
-                             struct pyr_error *reterr)
+void produce_set_time(const struct hosted_partition *hosted,
+                      struct produce_op *produce,
+                      struct bytes_mut copy)
+{
+    if (hosted->limits.sets_append_time && !produce->is_restored && produce->append_time_ms < 0) {
+        produce->append_time_ms = io_now_wall_ms(hosted->broker->io);
+    }
+    if (produce->append_time_ms >= 0) {
+        batch_set_append_time(copy, produce->append_time_ms);
+    } else {
+        batch_set_max_timestamp(copy, produce->validation.header.max_timestamp);
+    }
+}
+
+enum pyr_err produce_append(struct hosted_partition *hosted,
+                            struct produce_op *produce,
+                            struct pyr_error *reterr)
 {
     struct bytes_mut buffer = {0};
     enum pyr_err err = replica_reserve(hosted->replica, produce->batch.count, &buffer, reterr);
@@ -231,24 +244,7 @@ enum pyr_err produce_reserve(struct hosted_partition *hosted,
     }
     ASSERT(buffer.count >= produce->batch.count);
     size_t bytes = batch_copy(hosted, produce->batch, buffer);
-    bool sets_time = hosted->limits.sets_append_time && !produce->is_restored;
-    int64_t now_ms = sets_time ? io_now_wall_ms(hosted->broker->io) : -1;
-    if (now_ms >= 0) {
-        batch_set_append_time((struct bytes_mut){buffer.data, bytes}, now_ms);
-    } else {
-        batch_set_max_timestamp((struct bytes_mut){buffer.data, bytes},
-                                produce->validation.header.max_timestamp);
-    }
-    produce->append_time_ms = now_ms;
-    *ret_batch = (struct bytes){buffer.data, bytes};
-    return PYR_OK;
-}
-
-enum pyr_err produce_submit(struct hosted_partition *hosted,
-                            struct produce_op *produce,
-                            struct bytes batch,
-                            struct pyr_error *reterr)
-{
+    produce_set_time(hosted, produce, (struct bytes_mut){buffer.data, bytes});
     const struct replica_request wanted = {
         .token = produce->token,
         .expected_end = raw_expected_end(hosted->partition, produce->expected_end),
@@ -256,8 +252,7 @@ enum pyr_err produce_submit(struct hosted_partition *hosted,
         .is_strict = produce->is_strict,
         .is_restored = produce->is_restored,
         .resume_position = produce->resume_position};
-    enum pyr_err err =
-        replica_append_if(hosted->replica, batch.count, &wanted, &produce->response, reterr);
+    err = replica_append_if(hosted->replica, bytes, &wanted, &produce->response, reterr);
     if (err != PYR_OK) {
         replica_unreserve(hosted->replica);
     }
@@ -266,16 +261,6 @@ enum pyr_err produce_submit(struct hosted_partition *hosted,
         produce->append_time_ms = -1;
     }
     return err;
-}
-
-enum pyr_err produce_append(struct hosted_partition *hosted,
-                            struct produce_op *produce,
-                            struct pyr_error *reterr)
-{
-    struct bytes batch = {0};
-    enum pyr_err err = produce_reserve(hosted, produce, &batch, reterr);
-
-    return err == PYR_OK ? produce_submit(hosted, produce, batch, reterr) : err;
 }
 
 /* Return the status for a write that @hosted rejects because it is not the leader. This is normally

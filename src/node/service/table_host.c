@@ -5,107 +5,89 @@
 #include <string.h>
 
 #include "base/mutant.h"
+#include "base/time_units.h"
 #include "kv/replay.h"
-#include "metadata/topic_config.h"
+#include "node/service/backlog.h"
 
 enum {
-    /* A table applies this much of its log per event loop iteration, which takes a few ms. */
-    TURN_BYTES_MAX = 256 << 10,
-    /* A replica gets at least this much memory, however many tables share the node. */
-    SHARE_BYTES_MIN = 2 << 20,
-    /* The memory limit of a node that has none configured, as in the simulator. */
-    POOL_BYTES_DEFAULT = 256 << 20,
+    RUN_BYTES = 256 << 10, /* A table reads this much of its log at a time, or one larger batch. */
+    /* A table changes this many entries per event loop iteration, which takes a few ms. It changes
+     * fewer if other work has already used up the iteration's time. */
+    TURN_WORK = 4096,
+    LATE_TURN_WORK = 256,
+    BYTES_PER_WORK = 256, /* Copying or parsing this much takes as long as changing an entry. */
+    /* An idle table checks this often whether others need the memory of its cached values. */
+    MEMORY_CHECK_MS = 250,
 };
 
-/* -- Memory -- */
-
-static uint32_t local_replica_count(const struct view_topic *topic, struct node_id self)
-{
-    uint32_t count = 0;
-
-    for (int32_t number = 0; number < topic->topic.partition_count; number++) {
-        const struct view_partition *partition = &topic->partitions[number];
-        for (int index = 0; index < partition->replica_count + partition->removing_count; index++) {
-            count += node_id_equal(partition->replicas[index], self);
-        }
-    }
-    return count;
-}
-
-/* Return what the table replicas of the whole node ask for, according to the cluster metadata. */
-static const struct table_demand *node_demand(struct broker_shard *broker)
-{
-    const struct metadata_view *view = service_metadata(broker);
-    struct table_demand *demand = &broker->table_demand;
-
-    if (demand->applied_end == view->applied_end) {
-        return demand;
-    }
-    *demand = (struct table_demand){.applied_end = view->applied_end};
-    for (uint32_t index = 0; index < view->topic_count; index++) {
-        struct topic_table options = topic_config_table(&view->topics[index]->topic);
-        uint32_t count = options.is_enabled
-                             ? local_replica_count(view->topics[index], broker->node->self.node)
-                             : 0;
-        demand->fixed_bytes += (double)options.memory_bytes * count;
-        demand->flexible_count += options.memory_bytes == 0 ? count : 0;
-    }
-    return demand;
-}
-
-/* Return the memory limit of @table. Replicas whose topic sets no limit share equally what the
- * others leave of the node's limit. If that is not enough, all get proportionally less. */
-static uint64_t memory_share(const struct table_host *table)
-{
-    struct broker_shard *broker = table->hosted->broker;
-    const struct table_demand *demand = node_demand(broker);
-    uint64_t configured = broker->node->table_bytes_max;
-    double pool = (double)(configured > 0 ? configured : POOL_BYTES_DEFAULT);
-    double flexible =
-        (pool - demand->fixed_bytes) / (demand->flexible_count > 0 ? demand->flexible_count : 1);
-
-    flexible = flexible > SHARE_BYTES_MIN ? flexible : SHARE_BYTES_MIN;
-    double total = demand->fixed_bytes + (flexible * demand->flexible_count);
-    double share = table->settings.bytes_max > 0 ? (double)table->settings.bytes_max : flexible;
-    share = total > pool ? share * pool / total : share;
-    share = share < pool ? share : pool;
-    return share > SHARE_BYTES_MIN ? (uint64_t)share : SHARE_BYTES_MIN;
-}
-
-void table_use_headroom(struct table_host *table, bool is_used)
-{
-    kv_table_set_limit(table->engine.table, table->bytes_max, is_used ? table->bytes_max / 4 : 0);
-}
-
-/* An overwrite or a deletion needs memory until it commits. The leader gives it only half of the
- * headroom, so that the change also fits on a replica whose memory is laid out differently. */
-enum pyr_err table_limit_change(struct table_host *table, struct bytes key, bool has_value)
-{
-    struct kv_table *keys = table->engine.table;
-    bool is_new = has_value && !kv_table_newest(keys, key);
-
-    kv_table_set_limit(keys, table->bytes_max, is_new ? 0 : table->bytes_max / 8);
-    /* New keys must not take over the headroom that earlier overwrites have allocated and freed. */
-    return is_new && kv_table_key_bytes(keys) >= table->bytes_max ? PYR_ERR_NO_MEMORY : PYR_OK;
-}
+/* A copy of consecutive batches, which a table applies over several event loop iterations. Readers
+ * see nothing of a batch before its end, because only whole batches are published (TBL-1). */
+struct table_run {
+    struct io_job job; /* Decompresses a large batch. */
+    struct hosted_partition *hosted;
+    bool is_decompressing;
+    bool is_canceled;
+    bool is_uncommitted;
+    bool is_produced;   /* The only batch is not in the log yet, so it may be refused. */
+    struct bytes batch; /* The batch that `replay` iterates over; empty between batches. */
+    struct bytes rest;  /* The batches after it. */
+    struct kv_replay replay;
+    int64_t internal_count; /* The internal entries of the log before `batch`. */
+    int64_t version;        /* For the next record of a produced batch. */
+    int64_t append_time_ms; /* Of a produced batch. */
+    uint8_t data[];
+};
 
 enum pyr_err table_fail_full(const struct table_host *table,
                              enum pyr_err code,
                              struct pyr_error *reterr)
 {
+    const struct table_memory *memory = &table->memory;
+    bool is_own = memory->topic_bytes_max > 0 && memory->topic_bytes_max <= memory->bytes_max;
+
     return err_set(reterr, code,
                    "table '%s' is full: the write does not fit in its memory limit of %" PRIu64
-                   " bytes; delete keys, write fewer at a time, or raise the limit with 'pyralog "
-                   "topic alter --table-memory' (within the node's limits.table_bytes)",
-                   table->hosted->partition->name, table->bytes_max);
+                   " bytes; delete keys, write fewer at a time, or raise %s",
+                   table->hosted->partition->name, memory->bytes_max,
+                   is_own ? "the limit with 'pyralog topic alter --table-memory'"
+                          : "limits.table_bytes, which the node's tables share");
+}
+
+enum pyr_err table_fail_busy(const struct table_host *table, struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_BUSY,
+                   "table '%s' is still applying its log or other writes; retry",
+                   table->hosted->partition->name);
 }
 
 /* -- The engine -- */
 
+static void run_free(struct table_run *run)
+{
+    int64_t end = 0;
+
+    if (run->batch.count > 0) {
+        (void)!kv_replay_end(&run->replay, &end, NULL);
+    }
+    io_free(run->hosted->broker->io, run);
+}
+
+static void run_end(struct table_host *table)
+{
+    if (table->run && table->run->is_decompressing) {
+        table->run->is_canceled = true;
+    } else if (table->run) {
+        run_free(table->run);
+    }
+    table->run = NULL;
+}
+
 static void engine_destroy(struct table_host *table)
 {
+    run_end(table);
     table_snapshot_cancel(table);
     kv_engine_deinit(&table->engine);
+    table_memory_update(&table->memory, NULL);
 }
 
 /* Replace the engine with an empty one that starts at @start. Sets table->failure. */
@@ -113,9 +95,10 @@ static void engine_create(struct table_host *table, struct table_position start)
 {
     struct broker_shard *broker = table->hosted->broker;
     struct table_indexes indexes;
+    struct kv_table_stat stat;
     const struct kv_table_options options = {.io = broker->io,
                                              .seed = prng_next(&broker->prng),
-                                             .bytes_max = table->bytes_max,
+                                             .bytes_max = table->memory.bytes_max,
                                              .is_ordered = true,
                                              .can_discard = true,
                                              .is_larger_than_memory = true,
@@ -133,14 +116,18 @@ static void engine_create(struct table_host *table, struct table_position start)
         engine_destroy(table);
         return;
     }
+    kv_table_stat(table->engine.table, &stat);
+    table->memory.empty_bytes = stat.bytes;
+    table_memory_update(&table->memory, table->engine.table);
     table->slot = kv_table_add_reader(table->engine.table);
     kv_engine_publish(&table->engine, start.version);
 }
 
-/* Give up the unpublished changes. The engine discards them before it is next changed. */
-static void rewind_to_published(struct table_host *table)
+/* Give up the changes after @position. The engine discards them before it is next changed. */
+static void rewind_to(struct table_host *table, struct table_position position)
 {
-    table->applied = table->published;
+    run_end(table);
+    table->applied = position;
     table->needs_discard = true;
 }
 
@@ -157,48 +144,161 @@ static void publish_committed(struct table_host *table)
     if (end.raw > table->published.raw) {
         table->published = end;
         kv_engine_publish(&table->engine, end.version);
-        kv_engine_prune(&table->engine);
+        table->needs_prune = true;
+    }
+    if (table->needs_prune) {
+        kv_engine_prune_some(&table->engine, &table->work_left);
+        table->needs_prune = table->work_left <= 0;
     }
 }
 
 /* -- Applying the log -- */
 
-static enum pyr_err apply_record(struct table_host *table,
-                                 const struct record_view *record,
-                                 int64_t version,
-                                 struct pyr_error *reterr)
+void table_count_work(struct table_host *table, size_t bytes)
 {
-    int64_t ttl_ms = 0;
-    bool is_deletion = record_is_null(record->value) || record_ttl_ms(record, &ttl_ms);
-
-    table_note_record(table, version, record->key,
-                      is_deletion && !MUTANT(table_pin_misses_deletion)); /* TBL-4 */
-    return kv_engine_apply(&table->engine, record, version, reterr);
+    table->work_left -= (int64_t)((1 + (bytes / BYTES_PER_WORK)) * (1 + table->engine.index_count));
 }
 
-/* Apply the records of @batch, before which the log has @internal_count internal entries. */
-static enum pyr_err apply_batch(struct table_host *table,
-                                struct bytes batch,
-                                int64_t internal_count)
+/* Returns PYR_ERR_TOO_LARGE if a produced @record does not fit. */
+static enum pyr_err apply_record(struct table_host *table,
+                                 const struct record_view *record,
+                                 struct pyr_error *reterr)
 {
-    struct kv_replay replay;
-    struct record_view record;
+    struct table_run *run = table->run;
+    int64_t version = run->is_produced ? run->version++ : record->offset - run->internal_count;
+    int64_t ttl_ms = 0;
+    bool has_value = !record_is_null(record->value);
+    bool is_deletion = !has_value || record_ttl_ms(record, &ttl_ms);
+
+    table_count_work(table, record->key.count + record->value.count);
+    table_note_record(table, version, record->key,
+                      is_deletion && !MUTANT(table_pin_misses_deletion)); /* TBL-4 */
+    if (!run->is_produced) {
+        table->memory.accepted_bytes = UINT64_MAX;
+        return kv_engine_apply(&table->engine, record, version, reterr);
+    }
+    bool fits = table_memory_limit_change(&table->memory, table->engine.table, record->key,
+                                          has_value) == PYR_OK &&
+                kv_engine_apply(&table->engine, record, version, NULL) == PYR_OK;
+    table_memory_lift_limit(&table->memory, table->engine.table);
+    return fits ? PYR_OK : PYR_ERR_TOO_LARGE;
+}
+
+static void decompress_run(struct io_job *job)
+{
+    struct table_run *run = job->ctx;
+
+    (void)kv_replay_open_batch(&run->replay);
+}
+
+static void decompress_done(struct io_job *job)
+{
+    struct table_run *run = job->ctx;
+
+    run->is_decompressing = false;
+    run->hosted->pending_reads--;
+    hosted_wake(run->hosted);
+    if (run->is_canceled) {
+        run_free(run);
+    }
+}
+
+static enum pyr_err batch_begin(struct table_host *table, struct pyr_error *reterr)
+{
+    struct table_run *run = table->run;
+    struct batch_header header;
+    enum pyr_err err = batch_header_read(run->rest, &header, reterr);
+
+    if (err != PYR_OK) {
+        return err;
+    }
+    run->batch = (struct bytes){run->rest.data, header.bytes};
+    run->rest = (struct bytes){run->rest.data + header.bytes, run->rest.count - header.bytes};
+    table->work_left--;
+    kv_replay_begin(&run->replay, table->engine.io, run->batch,
+                    run->is_produced ? 0 : table->applied.raw);
+    if (kv_replay_is_slow(run->batch)) {
+        run->job = (struct io_job){.run = decompress_run,
+                                   .done = decompress_done,
+                                   .ctx = run,
+                                   .is_urgent = true};
+        run->is_decompressing = true;
+        run->hosted->pending_reads++;
+        io_job_start(run->hosted->broker->loop, &run->job);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err batch_end(struct table_host *table, struct pyr_error *reterr)
+{
+    struct table_run *run = table->run;
     int64_t end = 0;
+    enum pyr_err err = kv_replay_end(&run->replay, &end, reterr);
+
+    if (err == PYR_OK && !run->is_produced) {
+        run->internal_count += batch_internal_count(run->batch.data);
+        table->applied = (struct table_position){end, end - run->internal_count};
+        table->unsaved_bytes += run->batch.count;
+        publish_committed(table);
+    }
+    run->batch.count = 0;
+    return err;
+}
+
+/* Copy the first of @batches, and further ones up to RUN_BYTES, into a new table->run. */
+static enum pyr_err run_begin(struct table_host *table,
+                              struct bytes batches,
+                              struct pyr_error *reterr)
+{
+    size_t bytes = 0;
+    ASSERT(!table->run);
+
+    while (bytes < batches.count && bytes < RUN_BYTES) {
+        struct batch_header header;
+        enum pyr_err err = batch_header_read(
+            (struct bytes){batches.data + bytes, batches.count - bytes}, &header, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+        bytes += header.bytes;
+    }
+    struct table_run *run =
+        io_alloc_raw(table->engine.io, sizeof *run + bytes, _Alignof(struct table_run));
+    if (!run) {
+        (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory copying %zu bytes of batches",
+                      bytes);
+        return PYR_ERR_NO_MEMORY;
+    }
+    *run = (struct table_run){.hosted = table->hosted,
+                              .rest = {run->data, bytes},
+                              .internal_count = table->applied.raw - table->applied.version,
+                              .version = table->applied.version};
+    memcpy(run->data, batches.data, bytes);
+    table->run = run;
+    return PYR_OK;
+}
+
+/* Apply as much of table->run as this event loop iteration allows. Returns PYR_ERR_BUSY, without a
+ * message, if there is more. */
+static enum pyr_err run_continue(struct table_host *table, struct pyr_error *reterr)
+{
+    struct table_run *run = table->run;
+    struct record_view record;
     enum pyr_err err = PYR_OK;
 
-    table_use_headroom(table, true);
-    kv_replay_begin(&replay, table->engine.io, batch, table->applied.raw);
-    while (err == PYR_OK && kv_replay_next(&replay, &record)) {
-        err = apply_record(table, &record, record.offset - internal_count, &table->failure);
+    while (err == PYR_OK && run->batch.count + run->rest.count > 0) {
+        if (run->is_decompressing || table->work_left <= 0) {
+            err = PYR_ERR_BUSY;
+        } else if (run->batch.count == 0) {
+            err = batch_begin(table, reterr);
+        } else if (kv_replay_next(&run->replay, &record)) {
+            err = apply_record(table, &record, reterr);
+        } else {
+            err = batch_end(table, reterr);
+        }
     }
-    enum pyr_err end_err = kv_replay_end(&replay, &end, err == PYR_OK ? &table->failure : NULL);
-    table_use_headroom(table, false);
-    if (err != PYR_OK || end_err != PYR_OK) {
-        return table->failure.code;
-    }
-    table->applied =
-        (struct table_position){end, end - internal_count - batch_internal_count(batch.data)};
-    return PYR_OK;
+    table_memory_update(&table->memory, table->engine.table);
+    return err;
 }
 
 static void apply_failed(struct table_host *table)
@@ -206,55 +306,52 @@ static void apply_failed(struct table_host *table)
     bool is_full = table->failure.code == PYR_ERR_NO_MEMORY;
 
     err_wrap(&table->failure, "table '%s' cannot apply its log%s", table->hosted->partition->name,
-             is_full ? " (raise the table's memory limit or the node's limits.table_bytes)" : "");
-    rewind_to_published(table);
+             is_full ? " (add memory to this machine, or move tables to other nodes)" : "");
+    rewind_to(table, table->published);
     applier_fail(&table->applier, &table->failure);
 }
 
-/* Make the shard poll @table again without sleeping first. */
-static void continue_soon(struct table_host *table)
+/* Start applying @batches of the log. Return whether there is now a table->run. */
+static bool log_run_begin(struct table_host *table, struct bytes batches)
 {
-    hosted_wake(table->hosted);
-    table->hosted->broker->service.needs_step = true;
+    if (table->failure.code == PYR_OK && batches.count > 0 &&
+        run_begin(table, batches, &table->failure) != PYR_OK) {
+        apply_failed(table);
+    }
+    return table->run;
 }
 
-/* Apply @batches, or as many of them as this event loop iteration allows. */
-static void apply_batches(struct table_host *table, struct bytes batches, int64_t internal_count)
+/* Continue table->run, whose batches are in the log. Return whether all of them are applied. */
+static bool log_run_continue(struct table_host *table)
 {
-    struct batch_header header;
+    enum pyr_err err = run_continue(table, &table->failure);
 
-    while (batches.count > 0 && table->failure.code == PYR_OK &&
-           table->turn_bytes < TURN_BYTES_MAX) {
-        if (batch_header_read(batches, &header, &table->failure) != PYR_OK ||
-            apply_batch(table, (struct bytes){batches.data, header.bytes}, internal_count) !=
-                PYR_OK) {
-            apply_failed(table);
-            return;
-        }
-        publish_committed(table);
-        internal_count += batch_internal_count(batches.data);
-        table->turn_bytes += header.bytes;
-        table->unsaved_bytes += header.bytes;
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+    if (err == PYR_OK) {
+        run_end(table);
+    } else if (err != PYR_ERR_BUSY) {
+        apply_failed(table);
     }
-    if (table->turn_bytes >= TURN_BYTES_MAX) {
-        continue_soon(table);
-    }
+    return err == PYR_OK;
 }
 
-static void apply_committed(void *ctx, struct bytes batches)
+static void on_committed_batches(void *ctx, struct bytes batches)
 {
     struct table_host *table = ctx;
-    int64_t internal_count = table->applier.internal_count;
 
-    if (internal_count < 0) {
-        apply_batches(table, batches, table->applied.raw - table->applied.version);
-        return;
+    if (log_run_begin(table, batches) && table->applier.internal_count >= 0) {
+        table->run->internal_count = table->applier.internal_count;
     }
-    table->turn_bytes = 0; /* Waste nothing that was read from disk, but then end the turn. */
-    apply_batches(table, batches, internal_count);
-    table->turn_bytes = TURN_BYTES_MAX;
-    continue_soon(table);
+}
+
+static void apply_log(struct table_host *table)
+{
+    publish_committed(table);
+    do {
+        if (!table->run && table->work_left > 0 &&
+            table->applied.raw < table->hosted->partition->offset_committed) {
+            applier_step(&table->applier);
+        }
+    } while (table->run && !table->run->is_produced && log_run_continue(table));
 }
 
 static int64_t applied_end(void *ctx)
@@ -283,7 +380,7 @@ static bool tail_is_valid(const struct table_host *table)
 static void engine_prepare(struct table_host *table)
 {
     table->failure.code = PYR_OK;
-    table->bytes_max = memory_share(table);
+    table_memory_update(&table->memory, table->engine.table);
     if (table->is_outdated || !table->engine.table) {
         table->is_outdated = false;
         engine_create(table, (struct table_position){0});
@@ -293,26 +390,30 @@ static void engine_prepare(struct table_host *table)
         return;
     }
     if (!table->has_tried_snapshot && table->hosted->partition->offset_end > 0) {
-        table_use_headroom(table, true); /* The snapshot of a full table needs it. */
         table_snapshot_load(table);
     }
     table->has_tried_snapshot = true;
     if (!table->engine.table) {
         return;
     }
-    if (table->applied.raw > table->published.raw && !tail_is_valid(table) &&
-        !MUTANT(table_keeps_uncommitted)) {
-        rewind_to_published(table); /* TBL-2 */
+    const struct produce_op *first = (const struct produce_op *)table->hosted->awaiting_space.first;
+    bool has_tail =
+        table->applied.raw > table->published.raw || (table->run && table->run->is_uncommitted);
+    if (has_tail && !tail_is_valid(table) && !MUTANT(table_keeps_uncommitted)) {
+        rewind_to(table, table->published); /* TBL-2 */
+    } else if (table->run && table->run->is_produced && !(first && first->is_applying)) {
+        rewind_to(table, table->applied); /* The request has failed, for example by timing out. */
     }
-    table_use_headroom(table, true);
-    if (table->needs_discard && kv_engine_discard(&table->engine, &table->failure) != PYR_OK) {
-        apply_failed(table);
+    if (table->needs_discard) {
+        if (kv_engine_discard(&table->engine, table->applied.version, &table->work_left,
+                              &table->failure) != PYR_OK) {
+            apply_failed(table);
+            return;
+        }
+        table->needs_discard = table->work_left <= 0;
     }
-    table_use_headroom(table, false);
-    table->needs_discard = table->failure.code != PYR_OK;
-    table->is_shrinking = kv_values_shrink(table->engine.table);
-    if (table->is_shrinking) {
-        continue_soon(table);
+    if (!table->is_shrinking) { /* Evict only once per event loop iteration. */
+        table->is_shrinking = kv_values_shrink(table->engine.table);
     }
 }
 
@@ -349,20 +450,21 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
         return err_set(reterr, PYR_ERR_NOT_LEADER, "the replica is closed");
     }
     update_readable_from(table);
-    table->turn_bytes = table->turn == broker->turns ? table->turn_bytes : 0;
-    table->turn = broker->turns;
+    if (table->turn != broker->turns) {
+        table->turn = broker->turns;
+        table->is_shrinking = false;
+        table->work_left = backlog_slice_is_over(broker) ? LATE_TURN_WORK : TURN_WORK;
+    }
     if (table->applier.retry_ns > broker->now_ns) {
         hosted_wake_at(hosted, table->applier.retry_ns);
     } else if (!table->applier.is_reading && !table_snapshot_is_loading(table)) {
         engine_prepare(table);
-        bool is_ready = table->failure.code == PYR_OK && table->engine.table;
-        if (is_ready) {
-            publish_committed(table);
+        if (table->failure.code == PYR_OK && table->engine.table) {
+            apply_log(table);
         }
-        if (is_ready && !table->is_shrinking && table->turn_bytes < TURN_BYTES_MAX &&
-            table->applied.raw < hosted->partition->offset_committed) {
-            applier_step(&table->applier);
-        }
+    }
+    if (table->work_left <= 0 || table->is_shrinking) {
+        hosted_wake(hosted);
     }
     return table->failure.code == PYR_OK
                ? PYR_OK
@@ -396,20 +498,19 @@ enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_err
     if (err != PYR_OK) {
         return err;
     }
-    bool is_ready = table->engine.table && !table->is_shrinking && !table->applier.is_reading &&
+    bool is_ready = table->engine.table && !table->is_shrinking && !table->run &&
+                    !table->needs_discard && !table->applier.is_reading &&
                     table->applier.retry_ns <= hosted->broker->now_ns;
     /* The cache holds everything from the commit offset on. */
-    for (int64_t before = -1; is_ready && table->applied.raw > before &&
-                              table->applied.raw >= partition->offset_committed &&
-                              table->applied.raw < partition->offset_end;) {
-        before = table->applied.raw;
+    while (is_ready && table->applied.raw >= partition->offset_committed &&
+           table->applied.raw < partition->offset_end &&
+           log_run_begin(table, table_cached_batches(partition, table->applied.raw))) {
         table->tail_epoch = epoch;
-        apply_batches(table, table_cached_batches(partition, before),
-                      before - table->applied.version);
+        table->run->is_uncommitted = true;
+        is_ready = log_run_continue(table);
     }
     if (!is_ready || table->applied.raw < partition->offset_end) {
-        return err_set(reterr, PYR_ERR_BUSY, "table '%s' is still applying its log; retry",
-                       partition->name);
+        return table_fail_busy(table, reterr);
     }
     table->tail_epoch = epoch;
     return PYR_OK;
@@ -433,27 +534,6 @@ void table_confirm(struct table_host *table, const struct replica_response *resp
 }
 
 /* -- Ordinary producers -- */
-
-/* Apply @batch, which is about to be appended. Returns PYR_ERR_TOO_LARGE if it does not fit. */
-static enum pyr_err apply_produced(struct table_host *table,
-                                   struct bytes batch,
-                                   struct pyr_error *reterr)
-{
-    struct kv_replay replay;
-    struct record_view record;
-    int64_t version = table->applied.version;
-    enum pyr_err err = PYR_OK;
-
-    table->turn_bytes += batch.count;
-    kv_replay_begin(&replay, table->engine.io, batch, 0);
-    while (err == PYR_OK && kv_replay_next(&replay, &record)) {
-        err = table_limit_change(table, record.key, !record_is_null(record.value));
-        err = err == PYR_OK ? apply_record(table, &record, version++, NULL) : err;
-    }
-    table_use_headroom(table, false);
-    enum pyr_err end_err = kv_replay_end(&replay, &version, reterr);
-    return err == PYR_OK ? end_err : PYR_ERR_TOO_LARGE;
-}
 
 /* Refuse the batch of @produce, unless it repeats a batch that is in the log already. */
 static enum status refuse_batch(struct table_host *table,
@@ -481,47 +561,69 @@ static enum status refuse_batch(struct table_host *table,
     return STATUS_TABLE_FULL;
 }
 
+/* Make the batch of @produce table->run, unless an earlier call has done so. */
+static enum pyr_err produced_run_begin(struct table_host *table,
+                                       struct produce_op *produce,
+                                       struct pyr_error *reterr)
+{
+    enum pyr_err err = table_prepare_write(table->hosted, reterr);
+
+    if (err == PYR_ERR_BUSY && table->run && table->run->is_produced && produce->is_applying) {
+        return PYR_OK;
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (table->published.raw < table->applied.raw && table->published.raw < table->retry_raw) {
+        return table_fail_busy(table, reterr);
+    }
+    err = run_begin(table, produce->batch, reterr);
+    if (err != PYR_OK) {
+        return table_fail_busy(table, reterr);
+    }
+    struct table_run *run = table->run;
+    produce_set_time(table->hosted, produce, (struct bytes_mut){run->data, run->rest.count});
+    run->append_time_ms = produce->append_time_ms;
+    run->is_produced = true;
+    run->is_uncommitted = true;
+    produce->is_applying = true;
+    return PYR_OK;
+}
+
 enum status table_produce(struct table_host *table,
                           struct produce_op *produce,
                           struct pyr_error *reterr)
 {
     struct hosted_partition *hosted = table->hosted;
-    struct bytes batch = {0};
-    enum pyr_err err = table_prepare_write(hosted, reterr);
+    const struct replica_response *response = &produce->response;
 
+    table_sweep(table); /* Busy producers may leave no other moment between two batches. */
+    enum pyr_err err = produced_run_begin(table, produce, reterr);
     if (err != PYR_OK) {
         return err == PYR_ERR_NO_MEMORY ? refuse_batch(table, produce, reterr) : status_of(err);
     }
-    bool has_tail = table->published.raw < table->applied.raw;
-    if (table->turn_bytes >= TURN_BYTES_MAX) {
-        continue_soon(table);
-    }
-    if (table->turn_bytes >= TURN_BYTES_MAX ||
-        (has_tail && table->published.raw < table->retry_raw)) {
-        return status_of(err_set(reterr, PYR_ERR_BUSY,
-                                 "table '%s' is still applying earlier writes; retry",
-                                 hosted->partition->name));
-    }
-    err = produce_reserve(hosted, produce, &batch, reterr);
-    if (err != PYR_OK) {
-        return status_of(err);
-    }
-    err = apply_produced(table, batch, reterr);
+    err = run_continue(table, reterr);
     bool is_full = err == PYR_ERR_TOO_LARGE;
-    if (err == PYR_OK) {
-        err = produce_submit(hosted, produce, batch, reterr);
-    } else {
-        replica_unreserve(hosted->replica);
+    if (err == PYR_ERR_BUSY) {
+        return status_of(table_fail_busy(table, reterr));
     }
-    const struct replica_response *response = &produce->response;
+    if (err == PYR_OK) {
+        produce->append_time_ms = table->run->append_time_ms; /* TTLs were computed from it. */
+        err = produce_append(hosted, produce, reterr);
+    }
+    if (err == PYR_ERR_BUSY) {
+        return STATUS_BUSY;
+    }
     if (err == PYR_OK && response->result == REPLICA_APPENDED) {
         ASSERT(response->record_offset == table->applied.version);
-        table->applied.raw = response->proposal.offset_end;
-        table->applied.version += produce->validation.header.record_count;
-        table->unsaved_bytes += batch.count;
+        table->applied =
+            (struct table_position){response->proposal.offset_end, table->run->version};
+        table->unsaved_bytes += produce->batch.count;
+        run_end(table);
         return STATUS_OK;
     }
-    rewind_to_published(table);
+    bool has_tail = table->published.raw < table->applied.raw;
+    rewind_to(table, table->applied);
     if (is_full && has_tail) { /* Uncommitted changes hold memory, so try again without them. */
         table->retry_raw = hosted->partition->offset_end;
         return status_of(table_fail_full(table, PYR_ERR_BUSY, reterr));
@@ -547,18 +649,20 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
                            hosted->partition->name);
         }
         table->hosted = hosted;
+        table->memory.pool = hosted->broker->node->tables;
         table->readable_from = INT64_MAX;
         table->applier = (struct applier){.hosted = hosted,
                                           .error_event = "table_stalled",
-                                          .bytes_max = TURN_BYTES_MAX,
+                                          .bytes_max = RUN_BYTES,
                                           .ctx = table,
                                           .end = applied_end,
-                                          .apply = apply_committed,
+                                          .apply = on_committed_batches,
                                           .reset = restart_at};
         hosted->table = table;
     }
     table->is_outdated |= strcmp(table->settings.indexes, settings->indexes) != 0;
     table->settings = *settings;
+    table->memory.topic_bytes_max = settings->bytes_max;
     hosted_wake(hosted);
     return PYR_OK;
 }
@@ -576,12 +680,20 @@ void table_close(struct hosted_partition *hosted)
 bool table_poll(struct hosted_partition *hosted)
 {
     struct table_host *table = hosted->table;
+    bool is_running = table_advance(hosted, NULL) == PYR_OK;
 
-    if (table_advance(hosted, NULL) == PYR_OK) {
+    if (is_running) {
         table_sweep(table);
         table_snapshot_save_if_due(table);
     }
     bool has_reads = table_reads_poll(table);
+    if (is_running && (table->work_left <= 0 || table->is_shrinking)) {
+        hosted_wake(hosted);
+        hosted->broker->service.needs_step = true; /* Continue without sleeping. */
+    } else if (is_running && table->memory.bytes > table->memory.key_bytes &&
+               table->memory.bytes > TABLE_MEMORY_BYTES_MIN) {
+        hosted_wake_at(hosted, hosted->broker->now_ns + (MEMORY_CHECK_MS * NS_PER_MS));
+    }
     if (!table->settings.is_enabled && !has_reads && !table->applier.is_reading) {
         table_close(hosted);
     }

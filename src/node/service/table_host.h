@@ -30,6 +30,7 @@
 #include "kv/engine.h"
 #include "kv/values.h"
 #include "node/applier.h"
+#include "node/service/table_memory.h"
 #include "node/service/table_ops.h"
 
 /* A batch boundary in the log; see partition/log/offsets.h. */
@@ -60,16 +61,18 @@ struct table_host {
     bool is_outdated;            /* The engine was built with other indexes than `settings` has. */
     struct kv_engine engine;     /* Its `table` is NULL if it could not be created. */
     struct kv_reader_slot *slot; /* For scans. */
-    uint64_t bytes_max;          /* This replica's share of the node's memory for tables. */
+    struct table_memory memory;
 
     struct applier applier;
     struct table_position applied;
     struct table_position published;
     int32_t tail_epoch;       /* The leader epoch in which uncommitted batches were applied. */
     bool needs_discard;       /* The engine may have changes beyond `applied`. */
+    bool needs_prune;         /* The engine may have old versions that no reader needs. */
     struct pyr_error failure; /* Why the last attempt to apply the log failed, if it did. */
-    uint64_t turn;            /* The event loop iteration in which `turn_bytes` were applied. */
-    size_t turn_bytes;
+    struct table_run *run;    /* The batches after `applied` that are being applied, or NULL. */
+    uint64_t turn;            /* The event loop iteration that `work_left` is for. */
+    int64_t work_left;        /* How many more entries of the engine may be changed in it. */
     /* A replica with compacted segments may lack live keys until it has applied its log up to this
      * raw offset, so reads wait until then. INT64_MAX until it has caught up with a leader. */
     int64_t readable_from;
@@ -116,16 +119,11 @@ MUST_CHECK enum pyr_err table_prepare_write(struct hosted_partition *hosted,
 /** End the engine's write, whose records the log has appended as @response describes. */
 void table_confirm(struct table_host *table, const struct replica_response *response);
 
-/** Let the engine exceed its memory limit by a quarter, or stop doing so. The headroom is for
- * changes that cannot be refused: expiry, and records that are in the log already. */
-void table_use_headroom(struct table_host *table, bool is_used);
+/** Subtract the work of applying a record of @bytes from table->work_left. */
+void table_count_work(struct table_host *table, size_t bytes);
 
-/** Set the engine's memory limit for a client's put (if @has_value) or deletion of @key. Returns
- * PYR_ERR_NO_MEMORY if the key is new and the table is full. The caller must restore the limit with
- * table_use_headroom. */
-MUST_CHECK enum pyr_err table_limit_change(struct table_host *table,
-                                           struct bytes key,
-                                           bool has_value);
+/** Say in @reterr that a write must wait for @table, and return PYR_ERR_BUSY. */
+enum pyr_err table_fail_busy(const struct table_host *table, struct pyr_error *reterr);
 
 /** Say in @reterr that @table is full and what to do, and return @code. */
 enum pyr_err table_fail_full(const struct table_host *table,

@@ -166,7 +166,7 @@ static void read_stat(const struct table_host *table, struct table_read_op *read
                                           .epoch = hosted_leader_epoch(table->hosted),
                                           .keys = stat.keys,
                                           .bytes = stat.bytes,
-                                          .bytes_max = stat.bytes_max,
+                                          .bytes_max = table->memory.bytes_max,
                                           .hits = stat.hits,
                                           .snapshot_version = table->snapshot_version,
                                           .misses = stat.misses,

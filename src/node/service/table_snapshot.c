@@ -31,8 +31,9 @@ struct table_snapshot {
     char path[PATH_BYTES_MAX];
     struct kv_snapshot_position position;
     struct kv_snapshot_writer writer;
-    struct kv_engine engine; /* The engine that is being loaded. */
-    uint64_t bytes;          /* The size of the file, or an estimate until it is known. */
+    struct kv_engine engine;    /* The engine that is being loaded. */
+    struct table_memory memory; /* Of `engine`. */
+    uint64_t bytes;             /* The size of the file, or an estimate until it is known. */
     bool is_running;
     bool is_last; /* The job writes the last block, or gives up. */
     struct pyr_error error;
@@ -54,6 +55,8 @@ static struct table_snapshot *snapshot_create(struct table_host *table)
         snapshot->hosted = table->hosted;
         snapshot->table = table;
         snapshot->io = io;
+        snapshot->memory = (struct table_memory){.pool = table->memory.pool,
+                                                 .topic_bytes_max = table->memory.topic_bytes_max};
         dir_path(table->hosted->broker->node->dir, partition->name, snapshot->dir);
         bool fits = segment_path_join(snapshot->path, snapshot->dir, SEGMENT_TABLE_FILE_NAME);
         ASSERT(fits); /* The names of the log's segment files are longer. */
@@ -68,6 +71,7 @@ static void snapshot_free(struct table_snapshot *snapshot)
         snapshot->table->snapshot = NULL;
     }
     kv_engine_deinit(&snapshot->engine);
+    table_memory_update(&snapshot->memory, NULL);
     io_free(snapshot->io, snapshot);
 }
 
@@ -165,7 +169,8 @@ void table_snapshot_save_if_due(struct table_host *table)
     if (table->snapshot || !table->engine.table || partition->is_inline ||
         table->published.raw < partition->cleaned_to ||
         table->unsaved_bytes < table->snapshot_bytes ||
-        (table->unsaved_bytes < STATE_SAVE_BYTES && table->unsaved_bytes < table->bytes_max / 2)) {
+        (table->unsaved_bytes < STATE_SAVE_BYTES &&
+         table->unsaved_bytes < table->memory.bytes_max / 2)) {
         return;
     }
     table->unsaved_bytes = 0; /* A failed save is retried only after another full interval. */
@@ -199,9 +204,11 @@ static void load_run(struct io_job *job)
     }
     load->position = reader.header.position;
     load->bytes = (uint64_t)reader.header.bytes;
+    table_memory_update(&load->memory, load->engine.table);
     if (kv_snapshot_reader_load(&reader, load->engine.table, &load->error) == PYR_OK) {
         (void)!kv_engine_build_indexes(&load->engine, &load->error);
     }
+    table_memory_update(&load->memory, load->engine.table);
     kv_snapshot_reader_close(&reader);
 }
 
@@ -251,6 +258,7 @@ bool table_snapshot_is_loading(struct table_host *table)
         load->engine = (struct kv_engine){0};
         table->applied = (struct table_position){raw, position->offset};
         table->published = table->applied;
+        table->memory.accepted_bytes = UINT64_MAX;
         table->applier.cleaned_to = 0;
         table->snapshot_bytes = load->bytes;
         table->snapshot_version = position->offset;

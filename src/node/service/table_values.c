@@ -7,7 +7,9 @@
  * is in neither the write cache nor the page cache is read on the job pool.
  */
 #include <stdlib.h>
+#include <string.h>
 
+#include "kv/replay.h"
 #include "node/service/table_host.h"
 
 enum {
@@ -16,6 +18,7 @@ enum {
     RETRIES_MAX = 8,
     /* The cached values are saved again once this many times a snapshot's size has been read. */
     READS_PER_SNAPSHOT = 16,
+    EXTRACTION_BYTES_MAX = 8 << 20,
 };
 
 struct bytes table_value_defer(struct table_read_op *read, const struct kv_entry *entry)
@@ -43,17 +46,10 @@ struct bytes table_value_defer(struct table_read_op *read, const struct kv_entry
     return (struct bytes){item.value.data, bytes};
 }
 
-/* Copy the next values of @read out of @batches, and offer them to the table's cache. */
-static void extract_values(struct hosted_partition *hosted,
-                           struct table_read_op *read,
-                           struct bytes batches,
-                           int64_t internal_count)
+/* Offer the next @count values of @loads, which kv_values_extract has copied, to the cache. */
+static void admit_values(struct table_host *table, struct table_loads *loads, size_t count)
 {
-    struct table_loads *loads = read->loads;
-    struct table_host *table = hosted->table;
-    size_t count = loads->count;
-    enum pyr_err err = kv_values_extract(hosted->broker->io, batches, internal_count, loads->items,
-                                         &count, &loads->error);
+    enum pyr_err err = loads->error.code;
 
     if (err == PYR_ERR_NOT_FOUND) {
         (void)err_recode(&loads->error, PYR_ERR_BUSY);
@@ -70,11 +66,81 @@ static void extract_values(struct hosted_partition *hosted,
 
 static void load_next(struct hosted_partition *hosted, struct table_read_op *read);
 
+/* A job that copies values out of a large compressed batch. */
+struct extraction {
+    struct io_job job;
+    struct hosted_partition *hosted;
+    struct table_read_op *read;
+    int64_t internal_count;
+    size_t value_count;
+    struct bytes batch;
+};
+
+static void extraction_run(struct io_job *job)
+{
+    struct extraction *work = job->ctx;
+    struct table_loads *loads = work->read->loads;
+
+    (void)!kv_values_extract(work->hosted->broker->io, work->batch, work->internal_count,
+                             loads->items, &work->value_count, &loads->error);
+}
+
+static void extraction_done(struct io_job *job)
+{
+    const struct extraction work = *(struct extraction *)job->ctx;
+
+    io_free(work.hosted->broker->io, job->ctx);
+    work.hosted->pending_reads--;
+    work.hosted->broker->extraction_bytes -= work.batch.count;
+    hosted_wake(work.hosted);
+    work.read->loads->is_reading = false;
+    admit_values(work.hosted->table, work.read->loads, work.value_count);
+    load_next(work.hosted, work.read);
+}
+
+/* Copy the next values of @read out of @batches, or start doing so. */
+static void extract_values(struct hosted_partition *hosted,
+                           struct table_read_op *read,
+                           struct bytes batches,
+                           int64_t internal_count)
+{
+    struct io *io = hosted->broker->io;
+    struct table_loads *loads = read->loads;
+    struct extraction *work = NULL;
+    size_t count = loads->count;
+
+    if (kv_replay_is_slow(batches)) {
+        if (hosted->broker->extraction_bytes >= EXTRACTION_BYTES_MAX) {
+            (void)err_set(&loads->error, PYR_ERR_BUSY,
+                          "too many reads are waiting for large compressed batches; retry");
+            return;
+        }
+        work = io_alloc_raw(io, sizeof *work + batches.count, _Alignof(struct extraction));
+    }
+    if (!work) {
+        (void)!kv_values_extract(io, batches, internal_count, loads->items, &count, &loads->error);
+        admit_values(hosted->table, loads, count);
+        return;
+    }
+    *work = (struct extraction){
+        .job = {.run = extraction_run, .done = extraction_done, .ctx = work},
+        .hosted = hosted,
+        .read = read,
+        .internal_count = internal_count,
+        .value_count = count,
+        .batch = {memcpy(work + 1, batches.data, batches.count), batches.count}};
+    loads->is_reading = true;
+    hosted->pending_reads++;
+    hosted->broker->extraction_bytes += batches.count;
+    io_job_start(hosted->broker->loop, &work->job);
+}
+
 static void on_segment_read(struct hosted_partition *hosted, struct log_read *log)
 {
     struct table_read_op *read = log->ctx;
     struct table_loads *loads = read->loads;
 
+    loads->is_reading = false;
     if (log->err == PYR_OK) {
         extract_values(hosted, read, log->reader.run.data, log->reader.run.internal_count);
     } else if (log->err != PYR_ERR_BUSY || ++loads->retries > RETRIES_MAX) {
@@ -83,8 +149,7 @@ static void on_segment_read(struct hosted_partition *hosted, struct log_read *lo
     if (log->err == PYR_ERR_CORRUPT) {
         partition_report_damage(hosted->partition, log->reader.run.offset_next);
     }
-    loads->is_reading = false;
-    if (loads->is_suspended) {
+    if (loads->is_suspended && !loads->is_reading) {
         load_next(hosted, read);
     }
 }
@@ -126,7 +191,7 @@ static void load_next(struct hosted_partition *hosted, struct table_read_op *rea
     if (hosted->is_closing) {
         (void)err_set(&loads->error, PYR_ERR_NOT_LEADER, "the replica is closed");
     }
-    while (loads->count > 0 && loads->error.code == PYR_OK && !loads->is_reading) {
+    while (!loads->is_reading && loads->count > 0 && loads->error.code == PYR_OK) {
         read_batch(hosted, read);
     }
     loads->is_suspended = loads->is_reading;

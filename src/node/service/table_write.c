@@ -28,10 +28,11 @@ enum {
 
 /* -- Evaluating -- */
 
-static enum pyr_err check_read_set(struct kv_engine *engine,
+static enum pyr_err check_read_set(struct table_host *table,
                                    const struct wire_table_write *args,
                                    struct pyr_error *reterr)
 {
+    struct kv_engine *engine = &table->engine;
     uint64_t keys_left = SEEN_KEYS_MAX;
     uint64_t skips_left = SEEN_KEYS_MAX;
     enum pyr_err err = PYR_OK;
@@ -50,6 +51,7 @@ static enum pyr_err check_read_set(struct kv_engine *engine,
                            SEEN_KEYS_MAX);
         }
         keys_left -= seen->key_count;
+        table->work_left -= (int64_t)seen->key_count;
         err = kv_engine_check_range(engine, &range, reterr);
     }
     return err;
@@ -81,14 +83,15 @@ static enum pyr_err stage_change(struct table_host *table,
                        "a change has kind %u and condition %u, but both must be 0 to 3", row->kind,
                        row->condition);
     }
-    enum pyr_err err =
-        table_limit_change(table, row->key, !is_event && row->kind != WIRE_CHANGE_DELETE);
+    enum pyr_err err = table_memory_limit_change(&table->memory, table->engine.table, row->key,
+                                                 !is_event && row->kind != WIRE_CHANGE_DELETE);
     if (err == PYR_OK) {
         err = row->kind == WIRE_CHANGE_ADD
                   ? kv_engine_stage_add(&table->engine, &change, row->amount, ret_sum, reterr)
                   : kv_engine_stage(&table->engine, &change, reterr);
     }
-    table_use_headroom(table, false);
+    table_memory_lift_limit(&table->memory, table->engine.table);
+    table_count_work(table, row->key.count + row->value.count);
     return err == PYR_ERR_NO_MEMORY ? table_fail_full(table, err, reterr) : err;
 }
 
@@ -138,7 +141,7 @@ static enum pyr_err evaluate(struct table_host *table,
     const struct wire_table_write *args = &write->args;
     const struct batch_identity identity = identity_of(args);
     uint32_t bytes_max = table->hosted->limits.batch_bytes_max;
-    enum pyr_err err = check_read_set(&table->engine, args, reterr);
+    enum pyr_err err = check_read_set(table, args, reterr);
 
     for (uint32_t index = 0; err == PYR_OK && index < args->change_count; index++) {
         err = stage_change(table, &args->changes[index], &write->sum, reterr);
@@ -266,6 +269,9 @@ enum status table_write_append(struct hosted_partition *hosted,
         return status_of(err);
     }
     err = table_prepare_write(hosted, reterr);
+    if (err == PYR_OK && hosted->table->work_left <= 0) {
+        err = table_fail_busy(hosted->table, reterr);
+    }
     return status_of(err == PYR_OK ? evaluate_and_append(hosted->table, write, reterr) : err);
 }
 
@@ -387,14 +393,12 @@ static int sweep_steps(struct table_host *table)
     bool may_append = true;
     int found_count = 0;
 
-    table_use_headroom(table, true);
     for (int step = 0; may_append && step < SWEEP_STEPS; step++) {
         if (kv_engine_begin_sweep(&table->engine, log_clock, table->hosted->partition)) {
             may_append = sweep_append(table);
             found_count += may_append;
         }
     }
-    table_use_headroom(table, false);
     return found_count;
 }
 
@@ -404,6 +408,9 @@ void table_sweep(struct table_host *table)
     uint64_t now_ns = hosted->broker->now_ns;
     int32_t epoch = 0;
 
+    if (table->run) {
+        return; /* The table is polled again when it can continue. */
+    }
     if (!table->engine.table || !kv_table_has_expiring(table->engine.table) ||
         !replica_leads(hosted->replica, &epoch) || hosted_is_unconfirmed(hosted)) {
         return;

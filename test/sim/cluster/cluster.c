@@ -161,6 +161,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
     const struct dir_options options = {.path = DIR, .shards = node->broker_count};
     node->dir = (struct dir){0};
     node->heartbeats = (struct heartbeat_outbox){0};
+    node->tables = (struct table_pool){.bytes_max = 256 * MIB, .machine_bytes_max = 1024 * MIB};
     enum pyr_err err = dir_open(loop, &options, &node->dir, reterr);
     if (err == PYR_OK) {
         err = identity_start(&node->dir, (struct node_id){node->number + 1}, cluster->seed_count,
@@ -171,6 +172,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .self = {.node = {node->number + 1}},
                              .identity = &node->identity,
                              .views = &node->views,
+                             .tables = &node->tables,
                              .heartbeats = &node->heartbeats,
                              .start_ns = cluster->now_ns,
                              .access = cluster->options.access,

@@ -7,6 +7,7 @@
 #define SIM_CLUSTER_INTERNAL_H
 
 #include "node/peer/node_heartbeat.h"
+#include "node/service/table_memory.h"
 #include "node/service/view_publisher.h"
 #include "node/shard_msg.h"
 #include "sim/cluster/cluster.h"
@@ -74,6 +75,7 @@ struct cluster_sim_node {
     struct identity identity;
     struct view_publisher views;
     struct heartbeat_outbox heartbeats;
+    struct table_pool tables;
     struct broker_node node;
     struct cluster_sim_broker brokers[CLUSTER_SIM_SHARDS_MAX];
     struct cluster_sim_connection *connection; /* For cluster_sim_request() and its like. */

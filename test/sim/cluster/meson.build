@@ -57,7 +57,7 @@ if dep_cmocka.found()
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('service', executable('test_service', 'client.c', 'test_service.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
-  test('table_host', executable('test_table_host', 'client.c', 'test_table_host.c', dependencies: [cluster_sim_dep, case_dep]),
+  test('table_host', executable('test_table_host', 'client.c', 'test_table_host.c', 'test_table_sharing.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('kafka_metadata', executable('test_kafka_metadata', 'client.c', 'kafka_client.c', 'test_kafka_metadata.c',
     dependencies: [cluster_sim_dep, kafka_dep, case_dep]),

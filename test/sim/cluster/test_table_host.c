@@ -340,18 +340,6 @@ TEST(table_host, follows_the_topic_settings)
     alter(&world);
     CHECK_TEXT(contents(&world, 0), "a=1@0");
 
-    /* Tables without a limit share the memory that the others leave. */
-    CHECK_INT(stat_of(&world, 0).bytes_max, 256 * MIB);
-    struct wire_settings other = world.settings;
-    create(&world, "flexible", other);
-    other.table_memory_bytes = 56 * MIB;
-    create(&world, "fixed", other);
-    run_ms(&world, 2000);
-    CHECK_INT(stat_of(&world, 0).bytes_max, 100 * MIB);
-    world.settings.table_memory_bytes = 454 * MIB; /* With the others, twice what there is. */
-    alter(&world);
-    CHECK_INT(stat_of(&world, 0).bytes_max, 227 * MIB);
-
     world.settings = (struct wire_settings){.table = WIRE_TABLE_OFF, .replication_factor = NODES};
     alter(&world);
     CHECK(!hosted_on(&world, 0)->table);
@@ -643,7 +631,7 @@ TEST(table_host, full_table_rejects_writes_and_recovers_with_a_higher_limit)
     const struct wire_table_change deletion = {.kind = WIRE_CHANGE_DELETE, .key = ask_text(key)};
     CHECK_INT(apply(&world, deletion).error, PYR_OK);
 
-    /* A table stalls if it has to be rebuilt with too little memory for its keys. */
+    /* TBL-5: a table is rebuilt even if its keys exceed its limit. */
     world.settings.table_memory_bytes = 64 * MIB;
     alter(&world);
     for (int index = 0; index < 60; index++) {
@@ -653,11 +641,12 @@ TEST(table_host, full_table_rejects_writes_and_recovers_with_a_higher_limit)
     world.settings.table_memory_bytes = 4 * MIB;
     alter(&world);
     restart_all(&world);
-    CHECK_INT(stat_of(&world, 0).error, PYR_ERR_NO_MEMORY);
+    CHECK_INT(stat_of(&world, 0).keys, count - 2 + 60);
     CHECK_INT(produce_run(&world, 0, ask_text("1"), &BATCH_IDENTITY_NONE), PYR_ERR_TOO_LARGE);
+    produce(&world, key, ask_text("overwritten"));
     world.settings.table_memory_bytes = 64 * MIB;
     alter(&world);
-    CHECK_INT(stat_of(&world, 0).keys, count - 2 + 60);
+    CHECK_INT(produce_run(&world, 0, ask_text("1"), &BATCH_IDENTITY_NONE), PYR_OK);
     cluster_sim_destroy(world.cluster);
 }
 

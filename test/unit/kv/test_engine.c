@@ -133,6 +133,15 @@ static void check_key_count(const struct fixture *fixture, const struct model *m
     CHECK_INT(stat.keys, count);
 }
 
+static void discard_in_slices(struct kv_engine *engine, int64_t version)
+{
+    for (int64_t work_left = 0; work_left == 0;) {
+        work_left = 3;
+        CHECK_INT(kv_engine_discard(engine, version, &work_left, NULL), PYR_OK);
+        kv_engine_prune_some(engine, &(int64_t){2});
+    }
+}
+
 /* A leader commits some of its changes, and is then deposed or commits the rest. The next leader
  * reuses the discarded versions. The longer runs span several blocks of the queue of changes. */
 TEST(kv_engine, discards_exactly_the_unpublished_changes)
@@ -158,7 +167,7 @@ TEST(kv_engine, discards_exactly_the_unpublished_changes)
         }
         check_contents(&fixture, &committed, &model);
         if (prng_chance(&prng, 2, 3)) {
-            CHECK_INT(kv_engine_discard(&fixture.engine, NULL), PYR_OK);
+            discard_in_slices(&fixture.engine, committed_end);
             model = committed;
             fixture.version_end = committed_end;
         }

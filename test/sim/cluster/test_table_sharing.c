@@ -1,0 +1,260 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests that served tables share a node's memory and its shards' time.
+ *
+ * Covers node/service/table_memory.c.
+ */
+#include <stdio.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "node/service/table_host.h"
+#include "record/compress.h"
+#include "sim/cluster/client.h"
+#include "sim/cluster/internal.h"
+
+enum { NODES = 3, KEY_BYTES_MAX = 1000, MANY_KEYS = 20000 };
+
+/* The first partition of a table. */
+struct served {
+    struct cluster_sim *cluster;
+    struct log_id log;
+    uint32_t shard;
+    int32_t leader;
+};
+
+/* The records of a batch. Keys and values are numbers, padded with zeros. */
+struct shape {
+    int first;
+    int count;
+    int key_bytes;
+    int value_bytes;
+};
+
+static struct table_pool *pool_of(struct cluster_sim *cluster, int32_t number)
+{
+    return cluster_sim_broker(cluster, number, 0)->node->tables;
+}
+
+static void ignore_response(void *ctx, const struct wire_message *response)
+{
+    (void)ctx;
+    (void)response;
+}
+
+static struct cluster_sim *cluster_with(uint64_t table_bytes)
+{
+    const struct cluster_sim_options options = {.nodes = NODES,
+                                                .seed = 42,
+                                                .link_ns = NS_PER_MS / 5,
+                                                .shards = {1, 2, 3},
+                                                .on_response = ignore_response};
+    struct cluster_sim *cluster = cluster_sim_create(&options);
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_start(cluster, number);
+        pool_of(cluster, number)->bytes_max = table_bytes;
+    }
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    return cluster;
+}
+
+static struct served create(struct cluster_sim *cluster,
+                            const char *name,
+                            uint32_t partitions,
+                            const char *indexes)
+{
+    struct wire_message request = {
+        .kind = WIRE_TOPIC_CREATE,
+        .as.topic_create = {.request = {{(uint8_t)name[0]}},
+                            .name = ask_text(name),
+                            .partition_count = partitions,
+                            .settings = {.table = WIRE_TABLE_ON,
+                                         .cleanup_policy = PYR_CLEANUP_COMPACT,
+                                         .replication_factor = NODES,
+                                         .table_indexes = ask_text(indexes)},
+                            .timeout_ms = 5000}};
+    struct served table = {.cluster = cluster};
+    CHECK_INT(ask_topic_change(cluster, NODES, &request), PYR_OK);
+    cluster_sim_run(cluster, 4 * NS_PER_S);
+    CHECK(ask_partition(cluster, 0, name, &table.log, &table.leader) && table.leader >= 0);
+    table.shard =
+        view_partition_by_log(service_metadata(cluster_sim_broker(cluster, 0, 0)), &table.log)
+            ->shard_key;
+    return table;
+}
+
+static struct table_host *host_on(const struct served *table, int32_t number)
+{
+    uint32_t shard = table->shard % cluster_sim_shard_count(table->cluster, number);
+    return hosted_find(cluster_sim_broker(table->cluster, number, shard), &table->log)->table;
+}
+
+static struct kv_table_stat stat_on(const struct served *table, int32_t number)
+{
+    struct kv_table_stat stat;
+    kv_table_stat(host_on(table, number)->engine.table, &stat);
+    return stat;
+}
+
+/* Return a request with one gzip batch, which is valid until the next call. */
+static struct wire_message request_of(const struct served *table, struct shape shape)
+{
+    static uint8_t plain[4 * MIB];
+    static uint8_t compressed[sizeof plain];
+    static _Alignas(COMPRESS_WORKSPACE_ALIGNMENT) uint8_t workspace[2 * MIB];
+    char key[KEY_BYTES_MAX + 1];
+    char value[KEY_BYTES_MAX + 1];
+    struct builder builder;
+    builder_init(&builder, (struct bytes_mut){plain, sizeof plain});
+    for (int number = shape.first; number < shape.first + shape.count; number++) {
+        (void)snprintf(key, sizeof key, "%0*d", shape.key_bytes, number);
+        (void)snprintf(value, sizeof value, "%0*d", shape.value_bytes, number);
+        const struct record record = {.timestamp = 1,
+                                      .key = ask_text(key),
+                                      .value = ask_text(value)};
+        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    }
+    const struct bytes batch = {plain, builder_seal(&builder, &BATCH_IDENTITY_NONE).count};
+    size_t bytes = compress_copy_batch(BATCH_CODEC_GZIP, batch,
+                                       (struct bytes_mut){workspace, sizeof workspace},
+                                       (struct bytes_mut){compressed, sizeof compressed});
+    CHECK(bytes > 0);
+    return (struct wire_message){.kind = WIRE_PRODUCE,
+                                 .shard = table->shard,
+                                 .payload = {compressed, bytes},
+                                 .as.produce = {.log = table->log,
+                                                .acks = 1,
+                                                .timeout_ms = 5000,
+                                                .token = -1,
+                                                .expected_end = -1}};
+}
+
+static enum pyr_err produce(const struct served *table, struct shape shape)
+{
+    struct wire_message request = request_of(table, shape);
+    struct wire_message response;
+    CHECK(cluster_sim_request(table->cluster, table->leader, &request, 10 * NS_PER_S, &response));
+    cluster_sim_run(table->cluster, 500 * NS_PER_MS);
+    return response.as.produce_response.error;
+}
+
+/* Add long keys, from number @count on, until the table is full. Return the new count. */
+static int fill(const struct served *table, int count)
+{
+    while (produce(table, (struct shape){count, 500, KEY_BYTES_MAX, 1}) == PYR_OK) {
+        count += 500;
+        CHECK(count < 50000);
+    }
+    return count;
+}
+
+TEST(table_sharing, an_empty_table_takes_no_memory_from_another)
+{
+    struct cluster_sim *cluster = cluster_with(16 * MIB);
+    const struct served used = create(cluster, "used", 1, "");
+    CHECK_INT(produce(&used, (struct shape){0, 3000, KEY_BYTES_MAX, 1}), PYR_OK);
+    (void)create(cluster, "empty", 12, "");
+    CHECK_INT(produce(&used, (struct shape){3000, 3000, KEY_BYTES_MAX, 1}), PYR_OK);
+    CHECK_INT(host_on(&used, 0)->memory.bytes_max, 14 * MIB);
+    cluster_sim_destroy(cluster);
+}
+
+TEST(table_sharing, keys_displace_the_cached_values_of_an_idle_table)
+{
+    struct cluster_sim *cluster = cluster_with(16 * MIB);
+    const struct served values = create(cluster, "values", 1, "");
+    const struct served keys = create(cluster, "keys", 1, "");
+    for (int first = 0; first < 9000; first += 1500) {
+        CHECK_INT(produce(&values, (struct shape){first, 1500, 4, 1000}), PYR_OK);
+    }
+    CHECK_INT(stat_on(&values, 0).values_on_disk, 0);
+    CHECK(fill(&keys, 0) >= 10000);
+    CHECK(pool_of(cluster, keys.leader)->bytes <= 16 * MIB);
+    CHECK(stat_on(&values, values.leader).values_on_disk > 4500);
+
+    /* The smaller table still takes new keys, and reads its values from compressed batches. */
+    CHECK_INT(produce(&values, (struct shape){9000, 500, 4, 1000}), PYR_OK);
+    const struct wire_table_key wanted[] = {{ask_text("0007")}, {ask_text("2007")}};
+    struct wire_message response;
+    struct wire_message request = {
+        .kind = WIRE_TABLE_READ,
+        .shard = values.shard,
+        .as.table_read = {.query = {.log = values.log, .timeout_ms = 2000},
+                          .keys = wanted,
+                          .key_count = 2}};
+    CHECK(cluster_sim_request(cluster, values.leader, &request, 10 * NS_PER_S, &response));
+    CHECK_INT(response.as.table_entries.row_count, 2);
+    CHECK(memcmp(response.as.table_entries.rows[1].value.data + 996, "2007", 4) == 0);
+    CHECK_INT(stat_on(&values, values.leader).misses, 2);
+    cluster_sim_destroy(cluster);
+}
+
+/* TBL-5 */
+TEST(table_sharing, a_follower_stalls_only_when_its_machine_is_full)
+{
+    struct cluster_sim *cluster = cluster_with(2 * MIB);
+    const struct served table = create(cluster, "table", 1, "");
+    int32_t small = (table.leader + 1) % NODES;
+    pool_of(cluster, table.leader)->bytes_max = 8 * MIB;
+    pool_of(cluster, small)->machine_bytes_max = 4 * MIB;
+    int count = fill(&table, 0);
+    CHECK_INT(host_on(&table, (table.leader + 2) % NODES)->published.version, count);
+    CHECK_INT(host_on(&table, small)->failure.code, PYR_ERR_NO_MEMORY);
+    pool_of(cluster, small)->machine_bytes_max = 16 * MIB;
+    cluster_sim_run(cluster, 3 * NS_PER_S);
+    CHECK_INT(stat_on(&table, small).keys, count);
+    cluster_sim_destroy(cluster);
+}
+
+/* Send a batch of MANY_KEYS, and run until the leader has applied a part of it. */
+static void start_large_batch(const struct served *table)
+{
+    struct wire_message request = request_of(table, (struct shape){0, MANY_KEYS, 8, 60});
+    request.correlation = CLUSTER_SIM_POSTED;
+    cluster_sim_post(table->cluster, table->leader, &request);
+    for (int round = 0; stat_on(table, table->leader).keys == 0; round++) {
+        CHECK(round < 1000000);
+        CHECK(cluster_sim_step(table->cluster, UINT64_MAX));
+    }
+    CHECK(stat_on(table, table->leader).keys < MANY_KEYS / 2);
+}
+
+/* TBL-1 */
+TEST(table_sharing, a_large_batch_is_applied_in_slices_and_published_at_once)
+{
+    struct cluster_sim *cluster = cluster_with(64 * MIB);
+    const struct served table = create(cluster, "table", 1, "v:bytes:52:8");
+    int32_t follower = (table.leader + 1) % NODES;
+    start_large_batch(&table);
+    for (int round = 0; stat_on(&table, follower).visible_end == 0; round++) {
+        uint64_t before = stat_on(&table, follower).keys;
+        CHECK(cluster_sim_step(cluster, UINT64_MAX));
+        int64_t visible_end = stat_on(&table, table.leader).visible_end;
+        CHECK(round < 1000000 && (visible_end == 0 || visible_end == MANY_KEYS));
+        CHECK(stat_on(&table, follower).keys - before < MANY_KEYS / 2);
+    }
+    CHECK_INT(stat_on(&table, follower).visible_end, MANY_KEYS);
+    cluster_sim_destroy(cluster);
+}
+
+/* TBL-2 */
+TEST(table_sharing, a_partly_applied_batch_is_discarded_if_it_times_out_or_the_leader_changes)
+{
+    struct cluster_sim *cluster = cluster_with(64 * MIB);
+    struct served table = create(cluster, "table", 1, "v:bytes:52:8");
+    int32_t deposed = table.leader;
+    start_large_batch(&table);
+    host_on(&table, deposed)->hosted->awaiting_space.first->deadline_ns = 0;
+    cluster_sim_run(cluster, NS_PER_S);
+    CHECK_INT(stat_on(&table, deposed).keys, 0);
+
+    start_large_batch(&table);
+    cluster_sim_pause(cluster, deposed, true);
+    cluster_sim_run(cluster, 4 * NS_PER_S);
+    CHECK(ask_partition(cluster, (deposed + 1) % NODES, "table", &table.log, &table.leader));
+    CHECK_INT(produce(&table, (struct shape){MANY_KEYS, 100, 8, 60}), PYR_OK);
+    cluster_sim_pause(cluster, deposed, false);
+    cluster_sim_run(cluster, 2 * NS_PER_S);
+    CHECK_INT(stat_on(&table, deposed).keys, 100);
+    cluster_sim_destroy(cluster);
+}
